@@ -1,9 +1,13 @@
 //! Asks a node about its access control: its rules besides the ACLs, and whom it has denied or would deny.
 
+use std::net::IpAddr;
+
 use anyhow::{Context as _, Result, anyhow};
 use ottla_client::{Answer, Client, told};
 use ottla_metadata::acl::Operation;
-use ottla_security::access::{AccessStatus, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE};
+use ottla_security::access::{
+    AccessStatus, CALLER_ENTRY, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE,
+};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -78,4 +82,16 @@ pub(super) fn read(
         }
     }
     Ok(status.map(|status| (status, denials)))
+}
+
+/// The principal and the address under which the node knows this client. Older releases and Apache Kafka do not say.
+pub(super) fn caller(
+    answer: &Answer<DescribeConfigsRequest<'_>>,
+) -> Result<Option<(String, IpAddr)>> {
+    let result = answer.decode()?.results.pop().unwrap_or_default();
+    let entry = result.configs.iter().find(|it| it.name == CALLER_ENTRY);
+    let Some(text) = entry.and_then(|it| it.value.as_deref()) else {
+        return Ok(None);
+    };
+    Ok(Some(serde_json::from_str(text)?))
 }

@@ -6,7 +6,7 @@ mod list;
 mod remove;
 mod rules;
 mod selection;
-mod words;
+pub(crate) mod words;
 
 use std::io::{self, Write};
 
@@ -18,6 +18,8 @@ use super::output::{Report, Table};
 use ottla_client::{Client, all_acls_request, read_acls, told};
 use ottla_metadata::acl::Acl;
 
+pub(crate) use add::create;
+pub(crate) use remove::remove as delete;
 pub(crate) use rules::Rules;
 pub(crate) use words::principal;
 
@@ -46,7 +48,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
 }
 
 /// Every ACL of the cluster, in order. Those with codes of a newer protocol are left out.
-async fn all(client: &mut Client) -> Result<Vec<Acl>> {
+pub(crate) async fn all(client: &mut Client) -> Result<Vec<Acl>> {
     let request = all_acls_request();
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;

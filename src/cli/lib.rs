@@ -1,7 +1,7 @@
 //! The command line: `ottla NOUN VERB`.
 //!
 //! - Exit codes: 0 done, 1 it failed (one message on the standard error says what and the way out),
-//!   2 the command line is wrong, 10 the cluster is not healthy.
+//!   2 the command line is wrong, 10 the cluster is not healthy, or differs from its files.
 //! - The standard output carries results only; messages and progress go to the standard error.
 //! - Only the command line, the import and the restore, whose errors go straight to it, use `anyhow`.
 //!
@@ -21,6 +21,7 @@ mod consume;
 mod coordinators;
 mod credentials;
 mod debug;
+mod declared;
 mod dev;
 mod doctor;
 mod dry_run;
@@ -143,6 +144,12 @@ enum Command {
     /// Manage the quotas of users, client ids and IP addresses
     #[command(subcommand)]
     Quota(quota::Command),
+    /// Write topics, settings, queues, users, ACLs, quotas and schemas as TOML files
+    Export(declared::export::Options),
+    /// Show how the cluster differs from files such as `ottla export` writes (exit code 10 if it does)
+    Diff(declared::apply::Input),
+    /// Change the cluster to match files such as `ottla export` writes
+    Apply(declared::apply::Options),
     /// Manage the subscriptions to metrics that clients push
     #[command(subcommand)]
     ClientMetrics(client_metrics::Command),
@@ -323,6 +330,9 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
         Command::Import(command) => import::run(command, server),
         Command::Debug(command) => block_on(debug::run(command, server)),
         Command::Dev(options) => block_on(dev::run(options)),
+        Command::Export(options) => block_on(declared::export::run(&options)),
+        Command::Diff(input) => block_on(declared::apply::diff(&input)),
+        Command::Apply(options) => block_on(declared::apply::run(&options)),
         Command::Log(command) => log::run(&command),
         Command::Completions(options) => completions::run(&options),
         Command::Profile(command) => profile::run(command),
@@ -337,6 +347,7 @@ fn exit_code(outcome: anyhow::Result<()>, notice: Option<&str>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.downcast_ref::<PipeClosed>().is_some() => ExitCode::SUCCESS,
         Err(error) if error.downcast_ref::<Unhealthy>().is_some() => ExitCode::from(UNHEALTHY),
+        Err(error) if error.is::<declared::apply::Differs>() => ExitCode::from(UNHEALTHY),
         Err(error) if error.downcast_ref::<Denied>().is_some() => ExitCode::FAILURE,
         Err(error) => {
             let message = message(&error);
@@ -379,6 +390,9 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         Command::Node(_)
         | Command::Debug(_)
         | Command::Dev(_)
+        | Command::Export(_)
+        | Command::Diff(_)
+        | Command::Apply(_)
         | Command::Import(_)
         | Command::Log(_)
         | Command::Profile(_)

@@ -41,7 +41,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
 }
 
 /// All partitions of a topic. It has none if it does not exist.
-async fn partitions_of(client: &mut Client, topic: &str) -> Result<Vec<(String, i32)>> {
+pub(crate) async fn partitions_of(client: &mut Client, topic: &str) -> Result<Vec<(String, i32)>> {
     let names = [topic.to_owned()];
     let metadata = client
         .metadata(Topics::Named {

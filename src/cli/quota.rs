@@ -6,6 +6,10 @@ mod set;
 
 use anyhow::Result;
 
+pub(crate) use self::entity::Words;
+pub(crate) use self::list::all;
+pub(crate) use self::set::alter;
+
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
     /// Set or remove the quotas of a user, a client id, a combination of both, or an IP address

@@ -26,6 +26,7 @@ use ottla_client::{Client, Metadata};
 
 pub(super) use self::apply::Moving;
 pub(super) use self::factor::with_factor;
+pub(super) use self::moves::target_sizes;
 pub(super) use self::plan::without as plan_without;
 pub(super) use self::release::{
     Finished, forgotten as forgotten_throttles, release as unthrottle, wholly_throttled,

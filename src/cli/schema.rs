@@ -13,6 +13,8 @@ mod show;
 
 use anyhow::Result;
 
+pub(crate) use self::config::{LEVELS, MODES};
+pub(crate) use self::file::read_file;
 use crate::Reporting;
 use crate::output::{Report, print};
 use crate::registry::{Location, Registry};

@@ -27,6 +27,7 @@ pub(super) use self::delete::{delete_request, protected};
 pub(crate) use self::deleted::how_to_restore;
 pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
+pub(super) use self::grow::add_partitions;
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 use super::output::{OutputFormat, Report, Table, print};
 use ottla_client::if_denied;

@@ -20,6 +20,7 @@ use ottla_wire::messages::alter_user_scram_credentials::{
 use ottla_wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
 use serde::Serialize;
 
+pub(crate) use self::password::upsertion;
 use super::output::{Report, Table};
 
 #[derive(Debug, clap::Subcommand)]
@@ -52,7 +53,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
 }
 
 /// Every user, with the mechanisms that it has a password for.
-async fn users(client: &mut Client) -> Result<BTreeMap<String, Vec<ScramHash>>> {
+pub(crate) async fn users(client: &mut Client) -> Result<BTreeMap<String, Vec<ScramHash>>> {
     let request = DescribeUserScramCredentialsRequest { users: None };
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
@@ -66,7 +67,10 @@ async fn users(client: &mut Client) -> Result<BTreeMap<String, Vec<ScramHash>>> 
     Ok(users.collect_tree())
 }
 
-async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest<'_>) -> Result<()> {
+pub(crate) async fn alter(
+    client: &mut Client,
+    request: &AlterUserScramCredentialsRequest<'_>,
+) -> Result<()> {
     let answer = client.call_any(request).await?;
     for result in &answer.decode()?.results {
         told(result.error_code, result.error_message.as_deref())?;
@@ -75,7 +79,7 @@ async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest<'
 }
 
 /// Takes away the user's password under one mechanism.
-async fn forget(client: &mut Client, name: &str, hash: ScramHash) -> Result<()> {
+pub(crate) async fn forget(client: &mut Client, name: &str, hash: ScramHash) -> Result<()> {
     let request = AlterUserScramCredentialsRequest {
         deletions: vec![ScramCredentialDeletion {
             name: name.into(),

@@ -11,6 +11,7 @@ mod cluster;
 mod completion;
 mod damage;
 mod data;
+mod declared;
 mod dev;
 mod doctor;
 mod dry_run;

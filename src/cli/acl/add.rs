@@ -1,7 +1,8 @@
 //! `ottla acl add`. An ACL that exists is fine.
 
 use anyhow::{Context as _, Result};
-use ottla_client::told;
+use ottla_client::{Client, told};
+use ottla_metadata::acl::Acl;
 use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
 
 use super::Acls;
@@ -23,24 +24,28 @@ pub(crate) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let acls = options.selection.spelled_out()?;
     if !options.dry_run {
-        let creations = acls.iter().map(|acl| AclCreation {
-            resource_type: acl.resource_type.code(),
-            resource_name: acl.name.as_str().into(),
-            resource_pattern_type: acl.pattern_type.code(),
-            principal: acl.principal.as_str().into(),
-            host: acl.host.as_str().into(),
-            operation: acl.operation.code(),
-            permission_type: acl.permission.code(),
-        });
-        let request = CreateAclsRequest {
-            creations: creations.collect(),
-        };
-        let mut client = options.reporting.connect.client()?;
-        let answer = client.call_any(&request).await?;
-        for (acl, result) in acls.iter().zip(&answer.decode()?.results) {
-            told(result.error_code, result.error_message.as_deref())
-                .with_context(|| format!("cannot add \"{acl}\""))?;
-        }
+        create(&mut options.reporting.connect.client()?, &acls).await?;
     }
     print(&Acls::of(&acls), options.reporting.format())
+}
+
+pub(crate) async fn create(client: &mut Client, acls: &[Acl]) -> Result<()> {
+    let creations = acls.iter().map(|acl| AclCreation {
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.name.as_str().into(),
+        resource_pattern_type: acl.pattern_type.code(),
+        principal: acl.principal.as_str().into(),
+        host: acl.host.as_str().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    });
+    let request = CreateAclsRequest {
+        creations: creations.collect(),
+    };
+    let answer = client.call_any(&request).await?;
+    for (acl, result) in acls.iter().zip(&answer.decode()?.results) {
+        told(result.error_code, result.error_message.as_deref())
+            .with_context(|| format!("cannot add \"{acl}\""))?;
+    }
+    Ok(())
 }

@@ -47,7 +47,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&Acls::of(&acls), options.reporting.format())
 }
 
-async fn remove(client: &mut Client, acls: &[Acl]) -> Result<()> {
+pub(crate) async fn remove(client: &mut Client, acls: &[Acl]) -> Result<()> {
     let filters = acls.iter().map(|acl| DeleteAclsFilter {
         resource_type_filter: acl.resource_type.code(),
         resource_name_filter: Some(acl.name.as_str().into()),

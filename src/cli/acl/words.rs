@@ -44,14 +44,14 @@ pub(super) fn is_named(word: &str, name: &str) -> bool {
     word.replace(['-', '_'], "").eq_ignore_ascii_case(name)
 }
 
-pub(super) fn operation(word: &str) -> Result<Operation, String> {
+pub(crate) fn operation(word: &str) -> Result<Operation, String> {
     let mut all = Operation::ALL.iter().copied();
     all.find(|operation| is_named(word, operation.name()))
         .ok_or_else(|| format!("expected one of {}", joined(Operation::ALL)))
 }
 
 /// Refuses an operation that no request does to such a resource, as `kafka-acls` does.
-pub(super) fn check_fit(operation: Operation, kind: ResourceType) -> Result<()> {
+pub(crate) fn check_fit(operation: Operation, kind: ResourceType) -> Result<()> {
     use Operation::{
         All, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
         DescribeConfigs, DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,

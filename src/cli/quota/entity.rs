@@ -63,7 +63,7 @@ pub(super) fn of_parts(parts: &[Part]) -> Result<QuotaEntity> {
 }
 
 /// An entity in the words that name it, with a comma between them.
-pub(super) struct Words<'a>(pub(super) &'a QuotaEntity);
+pub(crate) struct Words<'a>(pub(crate) &'a QuotaEntity);
 
 impl fmt::Display for Words<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

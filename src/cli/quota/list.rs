@@ -88,6 +88,18 @@ pub(super) async fn find(
     client: &mut Client,
     is_wanted: impl Fn(&QuotaEntity) -> bool,
 ) -> Result<Vec<Quota>> {
+    let mut quotas = Vec::new();
+    for (entity, key, limit) in all(client).await? {
+        if is_wanted(&entity) {
+            quotas.push(Quota::new(&entity, &key, Some(limit)));
+        }
+    }
+    quotas.sort_by(|a, b| (&a.words, &a.key).cmp(&(&b.words, &b.key)));
+    Ok(quotas)
+}
+
+/// The entity, the key and the limit of every quota.
+pub(crate) async fn all(client: &mut Client) -> Result<Vec<(QuotaEntity, String, f64)>> {
     let request = DescribeClientQuotasRequest {
         components: Vec::new(),
         strict: false,
@@ -105,12 +117,9 @@ pub(super) async fn find(
                 *place = Some(EntityName::from_wire(part.entity_name.as_deref()));
             }
         }
-        if is_wanted(&entity) {
-            let values = entry.values.iter();
-            quotas.extend(values.map(|one| Quota::new(&entity, &one.key, Some(one.value))));
-        }
+        let values = entry.values.iter();
+        quotas.extend(values.map(|one| (entity.clone(), one.key.to_string(), one.value)));
     }
-    quotas.sort_by(|a, b| (&a.words, &a.key).cmp(&(&b.words, &b.key)));
     Ok(quotas)
 }
 

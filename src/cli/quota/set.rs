@@ -1,7 +1,7 @@
 //! `ottla quota set`. Quotas that are not named stay as they are.
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::told;
+use ottla_client::{Client, told};
 use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use ottla_wire::messages::alter_client_quotas::{
     AlterClientQuotasRequest, OpData, RequestedEntityData, RequestedEntryData,
@@ -103,22 +103,6 @@ impl Limits {
 pub(super) async fn run(options: Options) -> Result<()> {
     let entity = entity::of_parts(&options.parts)?;
     let changes = options.limits.changes(&entity)?;
-    let parts = entity.parts().map(|(kind, name)| RequestedEntityData {
-        entity_type: kind.into(),
-        entity_name: name.to_wire().map(Into::into),
-    });
-    let ops = changes.iter().map(|(key, Limit(limit))| OpData {
-        key: key.name().into(),
-        value: limit.unwrap_or_default(),
-        remove: limit.is_none(),
-    });
-    let request = AlterClientQuotasRequest {
-        entries: vec![RequestedEntryData {
-            entity: parts.collect(),
-            ops: ops.collect(),
-        }],
-        validate_only: options.dry_run.is_on,
-    };
     let mut client = options.reporting.connect.client()?;
     if changes.iter().all(|(_, Limit(limit))| limit.is_none())
         && let Ok(current) = list::find(&mut client, |it| *it == entity).await
@@ -131,11 +115,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
             Words(&entity)
         ));
     }
-    let answer = client.call_any(&request).await?;
-    for entry in &answer.decode()?.entries {
-        told(entry.error_code, entry.error_message.as_deref())
-            .with_context(|| format!("cannot set the quotas of {}", Words(&entity)))?;
-    }
+    let limits: Vec<_> = changes
+        .iter()
+        .map(|(key, Limit(limit))| (key.name(), *limit))
+        .collect();
+    alter(&mut client, &entity, &limits, options.dry_run.is_on).await?;
     options.dry_run.note_validated();
     let quotas = changes.iter();
     let quotas = quotas.map(|(key, Limit(limit))| Quota::new(&entity, key.name(), *limit));
@@ -147,4 +131,35 @@ pub(super) async fn run(options: Options) -> Result<()> {
         },
         options.reporting.format(),
     )
+}
+
+/// Sets limits by their keys. `None` removes one.
+pub(crate) async fn alter(
+    client: &mut Client,
+    entity: &QuotaEntity,
+    limits: &[(&str, Option<f64>)],
+    validate_only: bool,
+) -> Result<()> {
+    let parts = entity.parts().map(|(kind, name)| RequestedEntityData {
+        entity_type: kind.into(),
+        entity_name: name.to_wire().map(Into::into),
+    });
+    let ops = limits.iter().map(|&(key, limit)| OpData {
+        key: key.into(),
+        value: limit.unwrap_or_default(),
+        remove: limit.is_none(),
+    });
+    let request = AlterClientQuotasRequest {
+        entries: vec![RequestedEntryData {
+            entity: parts.collect(),
+            ops: ops.collect(),
+        }],
+        validate_only,
+    };
+    let answer = client.call_any(&request).await?;
+    for entry in &answer.decode()?.entries {
+        told(entry.error_code, entry.error_message.as_deref())
+            .with_context(|| format!("cannot set the quotas of {}", Words(entity)))?;
+    }
+    Ok(())
 }

@@ -141,6 +141,14 @@ pub(super) async fn prefer_leaders(client: &mut Client, names: &[Name]) -> Resul
     Ok(())
 }
 
+/// The number of replicas that each moving partition will have.
+pub(crate) async fn target_sizes(client: &mut Client) -> Result<BTreeMap<(String, i32), usize>> {
+    let moves = ongoing(client).await?.into_iter();
+    Ok(moves
+        .map(|(name, it)| (name, it.target().len()))
+        .collect_tree())
+}
+
 /// The partitions that move.
 pub(super) async fn ongoing(client: &mut Client) -> Result<BTreeMap<Name, Ongoing>> {
     let request = ListPartitionReassignmentsRequest {

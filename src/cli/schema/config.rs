@@ -13,7 +13,7 @@ use crate::output::{Report, Table, optional};
 use crate::registry::{Refusal, segment};
 
 const DEFAULT: &str = "DEFAULT";
-const LEVELS: [&str; 8] = [
+pub(crate) const LEVELS: [&str; 8] = [
     "BACKWARD",
     "BACKWARD_TRANSITIVE",
     "FORWARD",
@@ -23,7 +23,7 @@ const LEVELS: [&str; 8] = [
     "NONE",
     DEFAULT,
 ];
-const MODES: [&str; 5] = [
+pub(crate) const MODES: [&str; 5] = [
     "READWRITE",
     "READONLY",
     "READONLY_OVERRIDE",

@@ -69,6 +69,16 @@ impl Flags {
     }
 }
 
+/// Reads a schema for a command that has none of the [`Flags`].
+pub(crate) fn read_file(path: &Path, format: Option<Format>) -> Result<Stored> {
+    let flags = Flags {
+        format,
+        reference: Vec::new(),
+        normalize: false,
+    };
+    flags.read(path)
+}
+
 fn format_of(path: &Path, text: &str) -> Result<Format> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     // Avro schemas are often saved as .json, and JSON Schema has none of these types.

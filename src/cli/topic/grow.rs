@@ -31,6 +31,42 @@ pub(super) async fn grow(
     is_dry_run: bool,
     outcomes: &mut Outcomes,
 ) -> Result<()> {
+    if extend(client, topics, count, is_dry_run, outcomes).await? {
+        say(
+            "note: with more partitions, producers send most keys to another partition than before. Existing records stay where they \
+             are, so consumers may read a key's new records before its old ones, and compaction does not remove the old ones",
+        );
+    }
+    Ok(())
+}
+
+/// As [`grow`], for a caller that reports the change itself. A refusal is an error.
+pub(crate) async fn add_partitions(
+    client: &mut Client,
+    topics: &[String],
+    count: i32,
+    is_dry_run: bool,
+) -> Result<()> {
+    let mut outcomes = Outcomes::default();
+    extend(client, topics, count, is_dry_run, &mut outcomes).await?;
+    match outcomes
+        .topics
+        .into_iter()
+        .find_map(|it| it.error.and(it.message))
+    {
+        Some(refusal) => Err(anyhow::Error::msg(refusal)),
+        None => Ok(()),
+    }
+}
+
+/// Returns whether any topic has grown, or would grow.
+async fn extend(
+    client: &mut Client,
+    topics: &[String],
+    count: i32,
+    is_dry_run: bool,
+    outcomes: &mut Outcomes,
+) -> Result<bool> {
     // The groups are looked up first, so that their offsets follow the new partitions at once.
     let (old_counts, mut readers) = survey(client, topics, count).await.unwrap_or_else(|error| {
         say(&format!(
@@ -89,13 +125,7 @@ pub(super) async fn grow(
             outcome.groups = groups;
         }
     }
-    if is_any_valid {
-        say(
-            "note: with more partitions, producers send most keys to another partition than before. Existing records stay where they \
-             are, so consumers may read a key's new records before its old ones, and compaction does not remove the old ones",
-        );
-    }
-    Ok(())
+    Ok(is_any_valid)
 }
 
 /// Whether the topic is known to have exactly `count` partitions.

@@ -159,7 +159,7 @@ fn piped(input: impl std::io::Read) -> Result<Secret> {
     Ok(text.trim_end_matches(['\r', '\n']).to_owned().into())
 }
 
-fn upsertion<'a>(
+pub(crate) fn upsertion<'a>(
     name: &'a str,
     hash: ScramHash,
     password: &Secret,

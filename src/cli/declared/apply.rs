@@ -1,0 +1,275 @@
+//! `ottla diff` and `ottla apply`. Both print the same plan.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use anyhow::{Result, bail, ensure};
+use ottla_client::RETRY_BACKOFF;
+use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::execute::Executor;
+use super::observe::Cluster;
+use super::plan::{Action, Edit, Effect, Plan, Risk, plan};
+use super::state::{Declared, Id, Observed};
+use super::{files, settings};
+use crate::output::{Report, counted, joined, print, printable};
+use crate::reassign::Moving;
+use crate::registry::Location;
+use crate::{Reporting, confirm, say};
+
+/// The cluster differs from the files. The differences have been printed.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster differs from the files")]
+pub(crate) struct Differs;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Input {
+    /// TOML files, directories that contain them, or - for standard input
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    #[command(flatten)]
+    reporting: Reporting,
+    #[command(flatten)]
+    location: Location,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Permit these kinds of changes; if the plan needs another one, nothing is applied
+    #[arg(long, value_name = "CHANGE,...", value_delimiter = ',')]
+    allow: Vec<Risk>,
+    /// Show the plan and have the cluster validate it, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    input: Input,
+    #[command(flatten, next_help_heading = "Changing a replication factor")]
+    moving: Moving,
+}
+
+pub(crate) async fn diff(input: &Input) -> Result<()> {
+    let declared = files::load(&input.paths)?;
+    let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
+    let planned = plan(&declared, &cluster.observe(&declared).await?);
+    show(&planned, &declared, input)?;
+    cluster.note_hidden().await;
+    refuse("the files cannot be applied", &planned.obstacles)?;
+    if planned.steps.is_empty() {
+        Ok(())
+    } else {
+        Err(Differs.into())
+    }
+}
+
+pub(crate) async fn run(options: &Options) -> Result<()> {
+    let input = &options.input;
+    let declared = files::load(&input.paths)?;
+    let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
+    let found = cluster.observe(&declared).await?;
+    let planned = plan(&declared, &found);
+    show(&planned, &declared, input)?;
+    note_unused_passwords(&declared, &found);
+    note_new_queues(&declared, &found);
+    refuse("nothing was changed", &planned.obstacles)?;
+    if planned.steps.is_empty() {
+        return Ok(());
+    }
+    let needed: BTreeSet<Risk> = planned
+        .steps
+        .iter()
+        .flat_map(|it| &it.risks)
+        .copied()
+        .collect_tree();
+    let missing: Vec<_> = needed
+        .into_iter()
+        .filter(|it| !options.allow.contains(it))
+        .collect();
+    ensure!(
+        missing.is_empty(),
+        "nothing was changed: if you want the marked changes, add --allow {}",
+        joined(&missing)
+    );
+    let mut executor = Executor::new(&declared, &planned.steps, &options.moving);
+    refuse(
+        "nothing was changed",
+        &executor.prepare(&mut cluster, &found.caller).await,
+    )?;
+    if options.dry_run {
+        say("dry run: nothing was changed");
+        return Ok(());
+    }
+    if !options.yes {
+        confirm::ask("Apply this plan?", "nothing was changed")?;
+        // The answer may have taken longer than a broker keeps an idle connection.
+        cluster = Cluster::open(&input.reporting.connect, &input.location)?;
+        let current = plan(&declared, &cluster.observe(&declared).await?);
+        ensure!(
+            current == planned,
+            "nothing was changed, because the cluster has changed since the plan was shown: try again"
+        );
+    }
+    executor.run(&mut cluster).await?;
+    until_equal(&mut cluster, &declared).await?;
+    say(&format!(
+        "applied {}",
+        counted(planned.steps.len(), "change")
+    ));
+    let moves = planned
+        .steps
+        .iter()
+        .any(|it| matches!(it.action, Action::SetReplicationFactor(_)));
+    if moves {
+        say("note: `ottla reassign status` shows the replicas that are still moving");
+    }
+    Ok(())
+}
+
+/// Prints the plan. A closed pipe must not end these commands with the exit code 0, which would say that the cluster is up to date.
+fn show(planned: &Plan, declared: &Declared, input: &Input) -> Result<()> {
+    for warning in &planned.warnings {
+        say(&format!("warning: {warning}"));
+    }
+    let printed = print(&Shown::new(planned, declared), input.reporting.format());
+    printed.map_err(|error| {
+        anyhow::anyhow!("nothing was changed, because the plan could not be shown: {error:#}")
+    })
+}
+
+fn refuse(outcome: &str, reasons: &[String]) -> Result<()> {
+    match reasons {
+        [] => Ok(()),
+        [reason] => bail!("{outcome}: {reason}"),
+        _ => bail!("{outcome}:\n  {}", reasons.join("\n  ")),
+    }
+}
+
+fn note_unused_passwords(declared: &Declared, found: &Observed) {
+    let mut users: Vec<&String> = found.state.users.keys().collect();
+    users.retain(|name| files::password(declared.passwords.get(*name)).is_ok());
+    if !users.is_empty() {
+        say(&format!(
+            "note: existing users keep their passwords ({}); `ottla user passwd` changes one",
+            listed(users)
+        ));
+    }
+}
+
+/// Points out how a new queue differs from one that `ottla queue create` makes.
+fn note_new_queues(declared: &Declared, found: &Observed) {
+    for (name, values) in &declared.state.groups {
+        if found.state.groups.contains_key(name) || !settings::is_queue(values) {
+            continue;
+        }
+        if !declared.state.queue_topics.contains_key(name) {
+            say(&format!(
+                "note: `ottla queue list` shows the queue {name} once a worker has joined it"
+            ));
+        }
+        if !values.contains_key("share.auto.offset.reset") {
+            say(&format!(
+                "warning: without share.auto.offset.reset = \"earliest\", {name} skips the jobs from before its first worker"
+            ));
+        }
+    }
+}
+
+/// A broker of Apache Kafka may answer a change before it shows it.
+async fn until_equal(cluster: &mut Cluster, declared: &Declared) -> Result<()> {
+    let deadline = Instant::now() + cluster.client.timeout();
+    let mut pause = RETRY_BACKOFF;
+    loop {
+        let rest = plan(declared, &cluster.observe(declared).await?);
+        if rest == Plan::default() {
+            return Ok(());
+        }
+        ensure!(
+            Instant::now() + pause < deadline,
+            "the plan was applied, but the cluster still differs from the files: `ottla diff` shows how"
+        );
+        sleep(pause).await;
+        pause *= 2;
+    }
+}
+
+#[derive(Serialize)]
+struct Shown<'a> {
+    changes: Vec<ShownStep<'a>>,
+    obstacles: &'a [String],
+}
+
+#[derive(Serialize)]
+struct ShownStep<'a> {
+    #[serde(skip)]
+    id: &'a Id,
+    action: Effect,
+    kind: &'static str,
+    name: String,
+    values: &'a [Edit],
+    /// The values of `--allow` that the change needs.
+    needs: Vec<Risk>,
+    declared_at: Option<&'a String>,
+}
+
+impl<'a> Shown<'a> {
+    fn new(planned: &'a Plan, declared: &'a Declared) -> Self {
+        let changes = planned.steps.iter().map(|step| ShownStep {
+            id: &step.id,
+            action: step.effect,
+            kind: step.id.kind(),
+            name: step.id.name(),
+            values: &step.edits,
+            needs: step.risks.iter().copied().collect(),
+            declared_at: declared.places.get(&step.id),
+        });
+        Self {
+            changes: changes.collect(),
+            obstacles: &planned.obstacles,
+        }
+    }
+}
+
+impl Report for Shown<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.changes.is_empty() && self.obstacles.is_empty() {
+            return writeln!(out, "no differences");
+        }
+        for step in &self.changes {
+            let sign = match step.action {
+                Effect::Create => '+',
+                Effect::Change => '~',
+                Effect::Delete => '-',
+            };
+            write!(out, "{sign} {}", printable(&step.id.to_string()))?;
+            if !step.needs.is_empty() {
+                write!(out, "  (needs --allow {})", joined(&step.needs))?;
+            }
+            writeln!(out)?;
+            for Edit { key, from, to } in step.values {
+                let shown = |value: Option<&str>| {
+                    value.map_or_else(
+                        || "(not set)".to_owned(),
+                        |it| settings::readable(step.id, key, it),
+                    )
+                };
+                let line = match step.action {
+                    Effect::Create => format!("{key}: {}", shown(to.as_deref())),
+                    Effect::Change => format!(
+                        "{key}: {} -> {}",
+                        shown(from.as_deref()),
+                        shown(to.as_deref())
+                    ),
+                    Effect::Delete => format!("{key}: {}", shown(from.as_deref())),
+                };
+                writeln!(out, "    {}", printable(&line))?;
+            }
+        }
+        Ok(())
+    }
+}

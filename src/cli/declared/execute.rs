@@ -1,0 +1,411 @@
+//! Sends the steps of a plan as ordinary admin requests, after the cluster has validated those that it can.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use ottla_client::{Client, ClientError, if_denied, told};
+use ottla_config::Secret;
+use ottla_metadata::acl::{Acl, Permission};
+use ottla_metadata::remote::TIERING;
+use ottla_security::files::has_stray_space;
+use ottla_security::principal::EVERYBODY;
+use ottla_wire::messages::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::files;
+use super::observe::Cluster;
+use super::plan::{Action, Step};
+use super::state::{Caller, Declared, Id, REGISTRY, Topic, Version};
+use crate::configs::{self, Change, Kind};
+use crate::group::share::{self, Start};
+use crate::reassign::{self, Moving};
+use crate::registry::{Registry, segment};
+use crate::{acl, message, queue, quota, say, topic, user};
+
+/// The most ACLs in one request.
+const ACLS_MAX: usize = 1000;
+
+pub(super) struct Executor<'a> {
+    files: &'a Declared,
+    steps: &'a [Step],
+    moving: &'a Moving,
+    passwords: BTreeMap<String, Secret>,
+}
+
+impl<'a> Executor<'a> {
+    pub(super) fn new(files: &'a Declared, steps: &'a [Step], moving: &'a Moving) -> Self {
+        Self {
+            files,
+            steps,
+            moving,
+            passwords: BTreeMap::new(),
+        }
+    }
+
+    /// Reads the passwords and has the cluster validate the steps. Returns the refusals.
+    pub(super) async fn prepare(&mut self, cluster: &mut Cluster, caller: &Caller) -> Vec<String> {
+        let mut refusals = Vec::new();
+        let steps = self.steps;
+        for step in steps {
+            let outcome = match &step.action {
+                Action::SetPassword(_) => self.read_password(&step.id),
+                _ => self.send(cluster, step, true).await,
+            };
+            let Err(error) = outcome else {
+                continue;
+            };
+            let refusal = format!("{}: {}", self.files.locate(&step.id), message(&error));
+            if error
+                .downcast_ref::<ClientError>()
+                .is_some_and(ClientError::is_transient)
+            {
+                return vec![refusal];
+            }
+            let is_denial = !if_denied(&refusal).is_empty();
+            let may_be_granted = is_denial && steps.iter().any(|it| grants(it, caller));
+            if may_be_granted || steps.iter().any(|earlier| depends_on(step, earlier)) {
+                say(&format!(
+                    "warning: this fails unless an earlier step of the plan makes it valid: {refusal}"
+                ));
+            } else {
+                refusals.push(refusal);
+            }
+        }
+        refusals
+    }
+
+    fn read_password(&mut self, user: &Id) -> Result<()> {
+        let password = files::password(self.files.passwords.get(&user.name()))?;
+        if has_stray_space(&password) {
+            say(&format!(
+                "warning: the password of {user} has spaces around it, or a second line, which count as part of it"
+            ));
+        }
+        self.passwords.insert(user.name(), password);
+        Ok(())
+    }
+
+    /// Stops at the first failure, because later steps rely on earlier ones.
+    pub(super) async fn run(&self, cluster: &mut Cluster) -> Result<()> {
+        let runs = self
+            .steps
+            .chunk_by(|one, next| matches!(one.id, Id::Acl(_)) && one.action == next.action);
+        let batches: Vec<_> = runs.flat_map(|run| run.chunks(ACLS_MAX)).collect();
+        let mut done = 0;
+        for batch in batches {
+            let step = &batch[0];
+            let outcome = match step.action {
+                Action::AddAcl => acl::create(&mut cluster.client, &acls(batch)).await,
+                Action::RemoveAcl => acl::delete(&mut cluster.client, &acls(batch)).await,
+                _ => self
+                    .send(cluster, step, false)
+                    .await
+                    .with_context(|| self.files.locate(&step.id)),
+            };
+            if let Err(error) = outcome {
+                self.restore_modes(&mut cluster.registry, &self.steps[..done])
+                    .await;
+                bail!(
+                    "{}\n{done} of {} changes were made; run `ottla apply` again for the rest",
+                    message(&error),
+                    self.steps.len()
+                );
+            }
+            done += batch.len();
+            let what = if batch.len() == 1 {
+                step.id.to_string()
+            } else {
+                format!("{} ACLs", batch.len())
+            };
+            say(&format!("done: {what} ({done} of {})", self.steps.len()));
+        }
+        Ok(())
+    }
+
+    /// Producers cannot register schemas in a subject that a failure has left in the mode IMPORT.
+    async fn restore_modes(&self, registry: &mut Registry, done: &[Step]) {
+        let mut modes = BTreeMap::new();
+        for step in done {
+            if let Action::SetMode(mode) = &step.action {
+                modes.insert(&step.id, mode.as_deref());
+            }
+        }
+        for (id, mode) in modes {
+            let wanted = self
+                .files
+                .state
+                .subjects
+                .get(&id.name())
+                .and_then(|it| it.mode.as_deref());
+            if mode != wanted
+                && let Err(error) = set_mode(registry, id, wanted).await
+            {
+                say(&format!(
+                    "warning: cannot restore the mode of {id} ({error}); `ottla schema config --mode` sets it"
+                ));
+            }
+        }
+    }
+
+    async fn send(&self, cluster: &mut Cluster, step: &Step, validate_only: bool) -> Result<()> {
+        let client = &mut cluster.client;
+        let name = step.id.name();
+        let names = std::slice::from_ref(&name);
+        match &step.action {
+            Action::Configure => configure(client, step, validate_only).await?,
+            Action::CreateTopic(topic) => create_topic(client, &name, topic, validate_only).await?,
+            Action::AddPartitions(count) => {
+                topic::add_partitions(client, names, *count, validate_only).await?;
+            }
+            Action::SetReplicationFactor(factor) => {
+                let outcomes = reassign::with_factor(
+                    client,
+                    (names, factor.cast_unsigned()),
+                    self.moving,
+                    validate_only,
+                )
+                .await?;
+                if let Some((_, reason)) = outcomes.into_values().find_map(|(_, refusal)| refusal) {
+                    bail!("{reason}");
+                }
+            }
+            Action::Register {
+                version,
+                is_checkable: true,
+            } if validate_only => {
+                check_compatibility(&mut cluster.registry, &step.id, version).await?;
+            }
+            // The remaining requests cannot be validated.
+            _ if validate_only => {}
+            Action::SetMode(mode) => {
+                set_mode(&mut cluster.registry, &step.id, mode.as_deref()).await?;
+            }
+            Action::StartQueue(topic) => start_queue(client, &name, topic).await?,
+            Action::DeleteTopic => {
+                let request = topic::delete_request(names, client.timeout_ms());
+                let answer = client.call_any(&request).await?;
+                for result in answer.decode()?.responses {
+                    told(result.error_code, result.error_message.as_deref())?;
+                }
+            }
+            Action::SetPassword(hashes) => {
+                let password = self
+                    .passwords
+                    .get(&name)
+                    .context("the password was not read")?;
+                for hash in hashes {
+                    user::alter(client, &user::upsertion(&name, *hash, password)).await?;
+                }
+            }
+            Action::RemovePassword(hashes) => {
+                for hash in hashes {
+                    user::forget(client, &name, *hash).await?;
+                }
+            }
+            _ => {
+                for (method, target, body) in registry_calls(step)? {
+                    cluster.registry.call(method, &target, body).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the cluster may accept `step` only after `earlier`. The brokers' settings bound those of groups, and enable tiering.
+fn depends_on(step: &Step, earlier: &Step) -> bool {
+    let edits = |it: &Step, start: &str| it.edits.iter().any(|edit| edit.key.starts_with(start));
+    match (&step.id, &earlier.id) {
+        (Id::Group(_), Id::Settings) => edits(earlier, "group.") || edits(earlier, "errors."),
+        (Id::Topic(_), Id::Settings) => edits(step, TIERING),
+        (Id::Topic(_), Id::Topic(_)) => {
+            step.id == earlier.id
+                && matches!(step.action, Action::SetReplicationFactor(_))
+                && edits(earlier, topic::MIN_INSYNC_REPLICAS)
+        }
+        _ => false,
+    }
+}
+
+/// Whether a step may give the caller a permission.
+fn grants(step: &Step, caller: &Caller) -> bool {
+    let Id::Acl(acl) = &step.id else {
+        return false;
+    };
+    let is_for_caller = acl.principal == EVERYBODY
+        || caller
+            .principal
+            .as_ref()
+            .is_none_or(|it| *it == acl.principal);
+    step.action == Action::AddAcl && acl.permission == Permission::Allow && is_for_caller
+}
+
+fn acls(steps: &[Step]) -> Vec<Acl> {
+    let acl_of = |step: &Step| match &step.id {
+        Id::Acl(acl) => Some(acl.clone()),
+        _ => None,
+    };
+    steps.iter().filter_map(acl_of).collect()
+}
+
+async fn configure(client: &mut Client, step: &Step, validate_only: bool) -> Result<()> {
+    let kind = match &step.id {
+        Id::Topic(_) => Kind::Topic,
+        Id::Group(_) => Kind::Group,
+        Id::Quota(entity) => {
+            let mut limits = Vec::new();
+            for edit in &step.edits {
+                limits.push((
+                    edit.key.as_str(),
+                    edit.to.as_deref().map(str::parse::<f64>).transpose()?,
+                ));
+            }
+            return quota::alter(client, entity, &limits, validate_only).await;
+        }
+        _ => Kind::Broker,
+    };
+    let change = Change {
+        kind,
+        name: step.id.name(),
+        configs: step
+            .edits
+            .iter()
+            .map(|it| (it.key.as_str(), it.to.clone()))
+            .collect(),
+    };
+    configs::alter(client, &[change], validate_only, "cannot change").await
+}
+
+async fn create_topic(
+    client: &mut Client,
+    name: &str,
+    topic: &Topic,
+    validate_only: bool,
+) -> Result<()> {
+    let configs = topic
+        .settings
+        .iter()
+        .map(|(key, value)| CreatableTopicConfig {
+            name: key.as_str().into(),
+            value: Some(value.as_str().into()),
+        });
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: name.into(),
+            // -1 leaves the choice to the broker.
+            num_partitions: topic.partitions.unwrap_or(-1),
+            replication_factor: topic.replication_factor.unwrap_or(-1),
+            configs: configs.collect(),
+            ..CreatableTopic::default()
+        }],
+        timeout_ms: client.timeout_ms(),
+        validate_only,
+    };
+    let answer = client.call_any(&request).await?;
+    for result in answer.decode()?.topics {
+        told(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+async fn start_queue(client: &mut Client, name: &str, topic: &str) -> Result<()> {
+    let partitions = queue::partitions_of(client, topic).await?;
+    ensure!(
+        !partitions.is_empty(),
+        "the broker does not list its topic {topic}"
+    );
+    let start = share::start_at_beginning(client, name, partitions).await?;
+    ensure!(
+        !matches!(start, Start::Occupied),
+        "it has workers: subscribe them to {topic}, or stop them"
+    );
+    Ok(())
+}
+
+/// The part of a path that names the subject. It is empty for the whole registry.
+fn scope(id: &Id) -> Result<String> {
+    match id {
+        Id::Subject(name) | Id::Version(name, _) if name != REGISTRY => {
+            Ok(format!("/{}", segment(name)?))
+        }
+        _ => Ok(String::new()),
+    }
+}
+
+async fn set_mode(registry: &mut Registry, subject: &Id, mode: Option<&str>) -> Result<()> {
+    let method = if mode.is_some() {
+        Method::PUT
+    } else {
+        Method::DELETE
+    };
+    let target = format!("/mode{}?force=true", scope(subject)?);
+    registry
+        .call(method, &target, mode.map(|mode| json!({ "mode": mode })))
+        .await?;
+    Ok(())
+}
+
+fn schema_body(version: &Version) -> Value {
+    json!({
+        "schema": version.text,
+        "schemaType": version.format.to_string(),
+        "references": version.references,
+        "metadata": version.metadata,
+        "ruleSet": version.rules,
+    })
+}
+
+async fn check_compatibility(registry: &mut Registry, id: &Id, version: &Version) -> Result<()> {
+    let target = format!(
+        "/compatibility/subjects{}/versions?verbose=true",
+        scope(id)?
+    );
+    let answer = registry
+        .call(Method::POST, &target, Some(schema_body(version)))
+        .await?;
+    let messages = answer["messages"].as_array().into_iter().flatten();
+    let reasons: Vec<_> = messages.filter_map(Value::as_str).collect();
+    ensure!(
+        answer["is_compatible"].as_bool() == Some(true),
+        "it is not compatible: {}",
+        reasons.join("; ")
+    );
+    Ok(())
+}
+
+fn registry_calls(step: &Step) -> Result<Vec<(Method, String, Option<Value>)>> {
+    let scope = scope(&step.id)?;
+    let mut calls = Vec::new();
+    match (&step.action, &step.id) {
+        (Action::SetCompatibility { level, normalize }, _) => {
+            // A PUT keeps the fields that it does not name.
+            if step.edits.iter().any(|it| it.to.is_none()) {
+                calls.push((Method::DELETE, format!("/config{scope}"), None));
+            }
+            if level.is_some() {
+                let body = json!({ "compatibility": level, "normalize": normalize });
+                calls.push((Method::PUT, format!("/config{scope}"), Some(body)));
+            }
+        }
+        (Action::Register { version, .. }, Id::Version(_, number)) => {
+            let mut body = schema_body(version);
+            body["version"] = json!(number);
+            body["id"] = json!(version.id);
+            calls.push((
+                Method::POST,
+                format!("/subjects{scope}/versions"),
+                Some(body),
+            ));
+        }
+        (Action::DeleteVersion, Id::Version(_, number)) => calls.push((
+            Method::DELETE,
+            format!("/subjects{scope}/versions/{number}"),
+            None,
+        )),
+        _ => bail!("this is not a step for the schema registry"),
+    }
+    Ok(calls)
+}

@@ -1,0 +1,122 @@
+//! `ottla export`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::observe::{Cluster, is_unsupported};
+use super::owned::Section;
+use super::render;
+use super::state::{Declared, Observed, State};
+use crate::output::{Stdout, classify, counted};
+use crate::registry::Location;
+use crate::{Connect, say};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The directory for the files [default: one document on standard output]
+    directory: Option<PathBuf>,
+    /// Only the resources whose names start with this text (repeatable)
+    #[arg(long, value_name = "TEXT")]
+    prefix: Vec<String>,
+    /// Only these kinds of resources; groups include queues
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+    only: Vec<Section>,
+    /// Replace the files of an earlier export, including your comments in them
+    #[arg(long, requires = "directory")]
+    force: bool,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    location: Location,
+}
+
+impl Options {
+    fn wants(&self, section: Section) -> bool {
+        if self.only.is_empty() {
+            return section != Section::Settings || self.prefix.is_empty();
+        }
+        self.only.contains(&section)
+    }
+}
+
+pub(crate) async fn run(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::open(&options.connect, &options.location)?;
+    let mut scope = Declared::default();
+    let mut found = Observed::default();
+    let mut sections = Vec::new();
+    for section in Section::ALL {
+        if !options.wants(section) {
+            continue;
+        }
+        for prefix in &options.prefix {
+            scope
+                .owned
+                .add(section, format!("{}*", prefix.trim_end_matches('*')));
+        }
+        if options.prefix.is_empty() {
+            scope.owned.add(section, "*".to_owned());
+        }
+        match cluster.read(section, &scope, &mut found).await {
+            Ok(()) => sections.push(section),
+            Err(error) if is_unsupported(&error) && options.only.is_empty() => {
+                say(&format!(
+                    "note: {} are left out, because this cluster has them turned off or cannot list them",
+                    section.name()
+                ));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    cluster.note_hidden().await;
+    if found.state == State::default() {
+        say("warning: no resource was found, so the export declares none");
+    }
+    if !found.state.users.is_empty() {
+        say(
+            "note: passwords are not exported; `ottla apply` takes a new user's password from the variable in password-env",
+        );
+    }
+    let Some(directory) = &options.directory else {
+        let text = render::document(&found.state, &scope.owned, &sections);
+        let mut out = Stdout::lock();
+        return out
+            .write_all(text.as_bytes())
+            .and_then(|()| out.flush())
+            .map_err(classify);
+    };
+    save(
+        directory,
+        &render::directory(&found.state, &scope.owned, &sections),
+        options.force,
+    )
+}
+
+fn save(directory: &Path, files: &BTreeMap<String, String>, may_replace: bool) -> Result<()> {
+    for name in files.keys() {
+        let path = directory.join(name);
+        ensure!(
+            may_replace || !path.exists(),
+            "{} exists: add --force to replace it, or name another directory",
+            path.display()
+        );
+    }
+    for (name, text) in files {
+        let path = directory.join(name);
+        // Half a file would own resources that it does not declare.
+        let partial = path.with_extension("partial");
+        fs::create_dir_all(path.parent().unwrap_or(directory))
+            .and_then(|()| fs::write(&partial, text))
+            .and_then(|()| fs::rename(&partial, &path))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    say(&format!(
+        "wrote {} to {}",
+        counted(files.len(), "file"),
+        directory.display()
+    ));
+    Ok(())
+}

@@ -1,0 +1,285 @@
+//! Reads the owned resources of a cluster. A part that cannot be read is an error, and never counts as absent.
+
+mod described;
+mod subjects;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result};
+use ottla_client::{Client, ClientError, Topics};
+use ottla_config::security::AuthorizerConfig;
+use ottla_platform::collect::CollectTree as _;
+use ottla_security::client::Login;
+use ottla_security::principal;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
+
+use super::owned::{self, Section};
+use super::settings;
+use super::state::{Caller, Declared, Id, Observed, Topic};
+use crate::configs::{self, Kind};
+use crate::group::share;
+use crate::registry::{Location, Refusal, Registry};
+use crate::{Connect, access, acl, quota, reassign, say, user};
+
+/// The connections to a cluster and to its schema registry.
+pub(super) struct Cluster {
+    pub(super) client: Client,
+    pub(super) registry: Registry,
+    /// The principal that the login suggests. A certificate or a token suggests none.
+    login: Option<String>,
+}
+
+/// Whether the error says that the cluster has no such resources at all.
+pub(super) fn is_unsupported(error: &anyhow::Error) -> bool {
+    let lacks_api = matches!(
+        error.downcast_ref::<ClientError>(),
+        Some(
+            ClientError::NoCommonVersion { .. }
+                | ClientError::Encode { .. }
+                | ClientError::Told {
+                    code: ErrorCode::SecurityDisabled,
+                    ..
+                }
+        )
+    );
+    lacks_api || Refusal::code_of(error) == Refusal::DISABLED
+}
+
+impl Cluster {
+    pub(super) fn open(connect: &Connect, location: &Location) -> Result<Self> {
+        let security = connect.credentials.security()?;
+        let login = match security.login() {
+            Some(Login::Password(login)) => Some(principal::of_user(&login.user).to_string()),
+            None if security.tls().is_none() => Some(principal::ANONYMOUS.to_owned()),
+            _ => None,
+        };
+        Ok(Self {
+            client: connect.client()?,
+            registry: location.open(connect)?,
+            login,
+        })
+    }
+
+    pub(super) async fn observe(&mut self, files: &Declared) -> Result<Observed> {
+        let mut found = Observed::default();
+        for section in Section::ALL {
+            if !files.owned.has(section) {
+                continue;
+            }
+            match self.read(section, files, &mut found).await {
+                Err(error) if is_unsupported(&error) && !files.declares(section) => {}
+                outcome => outcome?,
+            }
+        }
+        if found.state.acls != files.state.acls || found.state.users != files.state.users {
+            found.caller = self
+                .caller()
+                .await
+                .context("cannot check whether the plan would take away your own access")?;
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn read(
+        &mut self,
+        section: Section,
+        files: &Declared,
+        found: &mut Observed,
+    ) -> Result<()> {
+        let client = &mut self.client;
+        let outcome = match section {
+            Section::Settings => cluster_settings(client, files, found).await,
+            Section::Topics => topics(client, files, found).await,
+            Section::Groups => groups(client, files, found).await,
+            Section::Users => users(client, files, found).await,
+            Section::Acls => acls(client, files, found).await,
+            Section::Quotas => quotas(client, files, found).await,
+            Section::Subjects => subjects::read(&mut self.registry, files, found).await,
+        };
+        outcome.with_context(|| format!("cannot read the cluster's {}", section.name()))
+    }
+
+    async fn caller(&mut self) -> Result<Caller> {
+        let answer = self.client.call_any(&access::request()).await?;
+        let status = access::read(&answer)?;
+        let is_guessed = status.is_none();
+        let rules = if let Some((status, _)) = status {
+            AuthorizerConfig {
+                super_users: status.super_users.into_iter().collect_tree(),
+                allows_without_acl: status.allows_without_acl,
+            }
+        } else {
+            // Apache Kafka lists this setting only if it was given, and hides its value.
+            let (name, mut broker) = any_broker(&mut self.client).await?;
+            let entries = configs::entries(&mut broker, Kind::Broker, &name).await?;
+            AuthorizerConfig {
+                super_users: BTreeSet::new(),
+                allows_without_acl: entries
+                    .iter()
+                    .any(|it| it.key == "allow.everyone.if.no.acl.found"),
+            }
+        };
+        let (principal, address) = access::caller(&answer)?.unzip();
+        Ok(Caller {
+            principal: principal.or_else(|| self.login.clone()),
+            address,
+            rules,
+            is_guessed,
+        })
+    }
+
+    /// Brokers leave out the topics and subjects that a user may not describe, without an error.
+    pub(super) async fn note_hidden(&mut self) {
+        let has_no_acls = acl::all(&mut self.client)
+            .await
+            .is_err_and(|error| is_unsupported(&error));
+        let is_super_user = |caller: Caller| {
+            caller
+                .principal
+                .is_some_and(|it| caller.rules.super_users.contains(&it))
+        };
+        if !has_no_acls && !self.caller().await.is_ok_and(is_super_user) {
+            say("note: the result covers only the resources that you have permission to describe");
+        }
+    }
+}
+
+/// The id of a live broker, and a client that asks only that broker.
+async fn any_broker(client: &mut Client) -> Result<(String, Client)> {
+    let mut brokers = client.metadata(Topics::NONE).await?.brokers;
+    let (id, broker) = brokers
+        .pop_first()
+        .context("the cluster lists no live broker")?;
+    Ok((id.to_string(), client.only(broker.address)))
+}
+
+async fn cluster_settings(
+    client: &mut Client,
+    files: &Declared,
+    found: &mut Observed,
+) -> Result<()> {
+    for (_, mut values) in described::read(client, Kind::Broker, &[String::new()]).await? {
+        values
+            .own
+            .retain(|key, _| files.owned.covers(Section::Settings, key));
+        found.state.settings = values.own;
+    }
+    let (name, mut broker) = any_broker(client).await?;
+    for (_, values) in described::read(&mut broker, Kind::Broker, &[name]).await? {
+        found.inherited.insert(Id::Settings, values.inherited);
+    }
+    Ok(())
+}
+
+async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+    let mut metadata = client.metadata(Topics::All).await?;
+    metadata.topics.retain(|name, topic| {
+        !topic.is_internal && !owned::is_internal(name) && files.owned.covers(Section::Topics, name)
+    });
+    // A partition has additional replicas while it moves. A user who may not list the moves has to count those too.
+    let moving = match reassign::target_sizes(client).await {
+        Err(error)
+            if matches!(
+                error.downcast_ref::<ClientError>(),
+                Some(ClientError::Refused {
+                    code: ErrorCode::ClusterAuthorizationFailed,
+                    ..
+                })
+            ) =>
+        {
+            BTreeMap::new()
+        }
+        outcome => outcome?,
+    };
+    let names: Vec<_> = metadata.topics.keys().cloned().collect();
+    for (name, values) in described::read(client, Kind::Topic, &names).await? {
+        let partitions = &metadata.existing(&name)?.partitions;
+        let mut sizes = BTreeSet::new();
+        for (index, partition) in partitions {
+            let target = moving.get(&(name.clone(), *index)).copied();
+            sizes.insert(i16::try_from(target.unwrap_or(partition.replicas.len()))?);
+        }
+        let topic = Topic {
+            partitions: Some(i32::try_from(partitions.len())?),
+            replication_factor: sizes.first().copied().filter(|_| sizes.len() == 1),
+            settings: values.own,
+        };
+        found
+            .inherited
+            .insert(Id::Topic(name.clone()), values.inherited);
+        found.state.topics.insert(name, topic);
+    }
+    Ok(())
+}
+
+async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+    let request = ListConfigResourcesRequest {
+        resource_types: vec![Kind::Group as i8],
+    };
+    let answer = client.call_any(&request).await?;
+    let response = answer.decode()?;
+    answer.check(response.error_code)?;
+    let listed = response
+        .config_resources
+        .iter()
+        .filter(|it| it.resource_type == Kind::Group as i8);
+    let mut names: Vec<_> = listed.map(|it| it.resource_name.to_string()).collect();
+    names.retain(|name| files.owned.covers(Section::Groups, name));
+    for (name, values) in described::read(client, Kind::Group, &names).await? {
+        if settings::starts_at_oldest_job(&values.own) {
+            let partitions = share::partitions(client, &name)
+                .await
+                .with_context(|| format!("queue {name}"))?;
+            for (topic, _) in partitions.into_keys() {
+                found
+                    .state
+                    .queue_topics
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(topic);
+            }
+        }
+        if !values.own.is_empty() {
+            found.state.groups.insert(name, values.own);
+        }
+    }
+    Ok(())
+}
+
+async fn users(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+    for (name, hashes) in user::users(client).await? {
+        if files.owned.covers(Section::Users, &name) {
+            found
+                .state
+                .users
+                .insert(name, hashes.into_iter().collect_tree());
+        }
+    }
+    Ok(())
+}
+
+async fn acls(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+    for acl in acl::all(client).await? {
+        if files.owned.contains(&Id::Acl(acl.clone())) {
+            found.state.acls.insert(acl);
+        } else {
+            found.foreign_acls.push(acl);
+        }
+    }
+    Ok(())
+}
+
+async fn quotas(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+    for (entity, key, limit) in quota::all(client).await? {
+        if files.owned.contains(&Id::Quota(entity.clone())) {
+            found
+                .state
+                .quotas
+                .entry(entity)
+                .or_default()
+                .insert(key, limit.to_string());
+        }
+    }
+    Ok(())
+}

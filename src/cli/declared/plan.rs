@@ -1,0 +1,310 @@
+//! Decides which steps take a cluster to the state of the files, in which order, and which of them need consent. Pure.
+//!
+//! ACLs are added first and removed last, so that no resource is more open in between than before or afterwards.
+
+mod access;
+mod risk;
+mod schemas;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_config::share::DEAD_LETTER_TOPIC;
+use ottla_config::topic_keys;
+use ottla_metadata::credential::ScramHash;
+use ottla_metadata::mirror::DELETE_PROTECTION;
+use ottla_platform::collect::CollectTree as _;
+use serde::Serialize;
+
+pub(super) use self::risk::Risk;
+use super::owned::Section;
+use super::state::{Declared, Id, Observed, Settings, Topic, Version};
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+    /// The reasons why the files cannot be applied with any flag.
+    pub(super) obstacles: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Step {
+    pub(super) id: Id,
+    pub(super) effect: Effect,
+    pub(super) action: Action,
+    pub(super) edits: Vec<Edit>,
+    pub(super) risks: BTreeSet<Risk>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Effect {
+    Create,
+    Change,
+    Delete,
+}
+
+/// The request that a step sends about its resource.
+#[derive(Debug, PartialEq)]
+pub(super) enum Action {
+    /// Carries out the step's edits.
+    Configure,
+    CreateTopic(Topic),
+    AddPartitions(i32),
+    SetReplicationFactor(i16),
+    DeleteTopic,
+    /// Starts a queue at the oldest job of this topic, unless it has a position there.
+    StartQueue(String),
+    SetPassword(Vec<ScramHash>),
+    RemovePassword(Vec<ScramHash>),
+    AddAcl,
+    RemoveAcl,
+    SetMode(Option<String>),
+    SetCompatibility {
+        level: Option<String>,
+        normalize: Option<bool>,
+    },
+    /// `is_checkable` says that the registry can judge the version's compatibility before any other step has run.
+    Register {
+        version: Box<Version>,
+        is_checkable: bool,
+    },
+    DeleteVersion,
+}
+
+/// A value that changes. `None` means that it is not set.
+#[derive(Debug, PartialEq, Serialize)]
+pub(super) struct Edit {
+    pub(super) key: String,
+    pub(super) from: Option<String>,
+    pub(super) to: Option<String>,
+}
+
+impl Step {
+    fn new(id: &Id, effect: Effect, action: Action) -> Self {
+        Self {
+            id: id.clone(),
+            effect,
+            action,
+            edits: Vec::new(),
+            risks: BTreeSet::new(),
+        }
+    }
+
+    /// Adds an edit, unless the value stays.
+    fn editing<T: ToString + PartialEq>(
+        mut self,
+        key: &str,
+        from: Option<T>,
+        to: Option<T>,
+    ) -> Self {
+        if from != to {
+            self.edits.push(Edit {
+                key: key.to_owned(),
+                from: from.map(|it| it.to_string()),
+                to: to.map(|it| it.to_string()),
+            });
+        }
+        self
+    }
+
+    fn editing_all(self, from: &Settings, to: &Settings) -> Self {
+        keys(from, to).into_iter().fold(self, |step, key| {
+            step.editing(key, from.get(key), to.get(key))
+        })
+    }
+
+    fn risking(mut self, risk: Risk) -> Self {
+        self.risks.insert(risk);
+        self
+    }
+}
+
+fn keys<'a, K: Ord, V>(one: &'a BTreeMap<K, V>, other: &'a BTreeMap<K, V>) -> BTreeSet<&'a K> {
+    one.keys().chain(other.keys()).collect_tree()
+}
+
+struct Planner<'a> {
+    files: &'a Declared,
+    cluster: &'a Observed,
+    plan: Plan,
+}
+
+pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
+    let mut planner = Planner {
+        files,
+        cluster,
+        plan: Plan::default(),
+    };
+    let wanted = &files.state;
+    let found = &cluster.state;
+    planner.add_acls();
+    planner.pin_inherited_values();
+    planner.configure(&Id::Settings, &found.settings, &wanted.settings);
+    for (name, topic) in &wanted.topics {
+        planner.topic(&Id::Topic(name.clone()), found.topics.get(name), topic);
+    }
+    planner.schemas();
+    for name in keys(&found.groups, &wanted.groups) {
+        planner.replace(
+            &Id::Group(name.clone()),
+            found.groups.get(name),
+            wanted.groups.get(name),
+        );
+    }
+    for entity in keys(&found.quotas, &wanted.quotas) {
+        planner.replace(
+            &Id::Quota(entity.clone()),
+            found.quotas.get(entity),
+            wanted.quotas.get(entity),
+        );
+    }
+    for name in keys(&found.users, &wanted.users) {
+        planner.user(name);
+    }
+    for (name, topic) in &found.topics {
+        if !wanted.topics.contains_key(name) {
+            planner.delete_topic(name, topic);
+        }
+    }
+    planner.remove_acls();
+    for (name, topics) in &wanted.queue_topics {
+        for topic in topics {
+            planner.start_queue(name, topic);
+        }
+    }
+    planner.check_own_access();
+    planner.plan
+}
+
+impl Planner<'_> {
+    fn add(&mut self, step: Step) {
+        self.plan.steps.push(step);
+    }
+
+    fn add_if_edited(&mut self, step: Step) {
+        if !step.edits.is_empty() {
+            self.add(step);
+        }
+    }
+
+    fn refuse(&mut self, id: &Id, reason: &str) {
+        self.plan
+            .obstacles
+            .push(format!("{}: {reason}", self.files.locate(id)));
+    }
+
+    fn warn(&mut self, id: &Id, text: &str) {
+        self.plan
+            .warnings
+            .push(format!("{}: {text}", self.files.locate(id)));
+    }
+
+    fn configure(&mut self, id: &Id, from: &Settings, to: &Settings) {
+        let mut step = Step::new(id, Effect::Change, Action::Configure).editing_all(from, to);
+        let inherited = self.cluster.inherited.get(id);
+        for edit in &step.edits {
+            let fallback = inherited.and_then(|it| it.get(&edit.key));
+            step.risks
+                .extend(risk::of_edit(edit, fallback.map(String::as_str)));
+        }
+        self.add_if_edited(step);
+    }
+
+    /// If a default changes while a topic gets its own value, the topic must not follow the new default in between.
+    fn pin_inherited_values(&mut self) {
+        let files = self.files;
+        let cluster = self.cluster;
+        let is_changing =
+            |key: &str| files.state.settings.get(key) != cluster.state.settings.get(key);
+        for (name, found) in &cluster.state.topics {
+            let Some(wanted) = files.state.topics.get(name) else {
+                continue;
+            };
+            let id = Id::Topic(name.clone());
+            let mut step = Step::new(&id, Effect::Change, Action::Configure);
+            for (key, value) in cluster.inherited.get(&id).into_iter().flatten() {
+                let is_new = wanted.settings.contains_key(key) && !found.settings.contains_key(key);
+                let has_new_default = topic_keys::find(key)
+                    .is_some_and(|it| it.synonyms.iter().any(|it| is_changing(it.broker)));
+                if is_new && has_new_default {
+                    step = step.editing(key, None, Some(value));
+                }
+            }
+            self.add_if_edited(step);
+        }
+    }
+
+    /// Plans a resource that consists of nothing but its settings.
+    fn replace(&mut self, id: &Id, found: Option<&Settings>, wanted: Option<&Settings>) {
+        let step = match (found, wanted) {
+            (None, _) => Step::new(id, Effect::Create, Action::Configure),
+            (_, None) => Step::new(id, Effect::Delete, Action::Configure).risking(Risk::Delete),
+            _ => Step::new(id, Effect::Change, Action::Configure),
+        };
+        let none = Settings::new();
+        self.add_if_edited(step.editing_all(found.unwrap_or(&none), wanted.unwrap_or(&none)));
+    }
+
+    fn topic(&mut self, id: &Id, found: Option<&Topic>, wanted: &Topic) {
+        let Some(found) = found else {
+            let step = Step::new(id, Effect::Create, Action::CreateTopic(wanted.clone()))
+                .editing("partitions", None, wanted.partitions)
+                .editing("replication-factor", None, wanted.replication_factor);
+            self.add(step.editing_all(&Settings::new(), &wanted.settings));
+            return;
+        };
+        self.configure(id, &found.settings, &wanted.settings);
+        if let Some((before, after)) = found.partitions.zip(wanted.partitions) {
+            if after < before {
+                self.refuse(id, &format!("partitions cannot be removed: write partitions = {before}, or use a new topic"));
+            } else {
+                let step = Step::new(id, Effect::Change, Action::AddPartitions(after))
+                    .risking(Risk::MorePartitions);
+                self.add_if_edited(step.editing("partitions", Some(before), Some(after)));
+            }
+        }
+        if let Some(factor) = wanted.replication_factor {
+            let step = Step::new(id, Effect::Change, Action::SetReplicationFactor(factor))
+                .risking(Risk::ReplicationFactor);
+            self.add_if_edited(step.editing(
+                "replication-factor",
+                found.replication_factor,
+                Some(factor),
+            ));
+        }
+    }
+
+    fn start_queue(&mut self, name: &str, topic: &str) {
+        let id = Id::Group(name.to_owned());
+        if self.files.owned.covers(Section::Topics, topic)
+            && !self.files.state.topics.contains_key(topic)
+        {
+            self.refuse(&id, &format!("no file declares its topic {topic}"));
+        }
+        let started = self.cluster.state.queue_topics.get(name);
+        if started.is_none_or(|topics| !topics.contains(topic)) {
+            let step = Step::new(&id, Effect::Change, Action::StartQueue(topic.to_owned()));
+            self.add(step.editing("topic", None, Some(topic)));
+        }
+    }
+
+    fn delete_topic(&mut self, name: &str, found: &Topic) {
+        let id = Id::Topic(name.to_owned());
+        if found
+            .settings
+            .get(DELETE_PROTECTION)
+            .is_some_and(|it| it == "true")
+        {
+            self.refuse(&id, "no file declares it, but it has delete.protection: declare it, or turn the protection off first");
+        }
+        let is_target =
+            |values: &Settings| values.get(DEAD_LETTER_TOPIC).is_some_and(|it| it == name);
+        if self.files.state.groups.values().any(is_target) {
+            self.refuse(&id, "no file declares it, but a declared queue sends its dead letters there: declare it");
+        }
+        self.add(Step::new(&id, Effect::Delete, Action::DeleteTopic).risking(Risk::DeleteTopics));
+    }
+}

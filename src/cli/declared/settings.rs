@@ -1,0 +1,93 @@
+//! The values of settings: their canonical text, their text for people, and which settings protect records. Pure.
+
+use ottla_config::key::{self, ConfigKey, ValueError};
+use ottla_config::{broker_keys, group_keys, topic_keys};
+use ottla_metadata::remote::TIERING;
+
+use super::state::{Id, Settings};
+
+const UNITS: [(&str, i64); 8] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("m", 60_000),
+    ("s", 1000),
+    ("TiB", 1 << 40),
+    ("GiB", 1 << 30),
+    ("MiB", 1 << 20),
+    ("KiB", 1 << 10),
+];
+
+/// The definition of a resource's setting. Apache Kafka and later releases may have settings that this release does not know.
+pub(super) fn definition(id: &Id, name: &str) -> Option<ConfigKey> {
+    match id {
+        Id::Settings => broker_keys::find_given(name),
+        Id::Topic(_) => topic_keys::find(name).map(|it| it.key),
+        Id::Group(_) => group_keys::GROUP_KEYS
+            .iter()
+            .map(|it| it.key)
+            .find(|key| key.name == name),
+        // A size has the same meaning everywhere in a file.
+        Id::Quota(_) if name.ends_with("_byte_rate") => Some(topic_keys::RETENTION_BYTES.key),
+        _ => None,
+    }
+}
+
+/// The one text that all spellings of a value have in common.
+pub(super) fn canonical(id: &Id, name: &str, value: &str) -> Result<String, ValueError> {
+    let Some(definition) = definition(id, name) else {
+        return Ok(value.to_owned());
+    };
+    let text = definition.normalise(value)?;
+    if is_cleanup_policy(name) {
+        let mut policies = key::list_items(&text);
+        policies.sort_unstable();
+        return Ok(policies.join(","));
+    }
+    Ok(match text.parse::<f64>() {
+        Ok(number) if definition.kind == key::Kind::Double => number.to_string(),
+        _ => text,
+    })
+}
+
+/// A canonical value in the largest unit that expresses it exactly, such as `7d`.
+pub(super) fn readable(id: &Id, name: &str, value: &str) -> String {
+    let Ok(number @ 1..) = value.parse::<i64>() else {
+        return value.to_owned();
+    };
+    let mut spellings = UNITS
+        .iter()
+        .map(|(unit, size)| format!("{}{unit}", number / size));
+    let exact = spellings.find(|text| canonical(id, name, text).is_ok_and(|it| it == value));
+    exact.unwrap_or_else(|| value.to_owned())
+}
+
+/// Whether a group's settings are those of a queue.
+pub(super) fn is_queue(values: &Settings) -> bool {
+    values.keys().any(|name| ottla_config::share::is_key(name))
+}
+
+pub(super) fn starts_at_oldest_job(values: &Settings) -> bool {
+    values
+        .get("share.auto.offset.reset")
+        .is_some_and(|it| it == "earliest")
+}
+
+/// Moves set and remove these settings, so the files leave them alone.
+pub(super) fn is_throttle(name: &str) -> bool {
+    name.contains(".replication.throttled.")
+        || name == "replica.alter.log.dirs.io.max.bytes.per.second"
+}
+
+pub(super) fn is_cleanup_policy(name: &str) -> bool {
+    name.ends_with("cleanup.policy")
+}
+
+pub(super) fn is_retention(name: &str) -> bool {
+    let unit = name.rsplit_once("retention.").map(|(_, unit)| unit);
+    matches!(unit, Some("ms" | "minutes" | "hours" | "bytes"))
+}
+
+/// Whether a change of this setting can remove records.
+pub(super) fn is_guarded(name: &str) -> bool {
+    is_cleanup_policy(name) || is_retention(name) || name == TIERING
+}

@@ -1,0 +1,217 @@
+//! `ottla export`, `ottla diff` and `ottla apply`.
+
+use std::io::{BufRead as _, BufReader};
+
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+
+use super::secured::{ADMIN, secured};
+use crate::lab::Lab;
+
+const ALL_BUT_TOPICS: &str =
+    "--allow delete,shorter-retention,cleanup-policy,more-partitions,remove-deny";
+
+#[test]
+fn a_secured_cluster_is_exported_and_applied_to_an_empty_one() {
+    let source = secured(&[]);
+    source.write("pw.txt", "first-secret");
+    source.write("int.avsc", r#""int""#);
+    source.write("long.avsc", r#""long""#);
+    source.write("any.json", r#"{"type": "object"}"#);
+    source.write(
+        "money.proto",
+        r#"syntax = "proto3"; message Money { int64 cents = 1; }"#,
+    );
+    source.write(
+        "bill.proto",
+        r#"syntax = "proto3"; import "money.proto"; message Bill { Money sum = 1; }"#,
+    );
+    for line in [
+        "topic create shop.orders -p 3 -c retention.ms=30d -c cleanup.policy=compact",
+        "broker config set log.retention.ms=14d",
+        "queue create jobs --lock 5m",
+        "group config set billing consumer.session.timeout.ms=50000",
+        "user create shop --new-password-file pw.txt",
+        "acl add --allow shop --consumer --topic shop. --group shop. --prefixed",
+        "acl add --deny * --operation write --subject money --host 10.0.0.0/8",
+        "quota set user:shop default-client-id --produce 5MiB",
+        "quota set ip:10.0.0.1 --connections 20",
+        "schema register money money.proto",
+        "schema register count int.avsc",
+        "schema register bill bill.proto --reference money.proto=money:1",
+        "schema register count long.avsc",
+        "schema register any any.json",
+        "schema delete count --version 1 --yes",
+        "schema config money --compatibility FULL --mode READONLY",
+        "schema config --compatibility FORWARD",
+    ] {
+        source.admin(line);
+    }
+    let target = secured(&[]);
+    source.admin(&format!("export {}", target.path("files").display()));
+    assert_eq!(target.try_admin("diff files", "").code(), 10);
+    let empty = target.admin("export");
+    target
+        .try_admin("apply files --yes", "")
+        .assert_said(1, &["users.toml:", "PASSWORD_SHOP"]);
+    let apply = |flag: &str| {
+        target.try_with(
+            &format!("apply files {flag} {ADMIN}"),
+            &[("PASSWORD_SHOP", "second")],
+            b"",
+        )
+    };
+    apply("--dry-run").succeeded();
+    apply("").assert_said(1, &["--yes"]);
+    assert_eq!(target.admin("export"), empty);
+
+    apply("--yes").succeeded();
+    assert_eq!(target.admin("diff files"), "no differences\n");
+    assert_eq!(target.admin("export"), source.admin("export"));
+    for line in [
+        "acl list",
+        "quota list",
+        "user list",
+        "queue list",
+        "schema list",
+        "group config list jobs",
+        "schema config money",
+    ] {
+        assert_eq!(target.admin(line), source.admin(line));
+    }
+    assert!(
+        target
+            .try_as(("shop", "second"), "topic list", "")
+            .succeeded()
+            .contains("shop.orders")
+    );
+    apply("--yes").assert_said(0, &["keep their passwords (shop)"]);
+
+    target.admin("acl add --allow shop --operation all --cluster");
+    let refused = target.try_as(
+        ("shop", "second"),
+        "apply files/acls.toml --yes --allow delete",
+        "",
+    );
+    refused.assert_said(1, &["your own access", "User:shop would lose Alter"]);
+}
+
+#[test]
+fn nothing_is_applied_unless_the_whole_plan_is_allowed_and_valid() {
+    let lab = Lab::start();
+    lab.run(
+        "topic create shop.old shop.kept other -c retention.ms=30d",
+        "",
+    );
+    let before = lab.run("export", "");
+    let owns = "[owns]\ntopics = ['shop.*']\n";
+    let file = format!("{owns}[topic.'shop.added']\n[topic.'shop.kept']\n");
+    let invalid = format!("{file}[topic.'shop.wide']\nreplication-factor = 2\n");
+    let both = "--allow delete-topics,shorter-retention";
+    for (text, flags, reason) in [
+        ("", both, "empty"),
+        (owns, both, "declare no resource"),
+        (file.as_str(), ALL_BUT_TOPICS, "--allow delete-topics"),
+        (
+            file.as_str(),
+            "--allow delete-topics",
+            "--allow shorter-retention",
+        ),
+        (invalid.as_str(), both, "a.toml:5: topic shop.wide"),
+    ] {
+        lab.write("a.toml", text);
+        lab.try_run(&format!("apply a.toml --yes {flags}"), "")
+            .assert_said(1, &[reason]);
+    }
+    assert_eq!(lab.run("export", ""), before);
+
+    let from_windows = format!("\u{feff}{}", file.replace('\n', "\r\n"));
+    lab.write(
+        "a.toml",
+        from_windows
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<u8>>(),
+    );
+    lab.run(&format!("apply a.toml --yes {both}"), "");
+    assert_eq!(lab.run("diff -", &file), "no differences\n");
+    let topics = lab.run("topic list", "");
+    assert!(
+        topics.contains("other") && !topics.contains("shop.old"),
+        "{topics}"
+    );
+}
+
+#[test]
+fn a_refused_import_leaves_the_subject_writable() {
+    let lab = Lab::start();
+    lab.write("int.avsc", r#""int""#);
+    lab.run("schema register gone int.avsc", "");
+    lab.run("schema delete gone --permanent --yes", "");
+    let file = "owns.subjects = 's'\nsubject.s.version.1 = { id = 1, schema = '\"long\"' }";
+    lab.try_run("apply - --yes", file)
+        .assert_said(1, &["has or had that id"]);
+    lab.run("schema register s int.avsc", "");
+}
+
+/// Declares a random half of the possible resources.
+fn random_file(random: &mut StdRng, round: usize) -> String {
+    let mut blocks = vec![
+        "owns = { topics = 'r*', groups = 'r*', users = 'r*', acls = 'r*', quotas = 'r*', subjects = 'r*' }".to_owned(),
+    ];
+    for n in 1..=6 {
+        let number = [2, 3, 4].choose(random).unwrap();
+        let policy = ["compact", "delete"].choose(random).unwrap();
+        let permission = ["allow", "deny"].choose(random).unwrap();
+        for block in [
+            format!(
+                "[topic.r{n}]\npartitions = {round}\nretention.ms = '{number}d'\ncleanup.policy = '{policy}'"
+            ),
+            format!("[queue.r{n}]\nshare.delivery.count.limit = {number}"),
+            format!("[user.r{n}]\npassword-file = 'admin.txt'"),
+            format!(
+                "[[acl]]\n{permission} = 'r{number}'\noperations = ['read', 'write']\ntopic = 'r{n}*'"
+            ),
+            format!("[[quota]]\nuser = 'r{n}'\nproducer_byte_rate = '{number}MiB'"),
+            format!(
+                "[subject.r{n}.version.1]\nid = {n}\nschema = '{{\"type\": \"fixed\", \"name\": \"F\", \"size\": {n}}}'"
+            ),
+        ] {
+            if [true, false].choose(random) == Some(&true) {
+                blocks.push(block);
+            }
+        }
+    }
+    blocks.join("\n")
+}
+
+#[test]
+fn random_edits_converge_although_apply_is_killed() {
+    let lab = secured(&[]);
+    let mut random = StdRng::seed_from_u64(1);
+    let apply = format!("apply a.toml --yes {ALL_BUT_TOPICS},delete-topics");
+    for round in 1..=4 {
+        lab.write("a.toml", random_file(&mut random, round));
+        let mut child = lab.background(&format!("{apply} {ADMIN}"));
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+        let skipped = *[0, 2, 5].choose(&mut random).unwrap();
+        let progress = lines
+            .by_ref()
+            .map(Result::unwrap)
+            .filter(|it| it.starts_with("done: "))
+            .nth(skipped);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(progress.is_some(), "round {round}: {}", lab.admin(&apply));
+        // The last request of the killed command may take effect after the next command has made its plan.
+        if lab.try_admin(&apply, "").code() != 0 {
+            lab.admin(&apply);
+        }
+        assert_eq!(
+            lab.admin("diff a.toml"),
+            "no differences\n",
+            "round {round}"
+        );
+    }
+}
