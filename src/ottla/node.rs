@@ -337,6 +337,7 @@ impl Node {
         };
         let http = [serve(&config.http)?, serve(&config.registry.listener)?];
         let endpoints = advertised(&config, &listeners);
+        let work = worker::start().map_err(StartError::Thread)?;
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
         descriptors.set_directories(
@@ -375,7 +376,7 @@ impl Node {
         let outbound = Outbound {
             isr_proposals,
             fetch_orders,
-            work: worker::start().map_err(StartError::Thread)?,
+            work,
             clock: Arc::new(clock::SystemClock),
             counters: counters.clone(),
         };
@@ -415,12 +416,7 @@ impl Node {
             )),
         };
         if let Err(error) = registered.and_then(|()| quorum.wait_for(replaced)) {
-            if error.is_fatal() {
-                std::mem::forget((quorum, directories));
-                return Err(error);
-            }
-            quorum.stop();
-            return Err(directories.abort_start(error));
+            return Err(abort_start(quorum, directories, error));
         }
         let image = broker.metadata.image();
         security.metadata_loaded();
@@ -437,7 +433,10 @@ impl Node {
                 ordered,
                 &counters.problems,
             )
-            .map_err(StartError::Thread)?
+        };
+        let fetchers = match fetchers.map_err(StartError::Thread) {
+            Ok(fetchers) => fetchers,
+            Err(error) => return Err(abort_start(quorum, directories, error)),
         };
         let services = (
             crate::mirror::Mirrors::new(
@@ -448,7 +447,18 @@ impl Node {
             ),
             crate::tiering::Service::new(&broker, &monitor),
         );
-        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services)?;
+        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services);
+        let data_plane = match data_plane {
+            Ok(data_plane) => data_plane,
+            Err(error) => {
+                broker.coordinators.stop();
+                broker.transactions.stop();
+                fetchers.stop();
+                quorum.stop();
+                // Logs may be in use by now, so the directories are not marked as stopped cleanly.
+                return Err(error);
+            }
+        };
         let live = lifecycle.as_ref().map(|lifecycle| {
             lifecycle.ready();
             live(broker.clone(), lifecycle.state())
@@ -559,6 +569,16 @@ impl Node {
         let left = reached(lifecycle.state(), State::ShuttingDown);
         self.quorum.wait_at_most(HANDOVER_TIMEOUT, left);
     }
+}
+
+/// Undoes a startup that has failed before any log was opened, and returns `error`.
+fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError) -> StartError {
+    if error.is_fatal() {
+        std::mem::forget((quorum, directories));
+        return error;
+    }
+    quorum.stop();
+    directories.abort_start(error)
 }
 
 /// Starts the tasks that call the controller. Returns the broker's lifecycle, or `None` on a controller-only node.
