@@ -269,14 +269,13 @@ impl<S: Service> Connection<S> {
             }
             match self.poll_read(cx)? {
                 Poll::Ready(count) => read += count,
-                Poll::Pending if progress => {}
-                Poll::Pending => match self.poll_timers(cx) {
-                    Poll::Ready(()) => {}
-                    Poll::Pending => {
-                        self.release_queues();
-                        return Poll::Pending;
-                    }
-                },
+                Poll::Pending if progress || self.poll_timers(cx).is_ready() => {}
+                Poll::Pending => {
+                    self.release_queues();
+                    // This also limits the time that a closing connection waits for its client to read the last responses.
+                    ready!(self.poll_idle(cx));
+                    return Poll::Ready(Ok(self.end.take().unwrap_or(End::Idle)));
+                }
             }
         }
     }
@@ -584,7 +583,7 @@ impl<S: Service> Connection<S> {
         missing.min(self.buffer.capacity() - received).max(1)
     }
 
-    /// Polls the budget, the shutdown signal and the timers. Returns `Ready` if the connection has to run its loop again.
+    /// Polls the budget, the shutdown signal, the throttle and the stall detector. Returns `Ready` if the connection has to run its loop again.
     fn poll_timers(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(freed) = &mut self.freed
             && freed.as_mut().poll(cx).is_ready()
@@ -610,22 +609,28 @@ impl<S: Service> Connection<S> {
         if received == 0 || !self.wants_bytes() {
             self.pace.reset();
         } else {
-            let is_awaited = self.shared.budget.is_awaited();
+            let small = self.shared.small_budget.as_deref();
+            let is_awaited =
+                self.shared.budget.is_awaited() || small.is_some_and(Budget::is_awaited);
             if self.pace.poll_stalled(received, is_awaited, cx).is_ready() {
                 self.end = Some(End::Stalled { received });
                 return Poll::Ready(());
             }
         }
-        ready!(self.idle.as_mut().poll(cx));
-        let idle_at = self.active + self.shared.idle();
-        let is_idle = idle_at <= Instant::now() && self.slots.is_empty();
-        if is_idle {
-            self.end = Some(End::Idle);
-        } else {
+        Poll::Pending
+    }
+
+    /// Returns `Ready` once no request is waiting and the connection has been inactive for the idle timeout.
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(self.idle.as_mut().poll(cx));
+            let idle_at = self.active + self.shared.idle();
+            if idle_at <= Instant::now() && self.slots.is_empty() {
+                return Poll::Ready(());
+            }
             let next = idle_at.max(Instant::now() + Duration::from_secs(1));
             self.idle.as_mut().reset(next);
         }
-        Poll::Ready(())
     }
 }
 

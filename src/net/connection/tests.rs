@@ -719,3 +719,36 @@ fn a_file_that_is_too_short_closes_the_connection() {
         assert!(received.len() < usize::try_from(len).unwrap());
     }
 }
+
+#[test]
+fn a_closing_connection_whose_client_never_reads_ends_when_idle() {
+    let node = Node::start(ConnectionLimits {
+        idle: Duration::from_secs(1),
+        ..limits()
+    });
+    *node.script.long_answer.lock() = 900_000;
+    let mut client = node.connect();
+    client.write_all(&frames(&["l", "x"])).unwrap();
+    node.wait_until("both started", |script| script.started().len() == 2);
+    let counts = node.server.as_ref().unwrap().counts();
+    node.wait_until("the connection is closed", |_| counts.open() == 0);
+}
+
+#[test]
+fn a_stalled_small_frame_gives_way_to_one_that_waits() {
+    let guard = Guard {
+        small_in_flight_bytes: Some(100),
+        // Longer than the client waits, so only an early check can free the budget in time.
+        frame_within: Duration::from_secs(24),
+        ..Guard::default()
+    };
+    let node = Node::start_guarded(limits(), 100, guard);
+    let mut stalled = node.connect();
+    let mut bytes = frame(b"a1");
+    bytes.extend(98_u32.to_be_bytes());
+    stalled.write_all(&bytes).unwrap();
+    assert_eq!(read_text(&mut stalled), "a1");
+    let mut client = node.connect();
+    client.write_all(&frame(b"a vote")).unwrap();
+    assert_eq!(read_text(&mut client), "a vote");
+}
