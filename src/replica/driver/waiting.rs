@@ -76,7 +76,8 @@ impl Waiting {
     ///
     /// After a produce request, only further produce requests are taken. The batch may have to be put back, and a request of another kind
     /// would then overtake it.
-    fn take_turn(&mut self) -> Vec<Request> {
+    fn take_turn(&mut self, now: MonoMillis) -> Vec<Request> {
+        self.expire(now);
         let mut turn = Vec::new();
         let mut bytes = 0;
         let is_batch = |request: &Request| matches!(request, Request::Produce(_));
@@ -130,7 +131,7 @@ impl Driver {
             return;
         }
         self.waiting.is_held_back = false;
-        for request in self.waiting.take_turn() {
+        for request in self.waiting.take_turn(now) {
             self.ask(now, request);
         }
     }
@@ -185,7 +186,7 @@ mod tests {
         waiting.expire(at(10));
         waiting.add(at(45), request(&told, 4, 45));
         assert_eq!(*told.0.lock(), [1, 2, 4]);
-        let left = waiting.take_turn().into_iter();
+        let left = waiting.take_turn(at(45)).into_iter();
         let left = left.map(|request| request.into_asker().part);
         assert_eq!(left.collect::<Vec<_>>(), [0, 3]);
     }
@@ -201,5 +202,15 @@ mod tests {
         assert!(!waiting.has_room());
         waiting.expire(at(10));
         assert!(waiting.has_room());
+    }
+
+    #[test]
+    fn a_request_is_not_resumed_after_its_deadline() {
+        let told = Arc::new(Told::default());
+        let mut waiting = Waiting::default();
+        waiting.add(at(0), request(&told, 0, 10));
+        waiting.add(at(0), request(&told, 1, 11));
+        assert_eq!(waiting.take_turn(at(10)).len(), 1);
+        assert_eq!(*told.0.lock(), [0]);
     }
 }
