@@ -132,12 +132,18 @@ async fn commit(
         }),
     };
     let results = group::ask(cx, &request.group_id, commit).await;
-    let results = results.map_err(|error| match error {
+    let results = results.map_err(|error| refusal_code(&error))?;
+    Ok(results.iter().map(group::code).collect())
+}
+
+/// The error code for a commit that the coordinator has rejected as a whole.
+fn refusal_code(error: &GroupError) -> ErrorCode {
+    match error {
         // The Java producer treats any unexpected code here as fatal, and could then not abort its transaction.
         GroupError::NoRoomForGroup(_) => ErrorCode::GroupAuthorizationFailed,
+        GroupError::TooLarge => ErrorCode::InvalidCommitOffsetSize,
         error => error.code(),
-    })?;
-    Ok(results.iter().map(group::code).collect())
+    }
 }
 
 /// Ensures that the group's partition of `__consumer_offsets` is part of the transaction.
@@ -187,5 +193,16 @@ fn for_version(cx: &Context, code: ErrorCode) -> ErrorCode {
         }
         ErrorCode::StaleMemberEpoch if cx.version < TOPIC_IDS_SINCE => ErrorCode::IllegalGeneration,
         code => code,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversized_commit_gets_the_same_code_as_outside_a_transaction() {
+        let code = refusal_code(&GroupError::TooLarge);
+        assert_eq!(code, ErrorCode::InvalidCommitOffsetSize);
     }
 }
