@@ -3,6 +3,7 @@
 //! A broker returns no offsets once it knows that its metadata are out of date. Another broker may have become the coordinator and
 //! acknowledged newer commits (C2).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_coordinator::group::error::GroupError;
@@ -34,7 +35,12 @@ pub(crate) async fn handle<'r>(
 ) -> OffsetFetchResponse<'r> {
     if cx.version >= GROUPS_SINCE {
         let mut groups = Vec::with_capacity(request.groups.len());
+        let mut listed = BTreeSet::new();
         for asked in request.groups {
+            // List all offsets of a group only once. Otherwise a short request could inflate its response without limit.
+            if asked.topics.is_none() && !listed.insert(asked.group_id.clone()) {
+                continue;
+            }
             groups.push(fetch(cx, asked, request.require_stable).await);
         }
         return OffsetFetchResponse {

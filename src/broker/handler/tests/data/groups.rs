@@ -290,3 +290,24 @@ fn a_consumer_group_refuses_in_the_words_of_kafka() {
         assert_eq!(fetched.groups[0].error_code, ErrorCode::UnknownMemberId);
     });
 }
+
+#[test]
+fn all_offsets_of_a_repeated_group_are_listed_once() {
+    with_world(&[], async |world| {
+        let client = world.client();
+        serving(&client).await;
+        let groups = ["g", "h", "g"].map(|name| OffsetFetchRequestGroup {
+            group_id: name.into(),
+            topics: None,
+            ..OffsetFetchRequestGroup::default()
+        });
+        let request = OffsetFetchRequest {
+            groups: groups.into(),
+            ..OffsetFetchRequest::default()
+        };
+        let answer = client.call(&request, 8).await;
+        let groups = decoded::<OffsetFetchRequest<'_>>(&answer, 8).groups;
+        let names: Vec<&str> = groups.iter().map(|group| &*group.group_id).collect();
+        assert_eq!(names, ["g", "h"]);
+    });
+}
