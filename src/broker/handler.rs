@@ -122,4 +122,4 @@ pub(crate) fn unserved(cx: &Context, body: &Body) -> Reply {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -78,14 +78,14 @@ impl Carry for FailingTransport {
 }
 
 /// A broker with id 1 that has joined a cluster of its own.
-pub(super) struct World {
+pub(crate) struct World {
     disk: SimDisk,
-    pub(super) broker: Arc<Broker>,
+    pub(crate) broker: Arc<Broker>,
     core: Rc<Core>,
     fake: Rc<testing::Fake>,
 }
 
-pub(super) fn with_world<F: Future<Output = ()>>(
+pub(crate) fn with_world<F: Future<Output = ()>>(
     flags: &[(&str, &str)],
     test: impl FnOnce(World) -> F,
 ) {
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    pub(super) async fn create(&self, name: &str, partitions: i32) {
+    pub(crate) async fn create(&self, name: &str, partitions: i32) {
         let mut command = ottla_controller::command::CreateTopics::with_defaults(name);
         command.topics[0].partitions = partitions;
         let created = self.broker.admin.controller.create_topics(command).await;

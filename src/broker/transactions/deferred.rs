@@ -21,6 +21,7 @@ use ottla_wire::messages::defer_txn_marker::DeferTxnMarkerRequest;
 use super::sender::{Failures, send_all};
 use crate::Broker;
 use crate::kept_topics::ask_controller;
+use crate::partitions::catch_up;
 
 /// How long the controller may take to record an outcome. The coordinator then asks again.
 const TIMEOUT_MS: i32 = 5000;
@@ -63,9 +64,22 @@ pub(super) async fn defer(
             failures.push((of, format!("the topic is deleted, and {reason}")));
         }
     }
-    // The coordinator must know of the marker before it lets the producer begin another transaction.
-    broker.caught_up().await;
+    if !is_coordinator_informed(broker, producer_id).await {
+        let reason = "this broker has not applied the metadata about a deleted topic yet";
+        failures.extend(partitions.first().map(|of| (of.clone(), reason.to_owned())));
+    }
     failures
+}
+
+/// Waits briefly until the coordinator knows the producer's deferred markers. It must not let the producer begin another transaction
+/// before then.
+async fn is_coordinator_informed(broker: &Broker, producer_id: i64) -> bool {
+    let image = broker.metadata.image();
+    let has_deferred = image
+        .deletions()
+        .iter()
+        .any(|it| it.lacks_marker(producer_id));
+    !has_deferred || catch_up(broker, image.version()).await
 }
 
 async fn record(
@@ -163,5 +177,47 @@ fn append_of(producer_id: i64, marker: &DeferredMarker) -> MarkerAppend {
         } else {
             TxnVersion::V1
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_controller::command::{DeleteTopics, TopicRef};
+    use ottla_telemetry::clock;
+
+    use super::*;
+    use crate::handler::tests::with_world;
+
+    /// C3: the deferred marker would also end a transaction that the producer began too early.
+    #[test]
+    fn a_transaction_waits_until_its_coordinator_knows_the_deferred_marker() {
+        with_world(&[], |world| async move {
+            let broker = &world.broker;
+            world.create("t", 1).await;
+            let producer_id = broker.next_producer_id().await.unwrap();
+            let before = broker.metadata.image();
+            let topics = vec![TopicRef::Name("t".to_owned())];
+            let controller = &broker.admin.controller;
+            let deleted =
+                controller.delete_and_keep_topics(DeleteTopics { topics }, clock::latest());
+            assert!(deleted.await.unwrap()[0].is_ok());
+            let outcome = DeferredMarker {
+                partitions: vec![0],
+                producer_epoch: 0,
+                coordinator_epoch: 0,
+                is_commit: true,
+                transaction_version: 2,
+            };
+            let marker = append_of(producer_id, &outcome);
+            let partitions = BTreeSet::from([TopicPartition {
+                topic: "t".into(),
+                partition: 0,
+            }]);
+            let failures = defer(broker, &before, &marker, &partitions).await;
+            assert!(failures.is_empty(), "{failures:?}");
+            // From here on, the broker seems not to have applied the marker's record.
+            broker.applied.send_replace(before.version());
+            assert_eq!(defer(broker, &before, &marker, &partitions).await.len(), 1);
+        });
     }
 }
