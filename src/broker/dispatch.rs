@@ -400,7 +400,7 @@ async fn by_controller(cx: Context, body: Body) -> Reply {
         return refusal;
     }
     let confirmation = handler::own_paths::confirmation(&cx, &body);
-    let reply = super::rehearsal::ask_if_authorized(cx, body).await;
+    let reply = super::own_loggers::apply_and_forward(cx, body).await;
     confirmation.await.unwrap_or(reply)
 }
 

@@ -35,6 +35,7 @@ pub mod lifecycle;
 pub mod members;
 pub mod metrics;
 pub mod mirrors;
+mod own_loggers;
 mod partitions;
 pub mod pauses;
 pub mod peers;

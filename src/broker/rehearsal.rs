@@ -174,7 +174,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
 }
 
 /// Builds a request with the header of `body` and the message that `encode` writes.
-fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<Body> {
+pub(crate) fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<Body> {
     let mut writer = Writer::new();
     writer.raw(body.frame.get(..body.start)?);
     encode(&mut writer);
@@ -185,7 +185,7 @@ fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<Body> {
 }
 
 /// The body of a response, without its size prefix and header.
-fn message_of(cx: &Context, reply: Reply) -> Option<Bytes> {
+pub(crate) fn message_of(cx: &Context, reply: Reply) -> Option<Bytes> {
     let Reply::Ready(response) = reply else {
         return None;
     };

@@ -11,6 +11,7 @@ mod handover;
 mod joining;
 mod kept;
 mod leaving;
+mod loggers;
 mod members;
 mod moves;
 mod recovery;

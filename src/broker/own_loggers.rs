@@ -1,0 +1,64 @@
+//! Splits an `IncrementalAlterConfigs` request that names both loggers and other resources. Only this broker can change its loggers, and
+//! only the controller can change the rest.
+
+use ottla_controller::command::LOGGERS;
+use ottla_net::reply::{CloseReason, Reply};
+use ottla_wire::api::ApiKey;
+use ottla_wire::messages::Request as _;
+use ottla_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, IncrementalAlterConfigsRequest,
+};
+use ottla_wire::reader::Reader;
+
+use crate::context::{Body, Context};
+use crate::dispatch::handle_locally;
+use crate::rehearsal::{ask_if_authorized, message_of, with_message};
+
+/// Asks the controller for all of a request except its changes of loggers, which this broker applies.
+pub(crate) async fn apply_and_forward(cx: Context, body: Body) -> Reply {
+    if !names_loggers(&cx, &body) {
+        return ask_if_authorized(cx, body).await;
+    }
+    let reply = Box::pin(answer_in_parts(&cx, &body)).await;
+    reply.unwrap_or(Reply::Close(CloseReason::UnreadableAnswer))
+}
+
+fn names_loggers(cx: &Context, body: &Body) -> bool {
+    if cx.api != ApiKey::IncrementalAlterConfigs {
+        return false;
+    }
+    let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version);
+    request.is_ok_and(|request| request.resources.iter().any(is_loggers))
+}
+
+fn is_loggers(resource: &AlterConfigsResource<'_>) -> bool {
+    resource.resource_type == LOGGERS
+}
+
+/// Has each part answered, and merges the results in the order of the request.
+async fn answer_in_parts(cx: &Context, body: &Body) -> Option<Reply> {
+    let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version).ok()?;
+    let part = |of_loggers: bool| {
+        let mut part = request.clone();
+        part.resources.retain(|it| is_loggers(it) == of_loggers);
+        with_message(body, &|writer| part.encode(writer, cx.version))
+    };
+    let own = message_of(cx, handle_locally(cx.clone(), part(true)?).settled().await)?;
+    let rest = message_of(cx, ask_if_authorized(cx.clone(), part(false)?).await)?;
+    let own =
+        IncrementalAlterConfigsRequest::decode_response(&mut Reader::new(&own), cx.version).ok()?;
+    let mut response =
+        IncrementalAlterConfigsRequest::decode_response(&mut Reader::new(&rest), cx.version)
+            .ok()?;
+    let mut own_results = own.responses.into_iter();
+    let mut other_results = std::mem::take(&mut response.responses).into_iter();
+    for resource in &request.resources {
+        let result = if is_loggers(resource) {
+            own_results.next()
+        } else {
+            other_results.next()
+        };
+        response.responses.push(result?);
+    }
+    Some(cx.respond(|writer| response.encode(writer, cx.version)))
+}
