@@ -4,7 +4,6 @@ use ottla_config::group::GroupConfig;
 
 use super::ConsumerGroup;
 use super::members::Member;
-use super::reconcile::is_reconciled;
 use crate::group::classic::CONSUMER;
 use crate::group::names::MemberId;
 use crate::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
@@ -41,15 +40,14 @@ impl ConsumerGroup {
 
     fn state(&self) -> &'static str {
         let target_epoch = self.facts.target_epoch();
-        let mut members = self.facts.members().keys();
         if self.is_empty() {
             "Empty"
         } else if self.facts.epoch() > target_epoch {
             "Assigning"
-        } else if members.any(|id| !is_reconciled(self.facts.current(id), target_epoch)) {
-            "Reconciling"
-        } else {
+        } else if self.facts.are_all_reconciled() {
             "Stable"
+        } else {
+            "Reconciling"
         }
     }
 

@@ -31,6 +31,8 @@ pub(super) struct Facts {
     currents: BTreeMap<MemberId, ConsumerCurrentValue>,
     /// The owner of each partition, derived from the current assignments.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberId>>,
+    /// The number of members in the state `STABLE`, by their epoch. It has no zeros.
+    stable_counts: BTreeMap<i32, usize>,
     /// The estimated memory use of the patterns and assignments.
     heap_bytes: usize,
 }
@@ -38,6 +40,37 @@ pub(super) struct Facts {
 impl Facts {
     /// Applies a fact, and returns whether the subscribed topics may have changed. Facts about other kinds of groups are ignored.
     pub(super) fn apply(&mut self, fact: Fact) -> bool {
+        let id = match &fact {
+            Fact::ConsumerMember(id, _) | Fact::ConsumerCurrent(id, _) => id.clone(),
+            _ => return self.store(fact),
+        };
+        if let Some(epoch) = self.stable_epoch(&id) {
+            let left = self.stable_count(epoch) - 1;
+            put(&mut self.stable_counts, epoch, (left > 0).then_some(left));
+        }
+        let may_change_topics = self.store(fact);
+        if let Some(epoch) = self.stable_epoch(&id) {
+            *self.stable_counts.entry(epoch).or_default() += 1;
+        }
+        may_change_topics
+    }
+
+    /// The member's epoch, if the member exists and is stable.
+    fn stable_epoch(&self, id: &MemberId) -> Option<i32> {
+        let current = self.current(id);
+        (self.member(id).is_some() && current.state == STABLE).then_some(current.epoch)
+    }
+
+    fn stable_count(&self, epoch: i32) -> usize {
+        self.stable_counts.get(&epoch).copied().unwrap_or(0)
+    }
+
+    /// Whether every member has reached its target. Each heartbeat asks this, so it must not visit the members.
+    pub(super) fn are_all_reconciled(&self) -> bool {
+        self.stable_count(self.target_epoch()) == self.members().len()
+    }
+
+    fn store(&mut self, fact: Fact) -> bool {
         let (old_bytes, new_bytes) = self.heap_bytes_before_and_after(&fact);
         self.heap_bytes = self.heap_bytes + new_bytes.unwrap_or(0) - old_bytes.unwrap_or(0);
         match fact {
