@@ -32,12 +32,17 @@ impl ConsumerGroup {
     ) -> Result<Sender, GroupError> {
         let id = &heartbeat.member;
         let is_joining = heartbeat.epoch == JOIN;
+        let is_member = self.facts.member(id).is_some();
         if let Some(instance) = &heartbeat.instance {
             match self.facts.of_instance(instance) {
                 None if !is_joining => return Err(GroupError::UnknownMemberId),
                 None => {}
                 Some(known) if known != id && !is_joining => {
                     return Err(GroupError::FencedInstanceId);
+                }
+                // Taking another member's place would overwrite the sender's own, and leave its partitions without an owner.
+                Some(known) if known != id && is_member => {
+                    return Err(GroupError::UnreleasedInstanceId);
                 }
                 Some(known) if is_joining && self.is_replaceable(known) => {
                     return Ok(Sender::Replaces(known.clone()));
@@ -47,7 +52,7 @@ impl ConsumerGroup {
                 Some(_) => return Err(GroupError::UnreleasedInstanceId),
             }
         }
-        if self.facts.member(id).is_none() {
+        if !is_member {
             return if is_joining {
                 Ok(Sender::New)
             } else {

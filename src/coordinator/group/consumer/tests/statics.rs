@@ -121,3 +121,26 @@ fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
         assert_eq!(world.group.describe(&world.settings).assignment_epoch, 3);
     }
 }
+
+#[test]
+fn a_member_cannot_take_the_place_of_another_member() {
+    let mut world = with_two();
+    let had = world.current("b").assigned;
+    world.heard(&of_instance("i1", beat("a", -2)));
+    let refused = world.refused(&of_instance("i1", join("b", &["t"])));
+    assert_eq!(refused, UnreleasedInstanceId);
+    assert_eq!(world.current("b").assigned, had);
+}
+
+#[test]
+fn the_state_follows_members_that_leave_and_return() {
+    let mut world = with_two();
+    world.heard(&of_instance("i1", beat("a", -2)));
+    assert_eq!(world.state(), "Reconciling");
+    world.heard(&of_instance("i1", join("a2", &["t"])));
+    assert_eq!(world.state(), "Stable");
+    world.heard(&of_instance("i1", beat("a2", -1)));
+    assert_eq!(world.state(), "Assigning");
+    world.heard(&of_instance("i2", beat("b", 2)));
+    assert_eq!(world.state(), "Stable");
+}
