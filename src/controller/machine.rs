@@ -175,11 +175,14 @@ impl StateMachine for MetadataMachine {
         applied.encode()
     }
 
+    #[expect(
+        clippy::expect_used,
+        reason = "Raft replaces its log with the result, so only ending the node keeps the metadata (decision 0021)"
+    )]
     fn snapshot(&self) -> Vec<u8> {
         // A stopped machine's image lacks entries that Raft counts as applied, so a snapshot of it would lose them permanently.
         assert!(!self.is_stopped, "a stopped state machine has no snapshot");
-        // An image above 4 GiB cannot be encoded. The snapshot is then empty, and `restore` rejects it.
-        snapshot::encode(&self.image).unwrap_or_default()
+        snapshot::encode(&self.image).expect("cannot encode a snapshot of the metadata")
     }
 
     fn restore(
@@ -310,5 +313,15 @@ mod tests {
                 "nothing is applied any more"
             );
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "cannot encode a snapshot")]
+    fn an_image_that_cannot_be_encoded_gives_no_snapshot() {
+        let (mut machine, ..) = machine();
+        let user = Some("admin".to_owned());
+        let records = vec![feature(1), Record::Administrator { user }];
+        machine.apply(LogIndex(1), &entry(0, records));
+        machine.snapshot();
     }
 }
