@@ -38,8 +38,9 @@ use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
 const GRACE: Duration = Duration::from_secs(10);
-/// The maximum number of requests in flight on one connection.
-const IN_FLIGHT_COUNT_MAX: usize = 100;
+/// The maximum number of requests in flight on one connection. librdkafka sends a request for each partition, so this also limits how
+/// many of its batches can share one sync.
+const IN_FLIGHT_COUNT_MAX: usize = 512;
 /// By default, requests in flight may use the usable memory divided by this number.
 const MEMORY_PART: u64 = 8;
 
