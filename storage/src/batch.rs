@@ -1,7 +1,7 @@
 //! Reads, checks and builds record batches (magic 2). Pure.
 //!
-//! A batch is stored as the bytes in which it arrived, and is never converted into objects for that. Most callers read only its header. The
-//! records are decoded only when a caller needs them.
+//! The broker stores a batch as raw bytes, without converting it into objects first. Most callers read only its header. The records are
+//! decoded only when a caller needs them.
 //!
 //! - Parsing checks only the framing: length, magic and completeness. Do not trust the other header fields until [`crate::validate`] or
 //!   [`LogOrder`] has checked them.

@@ -1,9 +1,9 @@
-//! The file `checksums`, which guards the files in its directory whose formats have no checksum of their own.
+//! The file `checksums`, which stores a CRC for files in the same directory that have no checksum of their own (the *guarded* files).
 //!
 //! - All guarded files can be rebuilt from the log (S8). A file that does not match its entry is rebuilt instead of used.
 //! - A file without an entry is trusted, because earlier releases write no entries. A damaged `checksums` file counts as empty.
-//! - A crash between writing a file and writing its entry leaves a mismatch, and so may running an earlier release. The only cost is the
-//!   rebuild.
+//! - A crash between writing a file and writing its entry leaves a mismatch. So does an earlier release that changes the file without
+//!   updating the entry. In both cases, the only cost is that the file is rebuilt.
 //! - Changes to a large `checksums` file are appended as additional lines. Earlier releases treat such a file as damaged, so it is
 //!   rewritten as one table when its log is closed.
 //!
@@ -23,7 +23,7 @@ use crate::directory::{Fault, replace_file};
 use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 
 pub(crate) const FILE: &str = "checksums";
-/// Room for the entries of a million segments, and for as many outdated lines.
+/// The size limit of a `checksums` file. It leaves room for the entries of a million segments, and for as many outdated lines.
 const FILE_BYTES_MAX: u64 = 512 << 20;
 /// A file with at most this many entries fits in one disk block, so appending to it is no cheaper than rewriting it.
 const SMALL_ENTRIES_MAX: usize = 64;
@@ -40,7 +40,7 @@ pub(crate) struct Checksums {
 #[derive(Debug, Default)]
 struct State {
     contents: Contents,
-    /// The names that have lost their entries since the file was last written.
+    /// The file names whose entries were removed from memory, but are still in the `checksums` file. The next write removes them there too.
     dropped: Vec<String>,
 }
 
@@ -62,7 +62,8 @@ impl Checksums {
         }
     }
 
-    /// Lets changes be appended whenever `cheap_rolls` allows it. Call [`Self::consolidate`] when you are done with the directory.
+    /// Lets later changes be appended to the `checksums` file instead of rewriting it, whenever the switch `cheap_rolls` allows that. Call
+    /// [`Self::consolidate`] when you are done with the directory.
     pub(crate) fn enable_appends(&self, cheap_rolls: &Arc<CheapRolls>) {
         self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
     }
@@ -102,7 +103,7 @@ impl Checksums {
         self.with(|state| state.contents.entries.keys().cloned().collect())
     }
 
-    /// Reads a guarded file. The error is `InvalidData` if the file does not match its entry.
+    /// Reads the file `name` from this directory. Fails with `InvalidData` if the file has a recorded checksum and does not match it.
     pub(crate) fn read(&self, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
         let bytes = read_all(&*self.fs, &self.dir.join(name), bytes_max)?;
         match self.of(name)? {
@@ -111,7 +112,7 @@ impl Checksums {
         }
     }
 
-    /// Replaces guarded files and their entries. The caller syncs the directory.
+    /// Replaces each named file with the given bytes, and records its new checksum. The caller must sync the directory.
     pub(crate) fn write(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
         for (name, bytes) in files {
             replace_file(&*self.fs, &self.dir.join(name), bytes)?;
@@ -128,7 +129,7 @@ impl Checksums {
         self.change(changes.collect())
     }
 
-    /// Removes an entry from the file.
+    /// Removes the entry for the file `name` from the `checksums` file.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Fault> {
         self.change(vec![Change::removal(name)])
     }
@@ -144,8 +145,8 @@ impl Checksums {
         })
     }
 
-    /// Merges any appended lines into the table, so that every release can read the file. A crash leaves either the old or the new file,
-    /// and both are valid.
+    /// If changes were appended to the `checksums` file, rewrites it as one table, because earlier releases cannot read appended lines. A
+    /// crash leaves either the old or the new file, and both are valid.
     pub(crate) fn consolidate(&self) -> Result<(), Fault> {
         let has_additions = self.with(|state| state.contents.extent.has_additions);
         if has_additions.map_err(Fault::of_call)? {
@@ -154,7 +155,8 @@ impl Checksums {
         Ok(())
     }
 
-    /// The lock is not held during a write, so that readers of indexes never wait for a sync.
+    /// Writes `changes` to the `checksums` file, by appending to it if possible and otherwise by rewriting it. The `state` lock is not held
+    /// during the write, so that readers of indexes never wait for a sync.
     fn change(&self, mut changes: Vec<Change>) -> Result<(), Fault> {
         self.with(|state| changes.retain(|it| it.alters(&state.contents.entries)))
             .map_err(Fault::of_call)?;
@@ -164,7 +166,7 @@ impl Checksums {
         self.rewrite(&changes)
     }
 
-    /// Returns false if the file has to be rewritten instead.
+    /// Appends `changes` to the `checksums` file and syncs it. Returns false, and writes nothing, if the file has to be rewritten instead.
     fn append(&self, changes: &[Change]) -> Result<bool, Fault> {
         let Some(cheap_rolls) = self.cheap_rolls.get() else {
             return Ok(false);
@@ -183,7 +185,7 @@ impl Checksums {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             opened => opened.map_err(Fault::of_call)?,
         };
-        // A different length means that a crash or a failed write has left a partial line.
+        // A different length means that a crash or a failed write has left a partial line, so the caller must rewrite the file.
         if file.stat().map_err(Fault::of_call)?.len != extent.bytes {
             return Ok(false);
         }

@@ -22,7 +22,7 @@ pub fn encode(broker_epoch: i64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanStop {
     pub(crate) broker_epoch: Option<i64>,
-    /// The length of the partition journal. Earlier releases do not write it.
+    /// The size of the partition journal at shutdown. It is `None` in the markers of earlier releases.
     pub(crate) journal_bytes: Option<u64>,
 }
 
@@ -32,7 +32,7 @@ impl CleanStop {
             .to_string()
     }
 
-    /// The marker of the directory `dir`, if it has one.
+    /// Reads the clean shutdown marker of the data directory `dir`. Returns `None` if there is no marker.
     pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
         let bytes = match read_all(fs, &dir.join(FILE), 4096) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -49,7 +49,7 @@ impl CleanStop {
 }
 
 /// Returns the broker epoch in a marker. Returns `None` if the marker is malformed or has no epoch, like the empty markers of older
-/// brokers. Such a marker proves nothing to the controller.
+/// brokers. Without an epoch, the controller cannot treat the shutdown as clean.
 pub fn decode(bytes: &[u8]) -> Option<i64> {
     let value: Value = serde_json::from_slice(bytes).ok()?;
     let is_known = value.get("version").and_then(Value::as_i64) == Some(0);

@@ -11,7 +11,7 @@
 //! - Every leader epoch keeps its first batch, even if that batch becomes empty, so the epoch's start can be rebuilt from the batches.
 //! - Readers can always read the latest value of each key. A copy replaces its originals atomically in the log's view. On disk this takes
 //!   several steps, and a crash after any of them leaves either the originals or the copy (see `swap`).
-//! - A round that is due only for expired tombstones or markers (`deletes`) leaves the dirty part alone.
+//! - If a round is needed only to remove expired tombstones or transaction markers, it skips the dirty part (see `deletes`).
 //! - If a log cannot be cleaned, the cleaner logs the reason and continues with the other logs.
 //!
 //! The choices are explained in docs/decisions/0018-the-cleaner.md.

@@ -8,7 +8,7 @@
 
 use crate::ids::{LeaderEpoch, Offset};
 
-/// One leader epoch, and the first offset that was, or would have been, written in it.
+/// One leader epoch and its start offset, which is the log end offset at the time when the epoch began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
     /// The leader's epoch.
@@ -20,7 +20,8 @@ pub struct EpochEntry {
 /// Where an epoch ends in this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The epoch asked for, or the largest known one below it.
+    /// The requested epoch or, if the log does not have it, the closest lower epoch. If there is no lower one either, it is the requested
+    /// epoch.
     pub epoch: LeaderEpoch,
     /// The offset after the last record of that epoch.
     pub end: Offset,
@@ -59,7 +60,7 @@ impl EpochCache {
         {
             return false;
         }
-        // An entry whose epoch or start offset is not below the new entry's describes records that have been truncated.
+        // Remove the entries with the same or a higher epoch or start offset. They describe records that have been truncated.
         while self
             .entries
             .last()

@@ -29,13 +29,13 @@ pub use std_fs::StdFs;
 /// How [`Fs::open`] opens a file. Every mode but `Read` allows reads and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// An existing file, for reading only.
+    /// Opens an existing file for reading only.
     Read,
-    /// An existing file.
+    /// Opens an existing file for reading and writing.
     Existing,
-    /// An existing file with its contents, or else a new empty file.
+    /// Opens a file for reading and writing, and creates it if it is missing. An existing file keeps its contents.
     Create,
-    /// A new empty file; `AlreadyExists` if the name is taken.
+    /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if the name is taken.
     New,
 }
 
@@ -66,7 +66,7 @@ pub struct Space {
     pub available: u64,
 }
 
-/// An open file. Positions are bytes from its start; there is no cursor, so readers and the one writer share it.
+/// An open file. It has no cursor: each read or write names its byte position, so the readers and the single writer can share it.
 pub trait File: Debug + Send + Sync {
     /// Reads from `position` until `buf` is full or the file ends; returns the bytes read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
@@ -76,12 +76,12 @@ pub trait File: Debug + Send + Sync {
     /// Writing at the end extends the file. A full disk causes the error `StorageFull`.
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
 
-    /// Brings data and length to stable storage (`fdatasync`). An error is final for the directory (S7).
+    /// Makes the file's data and length durable (`fdatasync`). After an error, the caller must take the data directory offline (S7).
     fn sync(&self) -> io::Result<()>;
 
     /// Starts to write the data to the disk without waiting for it, so that the next [`File::sync`] takes less time.
     ///
-    /// It makes nothing durable, and it may do nothing at all. An error is final for the directory (S7).
+    /// It makes nothing durable, and it may do nothing at all. After an error, the caller must take the data directory offline (S7).
     fn start_sync(&self) -> io::Result<()> {
         Ok(())
     }
@@ -92,7 +92,7 @@ pub trait File: Debug + Send + Sync {
     /// Reserves room for the first `len` bytes. Outside Linux, this also extends a shorter file to that length.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// Length and time of the last change.
+    /// Returns the file's length and modification time.
     fn stat(&self) -> io::Result<FileStat>;
 
     /// Sets the time of the last change.
@@ -102,7 +102,7 @@ pub trait File: Debug + Send + Sync {
     fn fd(&self) -> Option<BorrowedFd<'_>>;
 }
 
-/// A file system. Paths are used as given; callers keep to one directory tree.
+/// A file system. It does not restrict paths, so callers must stay within their own directory tree.
 pub trait Fs: Debug + Send + Sync {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
@@ -165,7 +165,7 @@ pub(crate) fn bypass_cache(file: &dyn File) -> bool {
     if let Some(fd) = file.fd()
         && set_direct(fd, true).is_ok()
     {
-        // Some file systems accept the flag and then refuse the reads.
+        // Try one read, because some file systems accept `O_DIRECT` and then refuse the reads.
         if read_from_disk(file, &mut [0], 0).is_ok() {
             return true;
         }

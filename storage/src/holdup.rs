@@ -14,7 +14,7 @@ use crate::journal::LogKey;
 use crate::log::LogShared;
 use crate::time::{MonoMillis, WallMillis};
 
-/// By default, a timestamp may be this far ahead (`message.timestamp.after.max.ms`).
+/// How far a record's timestamp may be ahead of the broker's clock under the default of `message.timestamp.after.max.ms`.
 const USUAL_LEAD: Duration = Duration::from_hours(1);
 
 /// Something that a log's retention or compaction waits for.
@@ -31,7 +31,7 @@ pub enum Holdup {
     },
     /// A timestamp in the future keeps `retention.ms` from expiring the first segment.
     RetentionTimestamp(Postdated),
-    /// A timestamp in the future keeps the next segment to clean within `min.compaction.lag.ms`.
+    /// The next segment to compact has a timestamp in the future, so it does not reach the age that `min.compaction.lag.ms` requires.
     CompactionTimestamp(Postdated),
     /// A round of compaction is under way.
     Round {
@@ -49,7 +49,7 @@ pub enum Holdup {
         /// The error of the latest failure.
         reason: String,
     },
-    /// R10: expired tombstones or markers stay, because another replica has not cleaned past them.
+    /// R10: expired tombstones or markers cannot be removed yet, because another replica has not been compacted beyond them.
     Deletes {
         /// When the earliest tombstone or marker expired.
         horizon: WallMillis,
@@ -65,7 +65,7 @@ pub struct Postdated {
     pub timestamp: WallMillis,
     /// The offset after the segment's last record.
     pub end: Offset,
-    /// How long the segment has to wait after that timestamp.
+    /// The configured delay that counts from `timestamp`, such as `retention.ms` or `min.compaction.lag.ms`.
     pub wait: Duration,
 }
 
@@ -76,7 +76,7 @@ impl Postdated {
     }
 }
 
-/// A log has at most one holdup of each kind.
+/// The kind of a `Holdup`, that is, of a delay of retention or compaction. A log has at most one holdup of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Transaction,
@@ -96,7 +96,7 @@ impl Kind {
     ];
 }
 
-/// The holdups of one directory.
+/// The conditions that currently delay retention or compaction, for all logs of one data directory.
 #[derive(Debug, Default)]
 pub(crate) struct Holdups(Mutex<BTreeMap<(LogKey, Kind), Holdup>>);
 
@@ -138,8 +138,9 @@ impl LogShared {
         self.update_holdup(kind, |_| holdup);
     }
 
-    /// Ignores updates for a closed log, and the cleaner's updates for a log that is no longer compacted. The cleaner may still send such
-    /// updates, and nothing would ever clear them.
+    /// Replaces the log's holdup of this kind with the result of `change`. Does nothing if the log is closed, or if the holdup is about
+    /// compaction and the log is no longer compacted. The cleaner may still report holdups for such logs, and nothing would ever clear
+    /// them.
     pub(crate) fn update_holdup(
         &self,
         kind: Kind,

@@ -3,7 +3,7 @@
 //! - Kafka's files are only read. Every batch is read once and checked (S2, S3, S4).
 //! - Indexes, producer state and aborted transactions are rebuilt from the batches, because Kafka maintains those files by different rules.
 //! - An offset gap between two segments is covered by a new segment with an empty batch (a filler), so no imported segment is modified.
-//! - A segment is hard-linked only if it is sealed, synced and committed, so that Kafka will not change it either. Others are copied.
+//! - A segment is hard-linked only if it is sealed, synced and committed, so that Kafka will not modify it. All others are copied.
 
 mod files;
 mod read;
@@ -36,13 +36,13 @@ pub struct KafkaLog {
     pub topic: String,
     /// The topic's id.
     pub id: LogId,
-    /// The first offset that may be read, if it is above the first segment's base.
+    /// The log start offset from the checkpoint. If the first segment's base offset is higher, the log starts there instead.
     pub log_start: Offset,
     /// The offset below which all records were committed.
     pub high_watermark: Offset,
     /// The offset below which all records were synced.
     pub recovery_point: Offset,
-    /// Whether the broker closed its logs, so that no write can be torn.
+    /// Whether the broker shut down cleanly. If so, an invalid batch is always damage, and never an interrupted write.
     pub is_clean: bool,
 }
 
@@ -70,9 +70,9 @@ pub struct ImportedLog {
     pub linked_bytes: u64,
     /// The size of the segments that are copies.
     pub copied_bytes: u64,
-    /// The number of bytes that were left out, from a torn write to the end of the log.
+    /// The number of bytes that were not imported because of a torn write. This includes all bytes after that write.
     pub torn_bytes: u64,
-    /// The first range of offsets that lies between two segments.
+    /// The first gap between the end offset of one segment and the base offset of the next, if there is any.
     pub first_gap: Option<Range<Offset>>,
 }
 
@@ -139,7 +139,7 @@ impl Replay {
         }
     }
 
-    /// Returns false, and changes nothing, if the batch cannot be the next one.
+    /// Applies the next batch to the rebuilt state. Returns false, and changes nothing, if the batch is invalid or out of order.
     fn add(&mut self, batch: &BatchView<'_>) -> bool {
         let (header, mut order) = (batch.header(), self.order);
         if order.check(batch).is_err() {
@@ -201,7 +201,7 @@ impl KafkaLog {
             let is_final =
                 next.is_some_and(|next| next <= self.high_watermark.min(self.recovery_point));
             if let Some(new) = new.as_ref().filter(|_| !is_final && base > log_start) {
-                // With this snapshot, a follower that truncates this segment need not replay the earlier segments.
+                // Write a producer snapshot, so that a follower that truncates this segment need not replay the earlier segments.
                 new.write_snapshot(base, &replay.producers)?;
             }
             let (segment, end) = read_segment(&path, (base, next), &mut replay, each)?;

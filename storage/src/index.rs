@@ -84,7 +84,7 @@ fn relative(base: Offset, offset: Offset) -> Result<u32, IndexError> {
         .ok_or(IndexError::OutOfRange { base, offset })
 }
 
-/// The number of leading entries for which `is_before` holds, given that it holds for a prefix.
+/// Binary search: returns the first index in `0..len` for which `is_before` is false, or `len`. It must be false for all later indexes too.
 pub(crate) fn partition_point(len: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, len);
     while low < high {

@@ -152,7 +152,8 @@ pub struct ProducerStates {
     /// The first offsets of the open transactions.
     open: BTreeSet<(Offset, ProducerId)>,
     end: Offset,
-    /// Another cluster wrote the batches below this offset, so they are never recalled.
+    /// The offset at which this cluster's own batches begin. Earlier batches were mirrored from another cluster, so they are never searched
+    /// for the original of a retry.
     own_from: Offset,
 }
 
@@ -186,7 +187,8 @@ impl ProducerStates {
         })
     }
 
-    /// Like [`Self::decode`], but streams a file of `size` bytes. `received` bounds the times at which its producers count as last seen.
+    /// Like [`Self::decode`], but streams a file of `size` bytes. Each producer counts as last seen at its last timestamp, clamped to the
+    /// time range `received`.
     pub(crate) fn read(
         (snapshot, size): (impl Read, u64),
         end: Offset,
@@ -246,7 +248,8 @@ impl ProducerStates {
         }
     }
 
-    /// Sets when the broker received the batches that are applied next. Before the first call, their own timestamps are used.
+    /// Sets the time at which the broker received the batches that are applied next. Their producers' expiry counts from that time. Until
+    /// this is first called, expiry counts from the batches' own timestamps.
     pub(crate) fn set_received(&mut self, received: Received) {
         self.entries.received = received;
     }
@@ -281,8 +284,8 @@ impl ProducerStates {
         Ok(Verdict::New)
     }
 
-    /// Reads back from the log the recent batches of a producer that its snapshot left out. This happens at most once for each producer.
-    /// `search` must return the batch headers in an offset range, newest first.
+    /// Reads a producer's recent batches back from the log, so that retries of them are recognised. This is needed at most once for each
+    /// producer, because a snapshot keeps only the last batch. `search` must return the batch headers in an offset range, newest first.
     pub(crate) fn recall<I: Iterator<Item = BatchHeader>>(
         &mut self,
         staged: &mut StagedProducers,
@@ -362,8 +365,8 @@ impl ProducerStates {
         self.entries.idle_since()
     }
 
-    /// Forgets the batches below `offset` for all producer ids below `id`. Another cluster wrote those batches, so a producer of this
-    /// cluster may have the same id.
+    /// Forgets the batches that were mirrored from another cluster, because a producer of this cluster may get the same producer id. Those
+    /// are the batches below `offset` whose producer id is below `id`.
     pub(crate) fn forget_foreign(&mut self, offset: Offset, id: i64) {
         self.own_from = offset;
         self.entries.retain_below(id, |entry| {

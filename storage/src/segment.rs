@@ -73,7 +73,7 @@ impl FileKind {
         }
     }
 
-    /// The name of a segment's file: the base offset in 20 digits, and the kind.
+    /// The name of a segment's file, which consists of the base offset in 20 digits and this kind's extension.
     pub(crate) fn name(self, base: Offset) -> String {
         format!("{:020}.{}", base.get(), self.extension())
     }
@@ -99,11 +99,11 @@ pub(crate) struct SegmentDir {
     /// The number of unfinished jobs that have been posted to the I/O thread for this log's files.
     pub(crate) jobs: AtomicUsize,
     pub(crate) checksums: Checksums,
-    /// How far the indexes of aborted transactions are known to be up to date.
+    /// The log's generation and end offset when its `.txnindex` files were last brought up to date.
     pub(crate) aborted_saved: Mutex<Option<aborted_files::Saved>>,
-    /// `None` for files that are only copied or inspected.
+    /// The open data directory that holds the log. It is `None` if the log's files are only copied or inspected.
     owner: Option<Owner>,
-    /// Set once the log is open, so that it can be flushed when its files are to be closed.
+    /// The log, once it is open. A segment file with unsynced writes asks it for a flush, so that the file's descriptor can be closed.
     pub(crate) log: OnceLock<Weak<LogShared>>,
 }
 
@@ -151,12 +151,13 @@ impl SegmentDir {
         self.owner.as_ref().map(|owner| owner.clock.wall())
     }
 
-    /// The limit on the directory's open files. Files that are only copied or inspected stay open until they are dropped.
+    /// The table that limits the open files of the data directory. It is `None` if the log is only copied or inspected, in which case its
+    /// files stay open until they are dropped.
     pub(crate) fn open_files(&self) -> Option<&OpenFiles> {
         self.owner.as_ref().map(|owner| &*owner.open_files)
     }
 
-    /// Sends [`LogEvent::Damaged`] from the I/O thread, because the caller may be the log's writer.
+    /// Has the I/O thread send [`LogEvent::Damaged`]. The event is not sent directly, because the caller may be the log's writer itself.
     fn report_damage(&self) {
         if let Some(Owner { directory, key, .. }) = &self.owner
             && let Some(directory) = directory.upgrade()
@@ -178,21 +179,22 @@ impl SegmentDir {
 pub(crate) struct Segment {
     base: Offset,
     home: Arc<SegmentDir>,
-    /// Opened or created when first needed.
+    /// The segment's `.log` file, which is opened or created when first needed.
     file: Arc<SegmentFile>,
     /// The in-memory index of a sealed segment, which is kept until its index files have been written.
     index: ArcSwapOption<StoredIndex>,
     checked: Checked,
     /// Whether the index files with this base offset may now belong to another segment, such as a compacted copy.
     is_disowned: AtomicBool,
-    /// Set once, when the segment stops growing.
+    /// The final size of the log file in bytes. It is set when the segment is sealed.
     size: OnceLock<u64>,
     max_timestamp: OnceLock<Option<MaxTimestamp>>,
-    /// Whether the file holds a placeholder for lost records.
+    /// Whether the segment stands for records that were lost to damage. Its file then holds only a placeholder batch for their offsets.
     is_hole: bool,
-    /// Whether the file holds an `Excerpt`. Reads then skip verification, because the caller that supplied the file has verified it.
+    /// Whether the file holds an `Excerpt`, a part of a log that was stored elsewhere. Reads then skip verification, because the caller
+    /// that supplied the file has verified it.
     pub(crate) is_excerpt: bool,
-    /// Whether the segment has failed a check and must be salvaged.
+    /// Whether the segment has failed an integrity check, so that its intact batches must be salvaged into new segments.
     is_suspect: AtomicBool,
     pub(crate) trust: Trust,
 }
@@ -237,7 +239,7 @@ impl Segment {
         segment
     }
 
-    /// Like [`Segment::sealed`], for a segment that is already being salvaged, so that further damage is not reported.
+    /// Like [`Segment::sealed`], for a segment that is already known to be damaged. Reading it does not report the damage again.
     pub(crate) fn damaged(base: Offset, home: Arc<SegmentDir>, size: u64) -> Self {
         Self {
             is_suspect: AtomicBool::new(true),
@@ -245,7 +247,8 @@ impl Segment {
         }
     }
 
-    /// Like [`Segment::sealed`], but also detects whether the segment is a hole. Reads the file only if it has the size of a placeholder.
+    /// Like [`Segment::sealed`], but also detects a hole, that is, a file with only a placeholder batch for lost records. Reads the file
+    /// only if it has the size of such a batch.
     pub(crate) fn found(base: Offset, home: Arc<SegmentDir>, size: u64) -> io::Result<Self> {
         let mut segment = Self::sealed(base, home, size);
         if size == HEADER_SIZE as u64 {
@@ -266,7 +269,7 @@ impl Segment {
         self.is_suspect.load(Ordering::Acquire)
     }
 
-    /// Marks the segment as one that must be salvaged, and reports that once.
+    /// Marks the segment as possibly damaged, so that its intact batches are salvaged. Only the first call logs and reports that.
     pub(crate) fn suspect(&self, why: &dyn std::fmt::Display) {
         if self.home.owner.is_some() && !self.is_suspect.swap(true, Ordering::AcqRel) {
             tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a \
@@ -280,7 +283,7 @@ impl Segment {
         self.checked.is_bad.load(Ordering::Acquire)
     }
 
-    /// Stops using the index files, and asks once for them to be rebuilt.
+    /// Stops using the index files. Also requests their rebuild, unless that was already requested or the segment itself awaits repair.
     pub(crate) fn reject_index(&self, kind: FileKind, why: &io::Error) {
         if !self.checked.is_bad.swap(true, Ordering::AcqRel)
             && self.home.owner.is_some()
@@ -334,24 +337,25 @@ impl Segment {
         Ok(&*self.file)
     }
 
-    /// The descriptor of the log file, and whether the file may have been created just now. Only the writer of a growing segment
-    /// calls this, and it holds the descriptor until it has called [`Segment::mark_unsynced`].
+    /// Returns the descriptor of the log file, and whether this call may have created the file. Only the log's writer calls this, on a
+    /// segment that is not sealed. It must keep the descriptor until it has called [`Segment::mark_unsynced`].
     pub(crate) fn file_or_create(&self) -> io::Result<(Arc<dyn File>, bool)> {
         self.file.hold_for_write()
     }
 
-    /// Returns the file through which a `FileRange` of `len` bytes reads. The range's bytes never change while it exists (S5).
+    /// Returns the file handle for a `FileRange` of `len` bytes. The range's bytes never change while it exists (S5).
     pub(crate) fn file_for_range(&self, len: u64) -> io::Result<Arc<dyn File>> {
         self.file.for_range(len)
     }
 
-    /// Returns a handle to the log file for later use. The handle keeps a descriptor open only once the file may be renamed or removed.
+    /// Returns a handle to the log file for later use. The handle normally lets the descriptor be closed. It keeps the descriptor open only
+    /// after the file has been prepared for a rename or removal.
     pub(crate) fn file_handle(&self) -> Arc<SegmentFile> {
         Arc::clone(&self.file)
     }
 
-    /// Whether the error means that the closed log file can never be opened again. If the log still needs the file, the segment
-    /// becomes suspect.
+    /// Whether `error` means that the log file is closed and can never be reopened. If the file is missing although the log still needs it,
+    /// this also marks the segment as suspect.
     pub(crate) fn is_gone(&self, error: &io::Error) -> bool {
         let is_missing = error.kind() == io::ErrorKind::NotFound;
         if is_missing {
@@ -360,15 +364,15 @@ impl Segment {
         is_missing || (error.kind() == io::ErrorKind::WouldBlock && self.opened_file().is_none())
     }
 
-    /// The descriptor of the log file, if it is open. It always is while there are unsynced writes.
+    /// The descriptor of the log file, or `None` if the file is closed. A file with unsynced writes is always open.
     pub(crate) fn opened_file(&self) -> Option<Arc<dyn File>> {
         self.file.if_open()
     }
 
-    /// Prepares for the log file to be renamed or removed, by opening it for any ranges that still refer to it. Returns the file, so that
-    /// the caller can call [`SegmentFile::prepare_for_unlink`] again later.
+    /// Prepares for the log file to be renamed or removed, by opening it if a `FileRange` still refers to it. Returns the file, so that the
+    /// caller can call [`SegmentFile::prepare_for_unlink`] again later.
     pub(crate) fn prepare_for_unlink(&self, name: PathState) -> Weak<SegmentFile> {
-        // If the file cannot be opened, reads of its ranges may fail later. They never return the bytes of another file.
+        // Ignore a failure to open the file. Reading a `FileRange` of it may then fail, but never returns the bytes of another file.
         let _ = Arc::clone(&self.file).prepare_for_unlink(name);
         Arc::downgrade(&self.file)
     }
@@ -437,7 +441,7 @@ impl Segment {
     }
 }
 
-/// Writes both index files of a sealed segment, each through a temporary file. On the I/O thread only.
+/// Writes the offset index and the time index of a segment, each through a temporary file. Blocks until both files are synced.
 ///
 /// The caller must sync the directory.
 pub(crate) fn write_index_files(
@@ -465,7 +469,7 @@ pub(crate) fn write_file(
     bytes: &[u8],
 ) -> Result<(), Fault> {
     match kind {
-        // These formats have checksums of their own.
+        // These formats have checksums of their own, so they need no entry in the `checksums` file.
         FileKind::Log | FileKind::ProducerSnapshot => {
             replace_file(&*home.fs, &home.path(base, kind), bytes)
         }

@@ -62,7 +62,7 @@ impl WallMillis {
         Self(millis)
     }
 
-    /// Milliseconds since the epoch, or -1.
+    /// Milliseconds since the Unix epoch. The value -1 means "no timestamp".
     pub const fn as_millis(self) -> i64 {
         self.0
     }

@@ -34,7 +34,7 @@ pub enum RecordChecks {
     /// Check every record, and decompress the batch if necessary.
     #[default]
     Full,
-    /// Check every record of an uncompressed batch, but only the header of a compressed batch.
+    /// Check every record of an uncompressed batch. Of a compressed batch, check only the header, unless another rule needs the records.
     ByCodec,
     /// Check only the header, unless another rule needs the records, as on a compacted topic.
     Header,
@@ -311,8 +311,9 @@ fn check_producer(header: &BatchHeader, attributes: Attributes) -> Result<(), Va
     }
 }
 
-/// Whether the records must be read. Compacted topics and recompression need them regardless of `validate.records`. So does a maximum
-/// timestamp below the base timestamp, because some clients leave the maximum unset and it must be computed.
+/// Whether validation must read the batch's records. Regardless of `validate.records`, it must do so on a compacted topic and for
+/// recompression. It must also do so under `CreateTime` if the maximum timestamp is below the base timestamp, because some clients leave
+/// the maximum unset.
 fn needs_records(
     header: &BatchHeader,
     policy: &Policy,

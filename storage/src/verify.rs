@@ -30,7 +30,7 @@ use crate::{meta_properties, partition_metadata};
 pub struct Finding {
     /// The file or directory.
     pub path: PathBuf,
-    /// The offsets whose records are lost in this copy. `None` if the file can be rebuilt.
+    /// The offsets whose records this replica has lost, or `None` if no records are known to be lost.
     pub lost: Option<Range<Offset>>,
     /// A description of the problem, phrased so that it can follow the path.
     pub problem: String,
@@ -296,7 +296,8 @@ impl Checker<'_> {
         if bases.first().is_none_or(|first| *first > log_start) {
             bases.insert(0, log_start);
         }
-        // Without the journal, only the sealed segments are known to have been complete.
+        // Without a journal entry, use the last segment's base offset as the recovery point. Only the sealed segments are known to have
+        // been complete.
         let recovery_point = state
             .map(|state| state.recovery_point)
             .or_else(|| bases.last().copied())
@@ -360,7 +361,8 @@ fn segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> {
         .collect())
 }
 
-/// A view of a closed log, in which every segment counts as sealed. `None` if the files do not begin where the journal says.
+/// Builds a view of a closed log from its files, treating every segment as sealed. Returns `None` if the files cannot be read, or if the
+/// first segment begins above the log start offset in `state`.
 pub(crate) fn stored_view(fs: &Arc<dyn Fs>, dir: PathBuf, state: &LogState) -> Option<LogView> {
     let home = Arc::new(SegmentDir::new(Arc::clone(fs), dir));
     let mut segments = Vec::new();

@@ -52,9 +52,10 @@ pub struct LogView {
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) active: Active,
     pub(crate) transactions: VisibleTransactions,
-    /// Increases with every truncation. A flush from an earlier generation does not cover records that were appended after the truncation.
+    /// A counter that increases with every truncation. It detects outdated work: for example, a flush that began before a truncation does
+    /// not cover records that were appended after it.
     pub(crate) generation: u64,
-    /// The number of writes that had been started when this view was published.
+    /// The number of writes that had been started when this view was published. A higher count in the log means that the view is outdated.
     pub(crate) writes: u64,
 }
 
@@ -167,12 +168,13 @@ impl FileRange {
         self.is_checked
     }
 
-    /// Whether the range was located without reading the file, such as when it begins at the latest append.
+    /// Whether the range's start was found without reading the file, such as when it begins at the latest append.
     pub fn is_at_tail(&self) -> bool {
         self.is_at_tail
     }
 
-    /// Makes later reads of this range's segment verify their bytes, because the bytes may have come from the disk again.
+    /// Makes later reads of this range's segment verify their bytes. Call it if the bytes may have been reloaded from the disk since they
+    /// were last verified.
     pub fn distrust(&self) {
         if let Some(segment) = &self.segment {
             segment.trust.revoke();
@@ -397,7 +399,8 @@ impl LogView {
         (0..self.segments.len()).map(|at| self.size_of(at)).sum()
     }
 
-    /// Bytes from the batch that holds `offset` to the end of the log. It reads the disk only if `offset` is inside a segment.
+    /// The number of bytes from the batch that holds `offset` to the end of the log. It reads the disk only if `offset` is in the middle of
+    /// a segment.
     pub fn size_from(&self, offset: Offset) -> u64 {
         let sizes = self.segments.iter().enumerate().map(|(at, segment)| {
             if segment.base() >= offset {
@@ -496,7 +499,8 @@ impl LogView {
         self.find(offset, limits, true)
     }
 
-    /// Like [`LogView::read`], but reads only batch headers. The caller must use `read` if [`FileRange::is_checked`] is false.
+    /// Like [`LogView::read`], but reads only batch headers and verifies nothing. If [`FileRange::is_checked`] is false for the result, the
+    /// caller must call `read` before it serves the bytes.
     ///
     /// # Errors
     /// As [`LogView::read`].
@@ -553,7 +557,7 @@ impl LogView {
                 is_at_tail: true,
             });
         }
-        // Even after compaction a segment's last batch ends where the next segment begins.
+        // If no batch reaches `offset`, the segment is corrupt. Even after compaction, its last batch ends where the next segment begins.
         let found = segment.first_batch_reaching(offset)?;
         let (position, header) = found.ok_or(ScanError::Corrupt {
             position: segment.size,
@@ -574,12 +578,12 @@ impl LogView {
         }
     }
 
-    /// The first record at or above the log start whose timestamp is at or above `timestamp`.
+    /// Finds the first record whose timestamp is at least `timestamp`. Ignores records below the log start offset.
     ///
     /// `work_max` limits the decompression work for each batch, in the unit of [`crate::validate::check`].
     ///
     /// # Errors
-    /// [`ReadError::Longer`], a damaged segment, or a batch that does not decompress.
+    /// [`ReadError::Longer`], lost records, a damaged segment, or a batch that cannot be decoded.
     pub fn offset_for_timestamp(
         &self,
         timestamp: WallMillis,
@@ -613,7 +617,7 @@ impl LogView {
         for segment in (self.segment_at(offset)..).map_while(|at| self.visible(at)) {
             let fault = |source| segment.fault(source);
             while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
-                // Compaction leaves empty batches.
+                // Skip the empty batches that compaction leaves.
                 if header.record_count() > 0 {
                     return Ok(interpolate(&header, offset));
                 }
@@ -667,7 +671,8 @@ impl LogView {
     /// As [`LogView::offset_for_timestamp`].
     pub fn max_timestamp(&self, work_max: usize) -> Result<Option<TimestampHit>, ReadError> {
         let mut best: Option<(usize, WallMillis)> = None;
-        // The first segment comes last, so that it is scanned only if it can hold the result.
+        // Go from the newest segment to the oldest. Only the oldest may need a scan, and in this order it is scanned only if it can hold
+        // the result.
         for at in (self.segment_at(self.log_start)..self.segments.len()).rev() {
             self.refuse_hole(at)?;
             let beats_best = |timestamp| best.is_none_or(|(_, best)| best <= timestamp);
@@ -682,7 +687,8 @@ impl LogView {
         best.map_or(Ok(None), |(at, max)| self.search_segment(at, max, work_max))
     }
 
-    /// The highest timestamp among a segment's records from the log start on. Scans the segment only if its own maximum was deleted.
+    /// The highest timestamp in segment number `at`, ignoring records below the log start offset. Scans the whole segment only if the
+    /// record with its maximum timestamp is one of those.
     fn max_readable_timestamp(
         &self,
         at: usize,
@@ -760,7 +766,7 @@ impl LogView {
         Ok(None)
     }
 
-    /// The batch's first record from the log start on whose timestamp `is_wanted` accepts.
+    /// Finds the first record in the batch for whose timestamp `is_wanted` returns true. Ignores records below the log start offset.
     fn search_batch(
         &self,
         batch: &BatchView<'_>,
@@ -820,7 +826,8 @@ fn interpolate(header: &BatchHeader, offset: Offset) -> Option<WallMillis> {
     ))
 }
 
-/// The range of whole batches from position `start` on that fit `limits`. `upper_bound` is given only if it lies within this segment.
+/// Returns the whole batches that fit `limits`, beginning at the byte position `start`. The caller passes the offset `upper_bound` only if
+/// it lies within this segment.
 fn range_from(
     visible: VisibleSegment<'_>,
     start: u64,

@@ -56,7 +56,7 @@ pub struct ProducerStamp {
     pub base_sequence: Option<Sequence>,
 }
 
-/// The end of a transaction in one partition: the only record of a control batch.
+/// A commit or abort marker, which ends a transaction in one partition. It is the only record of its control batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
     /// True for a commit, false for an abort.
@@ -286,7 +286,7 @@ impl BatchBuilder {
         assemble(self.header, &self.body, codec, &self.levels)
     }
 
-    /// The batch's bytes as a leader writes them under `LogAppendTime`.
+    /// Encodes the batch as a leader stores it in a topic with `LogAppendTime`, so that `append_time` applies to all records.
     ///
     /// # Errors
     /// As [`Self::build`].
@@ -330,7 +330,7 @@ pub(crate) fn seal(
     Ok(out)
 }
 
-/// Returns `None` if a length does not fit an `i32`. `out` may then hold a part of the record.
+/// Encodes one record and appends it to `out`. Returns `None` if a length does not fit an `i32`. `out` may then hold a part of the record.
 fn write_record(
     out: &mut Vec<u8>,
     record: &NewRecord<'_>,

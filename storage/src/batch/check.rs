@@ -63,7 +63,7 @@ pub struct LogOrder {
 }
 
 impl LogOrder {
-    /// A log that ends at `next_offset` and whose last batch has `last_epoch`.
+    /// Starts checking after the existing batches of a log, which end at `next_offset` and have `last_epoch` as their last leader epoch.
     pub const fn new(next_offset: Offset, last_epoch: Option<LeaderEpoch>) -> Self {
         Self {
             next_offset,
@@ -71,7 +71,7 @@ impl LogOrder {
         }
     }
 
-    /// The end of the log that has been checked so far.
+    /// The offset after the last batch that has passed the check.
     pub const fn next_offset(&self) -> Offset {
         self.next_offset
     }

@@ -14,7 +14,7 @@ use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use super::snappy;
 use super::unpack::Decompressor;
 
-/// The codec of a records section.
+/// The codec with which the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Compression {
     /// No compression.
@@ -59,7 +59,7 @@ impl Default for CompressionLevels {
     }
 }
 
-/// Why a section could not be compressed.
+/// Why the records of a batch could not be compressed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot compress with {codec:?}")]
 pub struct CompressError {
@@ -69,7 +69,7 @@ pub struct CompressError {
     pub source: io::Error,
 }
 
-/// Why a section could not be decompressed.
+/// Why the records of a batch could not be decompressed.
 #[derive(Debug, thiserror::Error)]
 pub enum DecompressError {
     /// The decompressed data exceeds the caller's limit.

@@ -12,15 +12,16 @@ use crate::ids::{LeaderEpoch, Offset};
 /// The most offsets that one batch, or one segment, can cover.
 pub(crate) const SPAN_MAX: u64 = i32::MAX as u64;
 
-/// A filler for `offsets`, which must not be empty or longer than [`SPAN_MAX`].
+/// Encodes a filler, which is a valid batch that covers `offsets` but has no records. The range must not be empty or longer than
+/// [`SPAN_MAX`].
 pub(crate) fn filler(offsets: &Range<Offset>, epoch: Option<LeaderEpoch>) -> [u8; HEADER_SIZE] {
     encode(offsets, epoch, |crc| crc)
 }
 
-/// If `batch` is a filler that spans `end`, returns a filler for its offsets from `end` on.
+/// If `batch` is a filler (a batch without records) and the offset `end` splits its range, returns a filler for the part from `end` on.
 ///
-/// A repaired log may have one filler for a range of which another copy of the log still has the first records. That copy ends at `end`,
-/// inside the filler, so it can only append the remainder.
+/// A repaired replica may have replaced lost records with one filler, while another replica still has the first of those records. The other
+/// replica's log then ends at `end`, in the middle of the filler, so it can append only the remainder.
 pub(crate) fn rest_of_filler(batch: &BatchView<'_>, end: Offset) -> Option<[u8; HEADER_SIZE]> {
     let header = batch.header();
     let does_straddle = header.base_offset() < end && end <= header.last_offset();
@@ -28,7 +29,7 @@ pub(crate) fn rest_of_filler(batch: &BatchView<'_>, end: Offset) -> Option<[u8; 
         .then(|| filler(&(end..header.next_offset()), header.leader_epoch()))
 }
 
-/// A placeholder for `offsets`, with the same limits as [`filler`].
+/// Encodes a placeholder, which marks the records at `offsets` as lost. It is a [`filler`] with an inverted CRC, and has the same limits.
 pub(crate) fn placeholder(
     offsets: &Range<Offset>,
     epoch: Option<LeaderEpoch>,
@@ -60,7 +61,7 @@ fn encode(
         base_sequence: -1,
         record_count: 0,
     };
-    // Only a size that does not fit the length field fails to encode.
+    // The fallback is never used, because encoding fails only for a size that does not fit the length field.
     let bytes = |header: &BatchHeader| header.encode().unwrap_or([0; HEADER_SIZE]);
     header.crc = stored(crc_of(&bytes(&header)));
     bytes(&header)

@@ -40,7 +40,7 @@ pub(crate) fn retained(
             body.extend_from_slice(raw.bytes);
         }
     }
-    // An unknown codec would already have caused an error when the records were read.
+    // The default is never used, because an unknown codec would already have caused an error when the records were read.
     let codec = header.attributes.compression().unwrap_or_default();
     assemble(out, &body, codec, &CompressionLevels::default())
 }

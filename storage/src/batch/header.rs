@@ -15,7 +15,7 @@ pub const LENGTH_PREFIX_SIZE: usize = 12;
 pub const HEADER_SIZE: usize = 61;
 
 pub(super) const MAGIC: i8 = 2;
-/// The CRC covers the batch from here to its end.
+/// The byte position in a batch at which the CRC's input begins. The input extends to the end of the batch.
 pub(crate) const CRC_START: usize = 21;
 /// All message formats have their magic byte at the same position, so the first 17 bytes identify the format.
 const MAGIC_END: usize = 17;
@@ -306,12 +306,12 @@ impl BatchHeader {
         WallMillis::from_millis(self.base_timestamp)
     }
 
-    /// The highest timestamp of the records, or the append time.
+    /// The highest timestamp of the records. With `LogAppendTime`, this is the time at which the leader appended the batch.
     pub const fn max_timestamp(&self) -> WallMillis {
         WallMillis::from_millis(self.max_timestamp)
     }
 
-    /// The producer; `None` if it is not idempotent.
+    /// The producer id, or `None` if the producer is not idempotent.
     pub const fn producer_id(&self) -> Option<ProducerId> {
         ProducerId::from_wire(self.producer_id)
     }

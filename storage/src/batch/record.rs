@@ -13,7 +13,7 @@ use crate::cursor::Cursor;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// Why a records section could not be opened.
+/// Why the records of a batch could not be decompressed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
     /// The attributes name a codec that does not exist.
@@ -76,8 +76,8 @@ pub enum RecordError {
 }
 
 impl BatchView<'_> {
-    /// Opens the records section: borrowed if it is not compressed, else decompressed into at most
-    /// `size_max` bytes.
+    /// Returns the batch's records, decompressed if necessary. Their uncompressed size must not exceed `size_max` bytes. Records that are
+    /// not compressed are borrowed.
     ///
     /// # Errors
     /// See [`RecordsError`]. Retrying does not help.
@@ -99,7 +99,7 @@ pub struct RecordSet<'a> {
 }
 
 impl RecordSet<'_> {
-    /// The section's bytes.
+    /// The encoded records, without compression.
     pub fn body(&self) -> &[u8] {
         &self.body
     }
@@ -130,7 +130,7 @@ impl<'a> IntoIterator for &'a RecordSet<'_> {
     }
 }
 
-/// One record, borrowed from its section.
+/// One decoded record. Its key, value and headers are borrowed from the batch's uncompressed bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     /// The record's offset in the partition, which is the batch's base offset plus `offset_delta`.
@@ -342,7 +342,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The outer `None` is an error, the inner one is null (length -1).
+/// Reads a length-prefixed byte string. Returns `Some(None)` for null (length -1), and `None` if the input is malformed.
 #[expect(
     clippy::option_option,
     reason = "null is a value of the format, the end is not"

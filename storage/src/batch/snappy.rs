@@ -16,7 +16,7 @@ const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 const CHUNK_INPUT_SIZE: usize = 32 * 1024;
 /// An upper bound on the compression ratio of a valid block. A snappy element of three bytes copies at most 64 bytes.
 const EXPANSION_MAX: usize = 64;
-/// How many bytes of a long block's output are kept for back-references.
+/// How many bytes of recent output the incremental decoder (`LongBlock`) keeps for back-references.
 const WINDOW: usize = 1 << 20;
 /// The maximum length of one copy element.
 const COPY_MAX: usize = 64;

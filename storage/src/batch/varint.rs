@@ -2,14 +2,14 @@
 
 use crate::cursor::Cursor;
 
-/// Reads up to five bytes; `None` if they end early or hold more than 32 bits.
+/// Reads a varint of up to five bytes. Returns `None` if it is truncated or holds more than 32 bits.
 #[inline]
 pub(super) fn read_i32(c: &mut Cursor<'_>) -> Option<i32> {
     let raw = u32::try_from(read_u64(c, 5)?).ok()?;
     Some((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
 }
 
-/// Reads up to ten bytes; `None` if they end early or hold more than 64 bits.
+/// Reads a varint of up to ten bytes. Returns `None` if it is truncated or holds more than 64 bits.
 #[inline]
 pub(super) fn read_i64(c: &mut Cursor<'_>) -> Option<i64> {
     let raw = read_u64(c, 10)?;
@@ -39,7 +39,7 @@ pub(super) const fn size_i64(value: i64) -> usize {
 
 #[inline]
 fn read_u64(c: &mut Cursor<'_>, bytes_max: u32) -> Option<u64> {
-    // Nearly all of a record's numbers take one byte.
+    // Return early for a one-byte varint, because nearly all varints in a record have that size.
     let [first] = c.array()?;
     let mut value = u64::from(first & 0x7f);
     if first < 0x80 {

@@ -108,7 +108,7 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Walks `buffer` from its start.
+    /// Creates an iterator that begins at the first byte of `buffer`.
     pub const fn new(buffer: &'a [u8]) -> Self {
         Self {
             buffer,

@@ -100,7 +100,7 @@ thread_local! {
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The uncompressed bytes of a section, in order.
+/// A stream of the uncompressed bytes of a batch's records.
 trait Section {
     /// Returns at least `count` upcoming bytes without consuming them, or fewer at the end of the section. `count` must be small.
     fn next(&mut self, count: usize) -> Result<&[u8], WalkError>;

@@ -17,13 +17,13 @@ pub(super) struct Contents {
     pub(super) extent: Extent,
 }
 
-/// The valid part of a file.
+/// The size of the valid part of a `checksums` file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extent {
     pub(super) bytes: u64,
     /// The number of lines that set or remove an entry.
     pub(super) lines: usize,
-    /// Whether anything follows the table, valid or not.
+    /// Whether any bytes, even invalid ones, have been appended after the file's initial table of entries.
     pub(super) has_additions: bool,
 }
 
@@ -101,7 +101,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Contents> {
     Some(Contents { entries, extent })
 }
 
-/// The table at the front of a file, and its size.
+/// Decodes the table of entries at the start of a file. Returns the entries and the table's size in bytes, or `None` if it is damaged.
 fn decode_table(bytes: &[u8]) -> Option<(Entries, usize)> {
     let mut entries = Entries::new();
     let mut size = VERSION_LINE.len();

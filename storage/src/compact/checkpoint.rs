@@ -40,8 +40,8 @@ struct Known {
 }
 
 impl CleanedOffsets {
-    /// Loads the offsets of `logs` from the file. The next write removes all other lines, because a new log with the same name would
-    /// otherwise inherit a stale offset.
+    /// Loads the first dirty offsets of `logs` from the checkpoint file. The next write removes the lines of all other logs, because a new
+    /// log with the same name would otherwise inherit a stale offset.
     pub(crate) fn load(
         &self,
         directory: &Directory,
@@ -67,7 +67,7 @@ impl CleanedOffsets {
         self.lock().offsets.get(&key).copied()
     }
 
-    /// Records where a round ended, unless `is_valid` returns false. Returns whether the offset was recorded.
+    /// Sets the log's first dirty offset to `end` after a compaction round, unless `is_valid` returns false. Returns whether it was set.
     ///
     /// `is_valid` runs under the lock. A truncation publishes its new view before it calls `lower`, so either `is_valid` sees the
     /// truncation or `lower` corrects the offset afterwards.
@@ -80,7 +80,7 @@ impl CleanedOffsets {
         is_set
     }
 
-    /// Limits the log's offset to `end`, after the log was truncated there.
+    /// Lowers the log's first dirty offset to `end` if it is higher. Call it after the log was truncated at `end`.
     pub(crate) fn lower(&self, key: LogKey, end: Offset) {
         let mut known = self.lock();
         let Known {
@@ -93,7 +93,7 @@ impl CleanedOffsets {
         }
     }
 
-    /// Drops the offset of a log that is being removed. A later log with the same key is cleaned from its start.
+    /// Drops the first dirty offset of a log that is being removed. A later log with the same key is cleaned from its start.
     pub(crate) fn forget(&self, key: LogKey) {
         let mut known = self.lock();
         known.is_unwritten |= known.offsets.remove(&key).is_some();

@@ -33,7 +33,7 @@ use crate::time::MonoMillis;
 pub struct CleanerConfig {
     /// `log.cleaner.threads`.
     pub threads: usize,
-    /// `log.cleaner.dedupe.buffer.size`: bytes for the maps of all threads.
+    /// `log.cleaner.dedupe.buffer.size`: the memory for offset maps in bytes, divided among all threads.
     pub map_bytes: u64,
     /// `log.cleaner.io.buffer.load.factor`, in percent.
     pub map_load_percent: u32,
@@ -128,7 +128,8 @@ impl LogCleaner {
         self.shared.lock().is_stopping = true;
         self.shared.stopped.notify_all();
         for thread in self.threads.drain(..) {
-            // A panic has already been reported. The thread's files are in a state that a crash could also leave.
+            // Ignore a panic of the thread, because it has already been reported. Its files need no cleanup here, because a crash could
+            // leave them in the same state.
             let _ = thread.join();
         }
     }
@@ -152,7 +153,7 @@ impl Shared {
                 self.lock().busy.remove(&(chosen.dir, chosen.log.key()));
                 is_done
             });
-            // Also back off after a failed round, such as when the disk was full or the log changed.
+            // Back off if no log was due, and also after a failed round, such as when the disk was full or the log changed.
             let pause = if is_done {
                 Duration::ZERO
             } else {
@@ -208,7 +209,7 @@ impl Shared {
             }
         }
         self.counters.note_logs(max_dirty_ppm, uncleanable);
-        // Another thread may have claimed the log in the meantime.
+        // Mark the log as busy. Return `None` if another thread has started to clean it in the meantime.
         best.filter(|best| self.lock().busy.insert((best.dir, best.log.key())))
     }
 
@@ -232,7 +233,7 @@ impl Shared {
         let result = chosen.log.clean(&tools, &mut &*self);
         let took = self.clock.mono().since(since);
         match &result {
-            // The round copied nothing. It only found that the clean part has no tombstones or markers.
+            // Do not count or log a round that copied nothing. It only found that the clean part has no tombstones or markers.
             Ok(report) if report.segments_before == 0 => {}
             Ok(report) => {
                 self.counters.count_round(report.records_dropped, took);

@@ -36,12 +36,14 @@ impl CompactedLog {
         self.0.view.load().segments.len() > 1
     }
 
-    /// Whether the log may hold a removable tombstone or marker. Only then does the cleaning progress of other replicas matter.
+    /// Whether the log may hold a tombstone or transaction marker that compaction could remove. Only then does this replica need to know
+    /// how far the other replicas have been compacted.
     pub fn may_remove_deletes(&self) -> bool {
         self.has_sealed_segments() && self.0.mailbox.deletes() != Deletes::Finished
     }
 
-    /// Lets rounds drop tombstones and markers below `offset`, which every other replica has cleaned past.
+    /// Allows compaction to remove expired tombstones and transaction markers below `offset`. Every other replica must have been compacted
+    /// up to that offset.
     pub fn allow_deletes_below(&self, offset: Offset) {
         self.0.mailbox.set_deletable_end(offset);
     }
@@ -82,7 +84,7 @@ impl CompactedLog {
         Ok(range.dirtiness)
     }
 
-    /// Updates the holdups that explain why compaction of this log is delayed.
+    /// Records or clears the reasons (*holdups*) for which compaction of this log is delayed.
     fn note_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
         let log = &*self.0;
         let now = log.directory.clock.expiry();
@@ -112,13 +114,13 @@ impl CompactedLog {
         }
     }
 
-    /// Whether a round is due.
+    /// Whether the log needs a compaction round now, either for its dirty part or to remove expired tombstones and markers.
     pub fn is_due(&self, dirtiness: &Dirtiness) -> bool {
         let config = self.0.config();
         dirtiness.is_due(config.compaction.dirty_ppm_min) || self.has_due_deletes(dirtiness)
     }
 
-    /// Whether the clean part needs a round for its tombstones and markers.
+    /// Whether the already compacted part of the log needs a round, because it may hold expired tombstones or transaction markers.
     pub(super) fn has_due_deletes(&self, dirtiness: &Dirtiness) -> bool {
         let LogShared {
             mailbox,
@@ -126,7 +128,8 @@ impl CompactedLog {
             key,
             ..
         } = &*self.0;
-        // After a restart, the high watermark may be below the end of the clean part for a while.
+        // The round must wait until the whole compacted part is committed. After a restart, the high watermark may be below the end of that
+        // part for a while.
         let is_stable = || directory.cleaned.get(*key) <= Some(self.0.stable_end());
         dirtiness.clean_bytes > 0
             && mailbox
@@ -217,7 +220,7 @@ impl CompactedLog {
     }
 
     fn note_failure(&self, error: Option<&CleanError>) {
-        // An uncleanable log and a log with a hole are each reported separately.
+        // Do not record the failure if the log is uncleanable or has lost records (a hole), because those problems have their own reports.
         let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
         let Some(error) = error.filter(|_| !is_reported) else {
             return self.0.set_holdup(Kind::Failures, None);
@@ -240,8 +243,8 @@ impl CompactedLog {
         });
     }
 
-    /// Handles an error of the cleaner. Returns `Aborted` instead if the log was closed or the segment was removed. Otherwise, depending on
-    /// the error, marks the segment as suspect, marks the log as uncleanable, or reports the fault to the directory.
+    /// Acts on an error of the cleaner, and returns it. Depending on the error, this marks the segment as possibly damaged, marks the log
+    /// as uncleanable, or reports the fault to the directory. If the log was closed or the segment was removed, it only returns `Aborted`.
     fn handle_error(&self, error: CleanError) -> CleanError {
         // Removing a log or a segment renames its files, so a missing file is expected in these cases.
         if self.0.is_closed() || self.is_about_removed_segment(&error) {
@@ -255,7 +258,7 @@ impl CompactedLog {
                 .for_each(|segment| segment.mark_suspect_if_damaged(source));
         }
         if error.is_about_the_log() {
-            // An error without an offset applies to every segment.
+            // Mark the log as uncleanable. An error without an offset applies to every segment, so it is recorded at the log end offset.
             let log_end = self.0.view.load().log_end;
             self.0
                 .mailbox

@@ -29,7 +29,7 @@ pub(super) struct RoundProgress {
     /// The leader epoch of the last batch that was read.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
-    /// The earliest-expiring batch so far that lets a later round remove a tombstone or a marker.
+    /// Among the batches read so far, the one with the earliest time at which a later round can remove a tombstone or a marker.
     pub(super) first_expiring: Option<Expiring>,
 }
 
@@ -57,7 +57,8 @@ impl Group<'_> {
     }
 }
 
-/// A copy in progress. For a group of one segment, the file is created only when the copy first differs from the original.
+/// A compacted segment that is being written. If it replaces a single segment, its file is created only when a batch first differs from the
+/// original.
 struct Copy {
     base: Offset,
     file: Option<Arc<dyn File>>,
@@ -72,8 +73,8 @@ struct Copy {
     end: Offset,
 }
 
-/// Copies the group. Returns `None` if the group is a single segment that needs no change. The copy's contents are synced, but its
-/// directory entry is not.
+/// Writes a compacted copy of the group's segments. Returns `None` if the group is a single segment that needs no change. The copy's
+/// contents are synced, but its directory entry is not.
 pub(super) fn copy(
     log: &LogShared,
     config: &LogConfig,
@@ -110,7 +111,7 @@ pub(super) fn copy(
             let header = *batch.header();
             let is_first_of_epoch = header.leader_epoch() != place.epoch;
             place.epoch = header.leader_epoch();
-            // A segment's last batch ends where the next segment begins.
+            // The group's last batch is the one that ends at the base offset of the next segment.
             let is_last = is_last_member && header.next_offset() >= member.end;
             let is_needed = is_first_of_epoch || is_last;
             let judged = rules.judge(&batch, &mut place.transactions, is_needed);
@@ -166,7 +167,8 @@ impl Copy {
         let file = file.map_err(CleanError::of_call)?;
         file.set_len(0).map_err(CleanError::of_call)?;
         self.file = Some(file);
-        // Check after opening the file, to be sure that it belongs to this log and not to a recreated topic with the same name.
+        // Check that the log is still open only after opening the file. This proves that the file belongs to this log, and not to a
+        // recreated topic with the same name.
         control.check()
     }
 
@@ -174,7 +176,7 @@ impl Copy {
     fn add(&mut self, bytes: &[u8], original: &BatchHeader) -> Result<(), CleanError> {
         let position = self.size;
         let end = position + bytes.len() as u64;
-        // Index positions have only 31 bits, and a batch may grow when it is recompressed.
+        // Fail if the copy outgrows the 31 bits of an index position. That is possible because a batch may grow when it is recompressed.
         if end > i32::MAX.unsigned_abs().into() {
             let base = self.base;
             return Err(CleanError::TooLarge { base });

@@ -8,24 +8,26 @@ use std::time::Duration;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// A round that only removes tombstones or markers waits at least `delete.retention.ms / PAUSE_DIVISOR` after the previous round. A busy
-/// log gets an ordinary round by then.
+/// A round that only removes tombstones or markers waits at least `delete.retention.ms / PAUSE_DIVISOR` after the previous round. The pause
+/// saves work on a busy log, which is likely to get an ordinary round in that time.
 const PAUSE_DIVISOR: u32 = 10;
 
-/// A batch from which a later round can remove a tombstone or a marker. The earliest one sorts first.
+/// The time (`horizon`) from which a later round can remove a tombstone or a transaction marker, and the last offset of the batch that this
+/// time comes from. The earliest time sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Expiring {
     pub(crate) horizon: WallMillis,
     pub(crate) last_offset: Offset,
 }
 
-/// The state of the tombstones and markers in the clean part of a log.
+/// When the tombstones and transaction markers in the already compacted part of a log next need a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Deletes {
     /// No round has finished since the log was opened, or since a truncation shortened its clean part.
     #[default]
     Unknown,
-    /// The last round left no tombstone or marker that a later round could remove.
+    /// The last round left no tombstone or marker that is waiting to expire. Markers that are still needed may remain, but they have no
+    /// expiry time.
     Finished,
     Waiting {
         first: Expiring,
@@ -44,7 +46,8 @@ impl Deletes {
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
-    /// Whether a round is due. R10: a batch at or above `deletable_end` may not be removed, so it does not make a round due.
+    /// Whether a round is due to remove tombstones or markers. R10: another replica may still need the batches at or above `deletable_end`,
+    /// so they do not make a round due.
     pub(crate) fn are_due(self, now: WallMillis, deletable_end: Offset) -> bool {
         match self {
             Self::Unknown => true,
@@ -55,7 +58,8 @@ impl Deletes {
         }
     }
 
-    /// Returns the earliest delete horizon if it has passed, but `deletable_end` prevents the removal of its batch.
+    /// If the earliest-expiring batch has expired but must stay, because it is not below `deletable_end`, returns the time at which it
+    /// expired.
     pub(crate) fn held_since(self, now: WallMillis, deletable_end: Offset) -> Option<WallMillis> {
         let Self::Waiting { first, .. } = self else {
             return None;
@@ -68,7 +72,7 @@ impl Deletes {
 mod tests {
     use super::*;
 
-    /// R10: an expired batch makes no round due until every replica has cleaned past it.
+    /// R10: an expired batch triggers a round only after every replica has been compacted beyond that batch.
     #[test]
     fn a_round_is_due_only_when_it_can_remove_something() {
         let at = WallMillis::from_millis;

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use crate::ids::Offset;
 
-/// A segment that is to be copied.
+/// The offsets and size of a segment that compaction will copy, possibly merged with its neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Member {
     pub(crate) base: Offset,

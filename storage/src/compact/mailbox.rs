@@ -49,14 +49,16 @@ pub(crate) enum MailboxState {
 #[derive(Debug, Default)]
 pub(crate) struct CleanerMailbox {
     turn: Mutex<MailboxState>,
-    /// The offset at which a round has met a permanent error.
+    /// The offset at which a round failed with a permanent error. The log is uncleanable for as long as it has the segment with that
+    /// offset.
     obstacle: Mutex<Option<Offset>>,
     /// The monotonic time in milliseconds at which the last round failed, or 0 if that round did not fail.
     failed_at: AtomicU64,
     /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
     deletable_end: Mutex<Option<Offset>>,
     deletes: Mutex<Deletes>,
-    /// The log end offset when the log became idle. Everything below it is cleaned, regardless of the dirty ratio.
+    /// The log end offset when the log became idle, that is, went without writes for a long time. Everything below this offset is cleaned,
+    /// regardless of the dirty ratio.
     idle_end: Mutex<Offset>,
 }
 
@@ -85,7 +87,8 @@ impl CleanerMailbox {
         is_answer.then(|| std::mem::take(&mut *turn))
     }
 
-    /// Withdraws the request, unless the writer is processing it. Returns the copy if the withdrawn request offered one.
+    /// Withdraws the cleaner's request, unless the log's writer is processing it. If it was a request to install a compacted copy, returns
+    /// that copy.
     pub(super) fn withdraw_request(&self) -> Option<Box<Cleaned>> {
         let mut turn = self.lock();
         if matches!(*turn, MailboxState::Swapping) {
@@ -108,7 +111,8 @@ impl CleanerMailbox {
         *self.lock() = answer;
     }
 
-    /// Whether a copy is visible to readers while its files are still being renamed.
+    /// Whether the log's writer has taken a request and not answered it yet. A compacted copy may then be visible to readers while its
+    /// files are still being renamed.
     pub(crate) fn is_swapping(&self) -> bool {
         matches!(*self.lock(), MailboxState::Swapping)
     }

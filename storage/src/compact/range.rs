@@ -14,9 +14,10 @@ use crate::time::WallMillis;
 pub(crate) struct SegmentFacts {
     pub(crate) end: Offset,
     pub(crate) size: u64,
-    /// The highest record timestamp in the segment. If no record has a timestamp, this is the file's modification time.
+    /// The highest record timestamp in the segment, or the file's modification time if no record has a timestamp. It is set only for dirty
+    /// segments, and only if `min.compaction.lag.ms` applies.
     pub(crate) latest: Option<WallMillis>,
-    /// The timestamp of the segment's first batch.
+    /// The maximum timestamp of the segment's first batch. It is set only for dirty segments, and only if `max.compaction.lag.ms` applies.
     pub(crate) first: Option<WallMillis>,
 }
 
@@ -25,11 +26,11 @@ pub(crate) struct SegmentFacts {
 pub(crate) struct LogFacts {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
-    /// Where the last round ended.
+    /// The first dirty offset from the cleaner's checkpoint, which is where the last round ended.
     pub(crate) checkpoint: Option<Offset>,
     /// The minimum of the high watermark, the last stable offset and the recovery point. Nothing at or above it may be cleaned.
     pub(crate) stable_end: Offset,
-    /// The log end offset when the log became idle.
+    /// The log end offset when the log became idle, that is, went without writes for a long time. Dirty segments below it are overdue.
     pub(crate) idle_end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) lag_min: Duration,
@@ -43,7 +44,8 @@ pub struct Dirtiness {
     pub clean_bytes: u64,
     /// The size of the dirty segments that the next round may clean.
     pub dirty_bytes: u64,
-    /// Whether a dirty record is older than `max.compaction.lag.ms`, or was written before the log became idle.
+    /// Whether the log must be compacted regardless of its dirty ratio. That is the case if a dirty segment's first timestamp is more than
+    /// `max.compaction.lag.ms` in the past or in the future, or if the log has since had no writes for a long time.
     pub is_overdue: bool,
 }
 
@@ -72,10 +74,10 @@ pub(crate) struct CleaningRange {
     /// The number of segments below `end`.
     pub(crate) segment_count: usize,
     pub(crate) dirtiness: Dirtiness,
-    /// The end offset of the segments that have no dirty record. `clean_count` is their number.
+    /// The end offset of the last segment that has no dirty record. `clean_count` is the number of segments below this offset.
     pub(crate) clean_end: Offset,
     clean_count: usize,
-    /// The segment at `end`, unless that is the active one.
+    /// The first sealed segment that may not be cleaned yet, which begins at `end`. It is `None` if the range includes all sealed segments.
     pub(crate) next: Option<SegmentFacts>,
 }
 

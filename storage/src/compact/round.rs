@@ -31,8 +31,9 @@ use crate::view::LogView;
 
 /// The interval at which the cleaner polls for the writer's answer.
 const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long the cleaner waits for the writer's answer, so that one log cannot block the others. A running writer drains its queue in
-/// milliseconds. A swap that takes this long either completes without the cleaner or is stuck on a hung disk.
+/// How long the cleaner waits for an answer from the log's writer, so that one log cannot block the others. A running writer drains its
+/// queue in milliseconds. If installing a compacted copy takes this long, it either completes without the cleaner or is stuck on a hung
+/// disk.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of a completed round.
@@ -42,7 +43,7 @@ pub struct CleanReport {
     pub first_dirty: Offset,
     /// How many segments the round read.
     pub segments_before: usize,
-    /// How many segments they were merged into.
+    /// How many segments remain after the round has merged those that it read.
     pub segments_after: usize,
     /// Bytes of the segments that were read.
     pub bytes_before: u64,
@@ -97,8 +98,8 @@ impl Round<'_> {
         };
         let whole = self.log.range(&view, compaction)?;
         let stable_end = shared.stable_end();
-        // A round that is due only for deletes skips the dirty part. Cleaning that part would set new delete horizons, and each of them
-        // would cause another round.
+        // If the round is needed only to remove expired tombstones or markers, skip the dirty part. Cleaning that part would set new delete
+        // horizons, and each of them would cause another round.
         let is_for_deletes = !whole.dirtiness.is_due(compaction.dirty_ppm_min)
             && self.log.has_due_deletes(&whole.dirtiness);
         let range = if is_for_deletes {
@@ -136,7 +137,7 @@ impl Round<'_> {
             records_bytes_max: compaction.records_bytes_max,
         };
         let work = Work::new(&view, &range, rules.end);
-        // Release the view, so that it does not keep replaced segments open. The disk may need their space.
+        // Release the view, because it would keep the files of replaced segments open, and their disk space could not be freed.
         drop(view);
         let (report, deletes) = self.copy_all(work, &config, (&rules, &found), &mut control)?;
         self.finish(
@@ -215,8 +216,8 @@ impl Round<'_> {
                     return Err(error);
                 }
             }
-            // Drop what may be the last reference to the originals on this thread. Freeing a large file can be slow, and must not block the
-            // writer.
+            // Drop the original segments here, on the cleaner's thread. This may be the last reference to them, and freeing a large file
+            // can be slow, so it must not happen on the writer's thread.
             drop(own);
         }
         report.records_dropped = place.records_dropped;
@@ -228,7 +229,8 @@ impl Round<'_> {
     fn swap(&self, cleaned: Cleaned, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
         let base = cleaned.base;
         control.check().inspect_err(|_| self.discard_copy(base))?;
-        // If no answer comes, the writer may still be installing the copy, so only `ask` can tell whether to delete it.
+        // Do not delete the copy if this call fails, because the writer may still be installing it. `ask` deletes the copy itself if it can
+        // withdraw the request.
         let answer = self.ask(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
         if matches!(answer, MailboxState::Swapped) {
             return Ok(());
@@ -238,7 +240,7 @@ impl Round<'_> {
     }
 
     fn discard_copy(&self, base: Offset) {
-        // If the log was removed, its directory has been renamed, and the copy has moved with it.
+        // Skip a closed log. If the log was removed, its directory has been renamed, and the copy has moved with it.
         if !self.log.0.is_closed() {
             swap::discard(&self.log.0, base);
         }

@@ -43,8 +43,8 @@ impl RoundControl<'_> {
         }
     }
 
-    /// Checks that a copy of `bytes` would leave twice the size of the ballast file free. A directory whose disk was full needs that much
-    /// free space to accept writes again.
+    /// Fails with `DiskFull` if writing `bytes` would leave too little free space. The minimum is twice the size of the ballast file (the
+    /// directory's space reserve), because a directory whose disk was full needs that much to accept writes again.
     pub(super) fn check_room(&self, bytes: u64) -> Result<(), CleanError> {
         let directory = &self.log.directory;
         let space = directory.fs.space(&directory.path);
@@ -67,7 +67,7 @@ impl RoundControl<'_> {
     }
 
     fn pace(&mut self, bytes: u64) -> Result<(), CleanError> {
-        // Most batches come from the read buffer and need no I/O.
+        // Skip the throttle if there was no I/O. That is common, because most batches come from the read buffer.
         if bytes == 0 {
             return Ok(());
         }

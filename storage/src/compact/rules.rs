@@ -10,8 +10,8 @@
 //! - A batch with no records left is removed, unless its header is needed. The last batch of an active producer preserves the producer's
 //!   sequence, the last batch of a copy preserves the segment's end offset, and the first batch of a leader epoch preserves the epoch's
 //!   start. A needed marker also keeps its record, because kafka-python and aiokafka cannot read past an empty control batch.
-//! - The last batch whose delete horizon has passed is also kept, at least as a header. A mirror that has missed a tombstone or a marker
-//!   therefore always finds an expired horizon, even if `delete.retention.ms` has changed since (X4).
+//! - The last batch whose delete horizon has passed is also kept, at least as a header. Its expired horizon shows a mirror that it may have
+//!   missed a tombstone or a marker, even if `delete.retention.ms` has changed since (X4).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub(crate) type LastOfProducers = BTreeMap<ProducerId, LastOfProducer>;
 
 pub(super) fn last_of_each(producers: &ProducerStates) -> LastOfProducers {
     let last = |entry: &ProducerEntry| LastOfProducer {
-        // `survey` fills this in.
+        // The round's first scan of the log (`survey`) sets this offset.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
     };
@@ -73,12 +73,13 @@ pub(crate) struct Rules<'a> {
     pub(crate) map: &'a OffsetMap,
     /// The map covers the dirty records below this offset.
     pub(crate) end: Offset,
-    /// New delete horizons are counted from this time.
+    /// The wall-clock time of the round. A new delete horizon is this time plus `delete_retention`.
     pub(crate) now: WallMillis,
-    /// A horizon has passed if it is no later than this time.
+    /// The current time for the purpose of expiry, which may lag behind `now`. A delete horizon has passed if it is no later than this
+    /// time.
     pub(crate) expiry: WallMillis,
     pub(crate) delete_retention: Duration,
-    /// Tombstones and markers at or above this offset stay, whatever their horizon.
+    /// Tombstones and markers at or above this offset stay even after their delete horizon, because another replica may still need them.
     pub(crate) deletable_end: Offset,
     /// The last offset of the last batch whose delete horizon had passed when the round began.
     pub(crate) last_expired: Option<Offset>,
@@ -102,7 +103,8 @@ pub(crate) enum Kept {
 pub(crate) struct Judgement {
     pub(crate) kept: Kept,
     pub(crate) records_dropped: u64,
-    /// The time from which a later round can remove a tombstone or marker in this batch, or the marker of the batch's transaction.
+    /// The time from which a later round can remove a tombstone or marker in this batch. If the batch is transactional data and was
+    /// dropped, the time refers to its transaction's marker.
     pub(crate) expires: Option<WallMillis>,
 }
 
@@ -177,7 +179,7 @@ impl Rules<'_> {
         for raw in records.iter_raw() {
             let raw = raw?;
             let is_tombstone = raw.record.value.is_none();
-            // The mapped range may end inside the batch. The records from there on are left to the next round.
+            // The offset map may cover only the first part of the batch. Keep the remaining records for the next round.
             let is_judged = raw.record.offset < self.end;
             let is_over = is_tombstone && self.is_past(header);
             if !is_judged || (self.is_latest(&raw) && !is_over) {
@@ -205,7 +207,7 @@ impl Rules<'_> {
 
     fn is_latest(&self, raw: &RawRecord<'_>) -> bool {
         let latest = raw.record.key.map(|key| self.map.get(key));
-        // A key that is not in the map has no record in the mapped part of the log.
+        // A key that is not in the offset map has no newer record in the range that the map covers, so this record counts as its latest.
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
@@ -217,8 +219,8 @@ impl Rules<'_> {
                 .is_some_and(|horizon| horizon <= self.expiry)
     }
 
-    /// Whether this is the last batch with an expired delete horizon. A later empty batch with a horizon also counts, because its horizon
-    /// may only look unexpired to a clock that is behind.
+    /// Whether this is the last batch with an expired delete horizon. Also returns true for a later batch that is empty and has a horizon.
+    /// That horizon may have expired too, and only appear unexpired because this node's clock is behind.
     fn is_last_expired(&self, header: &BatchHeader) -> bool {
         let offset = Some(header.last_offset());
         let is_emptied = header.record_count() == 0 && header.delete_horizon().is_some();

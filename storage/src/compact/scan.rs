@@ -51,7 +51,8 @@ pub(super) fn survey(
         }
         let fault = |source| CleanError::Segment { base, source };
         let file = visible.file().map_err(fault)?;
-        // A damaged header would make the round drop the wrong records before any later step could notice it.
+        // Verify the batches in this first scan. A damaged header would make the round drop the wrong records before any later step could
+        // notice the damage.
         let mut reader = CheckedReader::new(
             view.expected(at, visible),
             file,

@@ -44,8 +44,8 @@ pub(crate) struct Cleaned {
     pub(crate) base: Offset,
     /// The end offset of both the originals and the copy.
     pub(crate) end: Offset,
-    /// The log's generation when the round began. A later truncation invalidates the copy, because it may have removed the records that
-    /// superseded the dropped ones.
+    /// The log's generation (its truncation counter) when the round began. A later truncation invalidates the copy, because it may have
+    /// removed the records that superseded the dropped ones.
     pub(crate) generation: u64,
     pub(crate) file: Arc<dyn File>,
     pub(crate) size: u64,
@@ -69,14 +69,14 @@ pub(super) fn discard(log: &LogShared, base: Offset) {
     }
 }
 
-/// The file operations that install a copy, which readers already see.
+/// The job that replaces the original segments' files with their compacted copy. Readers already use the copy when it runs.
 #[derive(Debug)]
 pub(crate) struct Swap {
     pub(crate) copy: Arc<Segment>,
     pub(crate) index: SegmentIndex,
     /// Keeps the copy's file open, because it cannot be reopened until it has its final name.
     pub(crate) _descriptor: Arc<dyn File>,
-    /// The original whose name the copy takes.
+    /// The first of the original segments. The copy takes its file name.
     pub(crate) first: Option<RemovedSegment>,
     /// All originals except the first.
     pub(crate) others: Vec<RemovedSegment>,
@@ -85,7 +85,8 @@ pub(crate) struct Swap {
 
 impl Swap {
     pub(crate) fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
-        // If the log was closed in the meantime, its next opening completes or discards the swap. A removed log needs neither.
+        // Skip the swap if the directory is offline or the log was closed. If the log is ever opened again, that completes or discards the
+        // swap.
         if directory.is_offline() || log.is_closed() {
             log.mailbox.answer(MailboxState::Refused);
             return;
@@ -120,7 +121,7 @@ impl Swap {
             .last()
             .map_or_else(|| self.copy.base(), RemovedSegment::base);
         write_ahead::release_up_to(directory, log.key, last_base)?;
-        // Make the recovery point, which is beyond the copy, durable first, so that crash recovery never scans the copy.
+        // Sync the journal first. It holds a recovery point at or above the copy's end, which keeps crash recovery from scanning the copy.
         directory.journal.sync().map_err(Fault::Sync)?;
         let cleaned = path.with_added_extension(CLEANED);
         ignore_missing(home.fs.rename(&cleaned, &swap)).map_err(Fault::of_call)?;

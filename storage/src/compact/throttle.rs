@@ -11,7 +11,7 @@ const SAVED_MAX: Duration = Duration::from_millis(500);
 /// The rate limiter of one cleaner thread.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Throttle {
-    /// Bytes a second; `None` is no limit.
+    /// The limit in bytes per second, or `None` for no limit.
     rate: Option<u64>,
     bucket: TokenBucket,
 }

@@ -73,7 +73,7 @@ pub(crate) struct TxnTracker {
     coming: VecDeque<AbortedTxn>,
     /// The producers whose current transaction will abort. The value says whether the scan has seen a batch of that transaction.
     aborted: BTreeMap<ProducerId, bool>,
-    /// The producers whose current transaction is not known to abort, and has a batch that the scan has seen.
+    /// The producers whose current transaction is not known to abort. A producer is added when the scan sees a batch of that transaction.
     committed: BTreeSet<ProducerId>,
 }
 

@@ -177,14 +177,15 @@ impl Fs for StdFs {
 /// Locks a file with both `flock` and `fcntl`. The two kinds of lock usually do not exclude each other, and Java uses `fcntl`.
 fn lock_with_fcntl_and_flock(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
-    // Any other error means that the file system has no `fcntl` locks, so no other process can hold one either.
+    // Fail only if another process holds the lock. Any other error means that the file system has no `fcntl` locks, so no other process can
+    // hold one either.
     if let Err(Errno::AGAIN | Errno::ACCESS) = locked {
         return Err(io::ErrorKind::WouldBlock.into());
     }
     if file.try_lock().is_ok() {
         return Ok(());
     }
-    // On NFS and macOS the two kinds of lock conflict, so our own `fcntl` lock may have blocked the `flock`.
+    // On NFS and macOS the two kinds of lock conflict, so our own `fcntl` lock may have blocked the `flock`. Release it and try again.
     let _ = rustix::fs::fcntl_lock(file, FlockOperation::Unlock);
     Ok(file.try_lock()?)
 }
@@ -202,7 +203,8 @@ fn sync_name(dir: &Path) -> io::Result<()> {
     sync_opened(&fs::File::open(parent)?)
 }
 
-/// Hides the error's kind, so that the caller cannot mistake a failed sync for a full disk or a lack of memory and retry it.
+/// Syncs an open directory. Any error gets the kind `Other`, so that the caller does not mistake it for a full disk or a lack of memory,
+/// and retry the sync.
 fn sync_opened(dir: &fs::File) -> io::Result<()> {
     ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }

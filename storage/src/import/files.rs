@@ -19,7 +19,8 @@ use crate::producer_state::ProducerStates;
 use crate::recovery::epochs;
 use crate::segment::{FileKind, Segment, SegmentDir, write_file, write_index_files};
 
-/// The largest accepted offset gap. A larger gap indicates a wrong file name, and would need too many fillers.
+/// The largest accepted offset gap between segments. A larger gap indicates a wrong file name, and too many empty batches would be needed
+/// to cover it.
 pub(super) const GAP_MAX: u64 = SPAN_MAX << 12;
 
 /// Whether the file is on `device`, and is owned, readable and writable by the current user. The owner and mode of a hard link cannot be
@@ -117,7 +118,7 @@ impl NewLog {
         Ok(())
     }
 
-    /// Covers `gap` with segments that each hold one filler.
+    /// Covers the offsets in `gap` with new segments, each of which holds one batch without records (a filler).
     ///
     /// A filler has no timestamp, so retention uses its file's modification time. That time is copied from the segment before the gap, or
     /// from the segment after it if the log begins with the gap.

@@ -22,7 +22,7 @@ pub struct FileEnd {
     pub position: u64,
     /// Whether the file has more bytes after `position`.
     pub is_early: bool,
-    /// Whether there is an intact batch in the rest of the file.
+    /// Whether an intact batch follows the unusable bytes at `position`.
     pub hides_batches: bool,
 }
 

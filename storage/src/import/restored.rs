@@ -1,7 +1,7 @@
 //! Builds a cleanly closed log from the batches of a backup (decision 0040).
 //!
-//! B1: the transactions that are open at the end get abort markers. These depend only on the batches and on the caller's arguments, so
-//! every replica gets the same bytes.
+//! B1: each transaction that is open at the end of the backup gets an abort marker. The markers depend only on the batches and on the
+//! caller's arguments, so every replica gets the same bytes.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -34,9 +34,10 @@ pub struct RestoreOptions {
     pub id: LogId,
     /// The offsets from the log start offset to the end of the last batch.
     pub offsets: Range<Offset>,
-    /// The moment of the backup.
+    /// The point in time that the backup represents. It is used for the timestamps of abort markers and for producer expiry.
     pub moment: WallMillis,
-    /// The leader epoch of the abort markers. With `None`, open transactions stay open.
+    /// The leader epoch for the markers that abort the transactions still open at the backup's end. With `None`, those transactions stay
+    /// open.
     pub aborts_in: Option<LeaderEpoch>,
     /// `segment.bytes`.
     pub segment_bytes: u32,
@@ -46,13 +47,13 @@ pub struct RestoreOptions {
     pub producer_expiry: Duration,
 }
 
-/// A log that is being written. After an error, the caller removes its directory or resumes it.
+/// A log that is being restored from a backup. After an error, the caller either removes its directory or resumes the restore.
 pub struct RestoredLog {
     options: RestoreOptions,
     new: Option<NewLog>,
     replay: Replay,
     active: Option<Active>,
-    /// The end of the batches that an earlier attempt has written.
+    /// The offset after the last batch that was kept from an interrupted restore.
     resumed_at: Option<Offset>,
 }
 
@@ -117,7 +118,8 @@ impl RestoredLog {
         self.resumed_at
     }
 
-    /// Makes the intact beginning of a file the active segment. Returns false if the file does not continue the log.
+    /// Reuses a segment file from an interrupted restore: truncates it after its last valid batch, and makes it the active segment. Returns
+    /// false if the file does not continue the log.
     fn reuse(&mut self, base: Offset, path: &Path) -> io::Result<bool> {
         let order = self.replay.order;
         match self.resumed_at {
@@ -189,7 +191,8 @@ impl RestoredLog {
         Ok(())
     }
 
-    /// Makes the log durable, and returns its entry for the journal. Each offset beyond the backup's end is an abort marker.
+    /// Makes the log durable, and returns its entry for the partition journal. The log may end beyond the backup, by one offset for each
+    /// open transaction that this call aborts.
     ///
     /// # Errors
     /// The batches do not end where the backup says, or a write fails.
@@ -226,7 +229,7 @@ impl RestoredLog {
                 self.begin_segment(header)?
             }
             None => {
-                // The log's start may lie inside of its first batch.
+                // Accept a first batch that begins below the log start offset, because that offset may lie inside the batch.
                 self.replay.order =
                     LogOrder::new(header.base_offset().min(self.options.offsets.start), None);
                 self.begin_segment(header)?
@@ -250,7 +253,8 @@ impl RestoredLog {
                     .saturating_add(self.options.segment_age)
     }
 
-    /// A segment begins where the one before it ends, so only a gap that no segment can span needs fillers.
+    /// Creates the segment for the batch with this header. It normally begins where the previous segment ends. If the batch's offsets are
+    /// too far from there to fit, the segment begins at the batch, and the gap is later covered with empty batches.
     fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<Active> {
         match header.last_offset().since(self.replay.order.next_offset()) {
             Some(span) if span <= SPAN_MAX => {}

@@ -35,7 +35,7 @@ impl AbortedTransaction {
         is_possible.then_some(entry)
     }
 
-    /// The entries of a file; `None` if it is damaged.
+    /// Decodes a `.txnindex` file. Returns `None` if it is damaged.
     pub fn decode_all(bytes: &[u8]) -> Option<Vec<Self>> {
         let entries: Option<Vec<_>> = bytes.chunks(ENTRY_BYTES).map(Self::decode).collect();
         entries.filter(|all| all.is_sorted_by(|a, b| a.last_offset < b.last_offset))
@@ -122,7 +122,7 @@ impl AbortedSnapshot {
         self.list.as_ref().map_or(0, ListSnapshot::len)
     }
 
-    /// The position of the first entry whose marker is at or above `from`.
+    /// The list index of the first transaction whose abort marker is at or above the offset `from`.
     fn position(&self, from: Offset) -> usize {
         let mut low = self.first;
         let mut high = self.end();

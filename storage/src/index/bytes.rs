@@ -8,7 +8,7 @@ use super::entry::IndexEntry;
 use super::{IndexError, partition_point};
 use crate::ids::Offset;
 
-/// The index of a sealed segment, over the bytes of its file.
+/// An index of a sealed segment, which reads its entries directly from the bytes of the index file.
 #[derive(Clone, Copy, Debug)]
 pub struct IndexBytes<'a, E> {
     base: Offset,

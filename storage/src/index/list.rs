@@ -28,7 +28,7 @@ impl<E: Copy> Cells<E> {
         self.chunks.get(chunk)?.get()?.get(at)?.get().copied()
     }
 
-    /// Returns false if `index` exceeds the capacity or has already been written.
+    /// Stores `entry` at `index`. Returns false if `index` exceeds the capacity or has already been written.
     fn put(&self, index: usize, entry: E) -> bool {
         let Some((chunk, at, size)) = place(index) else {
             return false;
@@ -70,7 +70,7 @@ impl<E: Copy> ActiveList<E> {
         }
     }
 
-    /// False if the list can't grow.
+    /// Appends an entry. Returns false if the list is full.
     pub(super) fn push(&mut self, entry: E) -> bool {
         let done = self.cells.put(self.len, entry);
         self.len += usize::from(done);

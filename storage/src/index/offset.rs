@@ -11,7 +11,7 @@ use super::{IndexError, partition_point, relative};
 use crate::cursor::Cursor;
 use crate::ids::Offset;
 
-/// One entry, with its offset made absolute.
+/// An entry of the offset index. Its offset is absolute, whereas the file stores it relative to the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetEntry {
     /// The last offset of the batch.

@@ -46,9 +46,9 @@ pub struct SegmentIndex {
     times: ActiveTimeIndex,
     bytes_since_entry: u64,
     max_timestamp: Option<TimestampOffset>,
-    /// Where the last batch ends, if that is known.
+    /// The offset after the last batch, which is used to detect offset gaps. It is `None` just after loading or truncating the index.
     next_offset: Option<Offset>,
-    /// The last batch, if it has no entry yet.
+    /// The entry that the last batch would have had, if that batch was not indexed. It is added if an offset gap follows the batch.
     unindexed: Option<OffsetEntry>,
 }
 
@@ -69,8 +69,8 @@ impl SegmentIndex {
 
     /// Loads the indexes of a segment that was closed cleanly.
     ///
-    /// The files do not describe the batches from the last offset entry on. Pass those batches to [`Self::observe_tail`] to restore the
-    /// complete state.
+    /// The index files do not cover the last batches of the segment. To restore the complete state, pass [`Self::observe_tail`] each batch
+    /// from the position of the last offset index entry to the end.
     ///
     /// # Errors
     /// An index file is invalid, and the caller must rebuild the indexes.
@@ -124,8 +124,8 @@ impl SegmentIndex {
             position,
         };
         let is_due = self.bytes_since_entry > self.interval;
-        // Index the batches on both sides of an offset gap, because their offsets cannot be verified against each other. Such entries are
-        // added only while the index is less than half full, to leave room for regular entries.
+        // Index the batches on both sides of an offset gap. Readers normally verify a batch's offsets against its neighbours, but at a gap
+        // they need the index. Such entries are added only while the index is less than half full, to leave room for regular entries.
         let is_gap = self
             .next_offset
             .is_some_and(|next| next < batch.base_offset())
@@ -150,7 +150,7 @@ impl SegmentIndex {
 
     /// Removes the entries at and above `offset`, which must be the base offset of a batch. Existing snapshots are not affected.
     ///
-    /// As after [`Self::from_bytes`], pass the remaining batches from the last offset entry on to [`Self::observe_tail`].
+    /// Afterwards, pass [`Self::observe_tail`] each remaining batch, starting at the position of the last offset index entry.
     pub fn truncate_to(&mut self, offset: Offset) {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);

@@ -12,7 +12,7 @@ use crate::cursor::Cursor;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// One entry, with its offset made absolute.
+/// An entry of the time index. Its offset is absolute, whereas the file stores it relative to the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
     /// The highest timestamp in the segment up to `offset`.
@@ -80,7 +80,7 @@ impl ActiveTimeIndex {
             .last()
             .is_none_or(|last| entry.timestamp > last.timestamp);
         match self.push(entry) {
-            // The last entry already covers this timestamp.
+            // No new entry is needed, because the last entry has the same or a higher timestamp.
             Err(IndexError::NotRising { .. }) if !is_later => Ok(()),
             result => result,
         }

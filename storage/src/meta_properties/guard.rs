@@ -16,7 +16,8 @@ const BYTES_MAX: u64 = 64 << 10;
 const ASIDE: &str = "meta.properties.aside";
 /// The length of the line `#crc32=01234567`, with its newline.
 const CHECKSUM_LINE_SIZE: usize = 16;
-/// A file that differs from its copy in at most this many bits counts as damaged. Replacing an id changes about 60 bits.
+/// A readable file that differs from its copy in at most this many bits counts as damaged, unless the difference looks like an edit of
+/// `version` or `node.id`. For comparison, replacing a UUID changes about 60 bits.
 const FLIPPED_BITS_MAX: u32 = 8;
 /// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.
 const SEARCHED_SIZE_MAX: usize = 1 << 10;
@@ -51,7 +52,7 @@ impl Stored {
         }
     }
 
-    /// The name of the file that is damaged or missing, if the other one can replace it.
+    /// If `meta.properties` or its copy is damaged or missing but can be restored, returns the name of that file.
     pub(crate) fn damaged_name(&self) -> Option<&'static str> {
         if self.restored().is_some() {
             return Some(FILE);
@@ -60,7 +61,7 @@ impl Stored {
         (has(&self.file) && !has(&self.copy)).then_some(COPY)
     }
 
-    /// Writes `properties` with a checksum to both files, unless they are already up to date.
+    /// Writes `properties` with a checksum to `meta.properties` and its copy, unless both are already up to date.
     pub(crate) fn renew(
         &self,
         fs: &dyn Fs,
@@ -78,7 +79,7 @@ impl Stored {
     }
 }
 
-/// Writes both files durably. The copy comes first, so that it is never older than a file that this release wrote.
+/// Writes `meta.properties` and its copy durably. The copy is written first, so that a crash cannot leave it older than the main file.
 pub(crate) fn write(fs: &dyn Fs, dir: &Path, properties: &MetaProperties) -> io::Result<()> {
     let bytes = with_checksum(properties.encode().as_bytes());
     replace(fs, &dir.join(COPY), &bytes)?;

@@ -90,10 +90,11 @@ pub struct ProducerEntry {
     /// Whether `batches` may lack earlier batches that are in the log, because a snapshot keeps only the last batch.
     pub(super) may_lack_batches: bool,
     pub(super) last_timestamp: WallMillis,
-    /// -1 before the first marker.
+    /// The coordinator epoch in the producer's last transaction marker, or -1 before its first marker.
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
-    /// The offset of the last `TxnVersion::V1` marker that this replica appended as the leader. It is not stored in snapshots.
+    /// The offset of the last `TxnVersion::V1` marker that this replica appended as the leader. A verification of the producer's
+    /// transaction that began before this marker is outdated. The offset is not stored in snapshots.
     pub(super) last_v1_marker: Option<Offset>,
 }
 
@@ -153,7 +154,8 @@ impl ProducerEntry {
         self.batches.iter().find(is_same).map(|batch| batch.at)
     }
 
-    /// The offset below which the log may have batches that a snapshot has left out.
+    /// If this entry may lack recent batches because it was loaded from a snapshot, returns the offset below which to search the log for
+    /// them.
     pub(super) fn forgotten_below(&self) -> Option<Offset> {
         let earliest = self.batches.first()?;
         let has_room = self.batches.len() < BATCHES_MAX;

@@ -12,8 +12,8 @@ use crate::time::WallMillis;
 
 const PAGE_SLOTS_MAX: usize = 128;
 
-/// The time range in which this broker received a batch. The batch's timestamp, clamped to this range, is the time at which its producer
-/// counts as last seen.
+/// The earliest and latest time at which this broker may have received a batch. For expiry, the producer counts as last seen at the batch's
+/// timestamp, clamped to this range.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Received {
     pub(crate) earliest: WallMillis,
@@ -94,7 +94,7 @@ impl Page {
         })
     }
 
-    /// Returns how many producers were removed.
+    /// Removes the producers for which `keeps` returns false, and returns their number.
     fn retain(&mut self, keeps: impl FnMut(&mut Slot) -> bool) -> usize {
         let slots = Arc::make_mut(&mut self.slots);
         let before = slots.len();
@@ -171,7 +171,8 @@ impl Table {
         }
     }
 
-    /// Applies `change` to a producer, adding the producer if necessary. Sets the time at which it was last seen from [`Self::received`].
+    /// Applies `change` to a producer, adding the producer if necessary. Also updates the producer's last-seen time, using
+    /// [`Self::received`].
     pub(super) fn update<T>(
         &mut self,
         id: ProducerId,

@@ -22,7 +22,7 @@ fn sequence(raw: i32) -> Sequence {
     Sequence::from_wire(raw).unwrap()
 }
 
-/// Producer 7 sends `count` records from sequence `first` on.
+/// Describes a batch of producer 7 that has `count` records and begins at the sequence number `first`.
 fn append(at_epoch: i16, first: i32, count: u32) -> ProducerAppend {
     ProducerAppend {
         id: id(7),

@@ -15,7 +15,7 @@ pub enum TxnVersion {
     /// A producer keeps its epoch from one transaction to the next.
     #[default]
     V1,
-    /// Each transaction has an epoch of its own, and its markers carry the next one.
+    /// Each transaction has its own producer epoch, and the markers that end it carry the next epoch.
     V2,
 }
 
@@ -118,8 +118,8 @@ impl StagedProducers {
     ) {
         let entry = self.entry(states, append.id);
         entry.end_txn(Some(append.epoch), append.marker, timestamp);
-        // A version 2 marker already fences its transaction by bumping the epoch. It may also arrive while the next transaction is being
-        // verified, and must not invalidate that verification.
+        // Only a version 1 marker invalidates a verification that is in progress. A version 2 marker already fences its transaction by
+        // bumping the epoch, and it may arrive while the producer's next transaction is being verified.
         if append.version == TxnVersion::V1 {
             entry.last_v1_marker = Some(offset);
         }
@@ -127,7 +127,7 @@ impl StagedProducers {
 }
 
 impl ProducerEntry {
-    /// The epoch of the open transaction.
+    /// The producer epoch of the open transaction, or `None` if no transaction is open.
     pub fn open_epoch(&self) -> Option<ProducerEpoch> {
         self.txn_first_offset.and(self.epoch)
     }

@@ -23,12 +23,13 @@ pub(crate) struct Expected<'a> {
     pub(crate) epochs: &'a EpochCache,
 }
 
-/// A position at which a batch is known to begin.
+/// A byte position in a segment at which a batch is known to begin, together with an offset against which to verify that batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Anchor {
-    /// A position, and the offset at which the previous batch ends. At position 0, that is the segment's base offset.
+    /// The batch's byte position, and the offset after the previous batch. For the segment's first batch, that is the segment's base
+    /// offset.
     After(u64, Offset),
-    /// The offset index has an entry for the batch.
+    /// The batch's entry in the offset index, which holds its byte position and its last offset.
     Indexed(OffsetEntry),
 }
 
@@ -40,7 +41,7 @@ impl Anchor {
         }
     }
 
-    /// An offset that is greater than all offsets before the anchor's position.
+    /// An offset that is higher than the offsets of all earlier batches. For `Indexed`, it is the last offset of the anchor's own batch.
     pub(crate) fn offset(self) -> Offset {
         match self {
             Self::After(_, offset) | Self::Indexed(OffsetEntry { offset, .. }) => offset,
@@ -81,7 +82,7 @@ impl<'a> IndexCursor<'a> {
     }
 }
 
-/// Reads and verifies the batches of a segment, starting at an anchor.
+/// Reads and verifies the batches of a segment, starting at a known batch boundary.
 pub(crate) struct CheckedReader<'a> {
     batches: BatchReader<'a>,
     order: Order<'a>,
@@ -188,8 +189,8 @@ impl Order<'_> {
             && (epoch.is_none() || epoch == header.leader_epoch())
     }
 
-    /// Whether the next batch may begin at `base`. A gap may come from a corrupt base offset in the previous batch, so that batch is then
-    /// compared with the index.
+    /// Whether the next batch may have the base offset `base`. An offset gap could be caused by a corrupt base offset in the previous
+    /// batch, so a gap is rejected if the offset index contradicts that batch.
     fn may_follow(&mut self, base: Offset) -> bool {
         let next = self.next.offset();
         base == next

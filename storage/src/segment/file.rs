@@ -22,9 +22,10 @@ use crate::fs::{File, FileStat, OpenMode};
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// A range of at least this size always holds a descriptor, because it is sent with `sendfile`. Only a few such ranges fit in a response.
+/// A `FileRange` of at least this size always holds a descriptor, because it is sent with `sendfile`. That takes few descriptors, because
+/// only a few such ranges fit in a response.
 const SENDFILE_BYTES_MIN: u64 = 64 << 10;
-/// The reference count of a file that no range refers to. One reference is the segment's, and the other is the caller's.
+/// The `Arc` count of a `SegmentFile` that no `FileRange` refers to. One reference is the segment's, and the other is the caller's.
 const OWN_REFERENCES: usize = 2;
 
 #[derive(Debug)]
@@ -32,7 +33,7 @@ pub(crate) struct SegmentFile {
     this: Weak<Self>,
     base: Offset,
     home: Arc<SegmentDir>,
-    /// Held to borrow, open or close the descriptor, and never during a read, a write or a sync.
+    /// This lock is held to clone, open or close the descriptor, but never during a read, a write or a sync.
     state: Mutex<State>,
     /// Whether there were writes that no sync has covered.
     unsynced: AtomicBool,
@@ -128,7 +129,7 @@ impl SegmentFile {
         self.lock().open.clone()
     }
 
-    /// Whether the segment has left its log, so that its files may be gone.
+    /// Whether the segment's files may be gone, because the segment was removed from its log or the log was closed.
     pub(super) fn is_detached(&self) -> bool {
         self.lock().name != PathState::Kept
     }
@@ -168,11 +169,11 @@ impl SegmentFile {
         Ok((self.open(&mut state, mode)?, is_new))
     }
 
-    /// Returns the file through which a range of `len` bytes reads. A small range keeps a descriptor only if plenty are available, because
-    /// a response may have more small ranges than the process has descriptors.
+    /// Returns the file handle for a `FileRange` of `len` bytes. A small range keeps a descriptor only if plenty are available, because a
+    /// response may have more small ranges than the process has descriptors. Otherwise it reopens the file when needed.
     pub(super) fn for_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
-        // Take the reference first. A concurrent `prepare_for_unlink` then either sees it and keeps the file open, or finishes before
-        // `hold` checks the file.
+        // Clone the `Arc` before opening the file. A concurrent `prepare_for_unlink` then either sees the extra reference and keeps the
+        // file open, or finishes before `hold` checks the file.
         let reference: Arc<dyn File> = Arc::<Self>::clone(self);
         let descriptor = self.hold()?;
         let keeps_it = len >= SENDFILE_BYTES_MIN || self.table().is_none_or(OpenFiles::has_plenty);
@@ -183,7 +184,8 @@ impl SegmentFile {
         if let Some(file) = &state.open {
             return Ok(Arc::clone(file));
         }
-        // Only a reader with an outdated view gets here. This is not damage, and the reader can retry with the current view.
+        // The path may now belong to another file, so return a retriable error. This is not damage: only a reader with an outdated view of
+        // the log gets here, and it can retry with the current view.
         if state.name == PathState::Lost {
             return Err(Errno::AGAIN.into());
         }
@@ -213,8 +215,8 @@ impl SegmentFile {
         }
     }
 
-    /// Records that the file may be renamed or removed, and opens it if ranges refer to it. If opening fails, the state is at least
-    /// `PathState::Unguarded`, and the call may be repeated.
+    /// Records that the file may be renamed or removed. If a `FileRange` refers to the file, opens it first, unless too many files are
+    /// open. If opening fails, the state is at least `PathState::Unguarded`, and the call may be repeated.
     pub(crate) fn prepare_for_unlink(self: Arc<Self>, name: PathState) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(PathState::Unguarded);
@@ -241,7 +243,8 @@ impl SegmentFile {
         if std::mem::take(&mut state.is_used) && spares_used {
             return false;
         }
-        // Check for holders before reading `unsynced`, because a writer sets that flag while it still holds the descriptor.
+        // Check whether another thread holds the descriptor before reading `unsynced`. A writer sets that flag before it releases the
+        // descriptor, so this order cannot miss a write.
         let is_held = state.open.as_mut().and_then(Arc::get_mut).is_none();
         if self.is_unsynced() {
             drop(state);
@@ -282,7 +285,7 @@ impl SegmentFile {
             HardLinks::Others => Ok(()),
             HardLinks::Shared => {
                 let copy = linked::replace_with_copy(fs, &path, &*file, size)?;
-                // The old descriptor is held and therefore still open, so the number of open files stays the same.
+                // The count of open files needs no update, because the copy replaces a descriptor that is still open (`file` holds it).
                 self.lock().open = Some(copy);
                 fs.sync_dir(&self.home.dir).map_err(Fault::of_sync_dir)
             }

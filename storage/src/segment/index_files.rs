@@ -84,14 +84,15 @@ impl<'a> IndexFiles<'a> {
             let is_good = is_known_good || file.is_good(crc()?, is_good_end)?;
             Ok((file, is_good))
         });
-        // Check after opening the file. If the segment still owns its index files now, the opened file is its own.
+        // The file's name may have passed to another segment, such as a compacted copy. Checking that after opening the file guarantees
+        // that the opened file belongs to this segment.
         if self.segment.is_disowned() {
             return None;
         }
         let reason = match opened {
             Ok((file, true)) => return Some(file),
             Ok((_, false)) => crate::checksums::mismatch(),
-            // An old view may still read a segment that retention has removed.
+            // The error is expected, because a reader with an old view may still use a segment that retention has removed.
             Err(_) if self.segment.file.is_detached() => return None,
             Err(error) => error,
         };
@@ -127,7 +128,7 @@ impl Entries for IndexFiles<'_> {
     }
 }
 
-/// The entries in one file.
+/// An open index file, whose entries are read in blocks.
 struct EntryFile<E> {
     file: Arc<dyn File>,
     base: crate::ids::Offset,

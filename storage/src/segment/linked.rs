@@ -13,7 +13,7 @@ use crate::directory::Fault;
 use crate::fs::{File, Fs, OpenMode};
 use crate::log::aside::copy_bytes;
 
-/// Where the hard links to an open segment file are.
+/// Whether an open segment file has hard links outside its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HardLinks {
     /// The file has no link outside the log.

@@ -15,10 +15,11 @@ use ottla_platform::sync::Mutex;
 
 use super::file::SegmentFile;
 
-/// The maximum number of files that are visited before a file is opened. A written file is closed at its third visit, so the number of open
-/// files exceeds the target by a fraction of 3 / `VISITS_MAX`, even if the disk keeps up.
+/// The maximum number of open files that are examined for closing before another file is opened. A file that was written to is closed only
+/// at the third such visit. The number of open files therefore exceeds the target by a fraction of 3 / `VISITS_MAX`, even if the disk keeps
+/// up.
 const VISITS_MAX: usize = 64;
-/// Files may be pinned while fewer than this many are open, however low the limit is.
+/// While fewer than this many files are open, a file may be kept open (*pinned*) for a reader, however low the limit on open files is.
 const PINNED_MIN: usize = 16;
 
 /// Lets a node watch and change how many descriptors a directory's segments use. No call waits for the disk.
@@ -76,7 +77,7 @@ impl OpenFiles {
         limit - limit / 3
     }
 
-    /// Whether so few files are open that every range may keep its descriptor.
+    /// Whether so few files are open that even a small `FileRange` may keep its descriptor open.
     pub(super) fn has_plenty(&self) -> bool {
         self.count() < self.limit() / 3
     }
@@ -88,8 +89,8 @@ impl OpenFiles {
         self.count() < PINNED_MIN.max(limit - limit / 6)
     }
 
-    /// Measures how far flushes lag behind. The result is 0 until the number of open files is halfway from the target to the limit, and
-    /// rises to 100 at the limit.
+    /// How close the number of open files is to its limit, which shows how far flushes lag behind. The result is 0 up to five sixths of the
+    /// limit, and rises to 100 at the limit.
     pub(crate) fn excess_percent(&self) -> usize {
         let span = (self.limit() / 6).max(1);
         let left = self.limit().saturating_sub(self.count());

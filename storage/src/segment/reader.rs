@@ -7,7 +7,8 @@ use crate::crc::Crc32c;
 use crate::fs::{File, read_from_disk};
 use crate::segment::scan::ScanError;
 
-/// The largest batch for which the buffer grows before the CRC has been checked.
+/// The buffer grows to hold a batch of up to this size without a prior check. A larger batch has its CRC verified first, because its length
+/// may be corrupt.
 const UNCHECKED_BYTES_MAX: usize = 16 << 20;
 
 /// Reads the batches in the first `size` bytes of a file.
@@ -53,7 +54,7 @@ impl<'a> BatchReader<'a> {
         self.position
     }
 
-    /// Continues at `position`.
+    /// Discards the buffered bytes, so that the next read begins at the byte `position`.
     pub(crate) fn seek(&mut self, position: u64) {
         (self.position, self.start, self.end) = (position, 0, 0);
     }

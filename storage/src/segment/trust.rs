@@ -1,7 +1,8 @@
 //! Tracks which bytes of a segment this process has recently written or verified. Only those may be served without a new check (S9).
 //!
-//! Being in the page cache proves nothing, because read-ahead caches damaged pages too. A page that was used a few seconds ago is
-//! very unlikely to have been evicted and read again, and a caller that notices a disk read revokes all trust in the segment.
+//! Being in the page cache does not prove that bytes are intact, because read-ahead caches damaged pages too. Recent use is better
+//! evidence: a page that was used a few seconds ago is very unlikely to have been evicted and read from the disk again. A caller that does
+//! notice a disk read revokes all trust in the segment.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,10 +14,11 @@ use arc_swap::ArcSwapOption;
 use crate::ids::Offset;
 use crate::time::MonoMillis;
 
-/// How long bytes are trusted at most.
+/// How long after they were written or verified bytes may be served without another check.
 const TRUST_PERIOD: Duration = Duration::from_secs(10);
 
-/// The time at which some bytes were known to be intact, and the segment's revocation count at that time.
+/// The time at which some bytes were known to be intact. The stamp becomes invalid when `Trust::revoke` raises the segment's count above
+/// `revocations`.
 #[derive(Clone, Copy, Debug)]
 struct Stamp {
     at: MonoMillis,
@@ -30,16 +32,17 @@ pub(crate) struct Trust {
     verified: ArcSwapOption<(Verified, Stamp)>,
 }
 
-/// The bytes that were verified last.
+/// The most recently verified byte range of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Verified {
     pub(crate) bytes: Range<u64>,
-    /// Every record of the segment with one of these offsets is in `bytes`.
+    /// Offsets that the verification covers. If the segment has a record at such an offset, that record lies within `bytes`.
     pub(crate) offsets: Range<Offset>,
 }
 
-/// Two marks in the active segment, older first. All bytes after a mark were written no earlier than the mark's time. A write adds a new
-/// mark and drops the older one once the newer mark is `LATELY / 2` old.
+/// Tracks which bytes of the active segment were written recently, using two marks, the older one first. All bytes after a mark were
+/// written no earlier than the mark's time. Once the newer mark is `TRUST_PERIOD / 2` old or revoked, the next write adds a mark and drops
+/// the older one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Written([Option<Mark>; 2]);
 
@@ -94,13 +97,13 @@ impl Written {
         }
     }
 
-    /// Whether everything from `position` on was written lately.
+    /// Whether all bytes from `position` on were written so recently that they need no verification.
     pub(crate) fn covers(&self, trust: &Trust, position: u64, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
         marks.any(|mark| mark.position <= position && trust.holds(mark.stamp, now, TRUST_PERIOD))
     }
 
-    /// Whether everything from `offset` on was written lately.
+    /// Whether all records from `offset` on were written so recently that they need no verification.
     pub(crate) fn covers_offset(&self, trust: &Trust, offset: Offset, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
         marks.any(|mark| mark.offset <= offset && trust.holds(mark.stamp, now, TRUST_PERIOD))

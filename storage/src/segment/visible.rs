@@ -17,7 +17,7 @@ use crate::index::{IndexLimits, SegmentIndex};
 use crate::time::WallMillis;
 use crate::view::ReadError;
 
-/// The first `size` bytes of a segment.
+/// The part of a segment that one view of the log can read, which is its first `size` bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VisibleSegment<'a> {
     pub(crate) segment: &'a Arc<Segment>,
@@ -78,12 +78,12 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// The headers from `position` on.
+    /// Starts a scan of the batch headers at the byte `position`.
     pub(crate) fn headers(&self, position: u64) -> Result<HeaderScan<'_>, ScanError> {
         Ok(HeaderScan::new(self.file()?, position, self.size))
     }
 
-    /// The start of the last indexed batch that begins at or below `position`.
+    /// The byte position of the last indexed batch that begins at or before `position`.
     pub(crate) fn indexed_boundary(&self, position: u64) -> Option<u64> {
         self.search(|index| index.floor_position(position))
             .map(|entry| u64::from(entry.position))
@@ -107,7 +107,8 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// The offset after the batch that ends at `position`, which must be a batch boundary. For position 0, this is the base offset.
+    /// Converts a byte `position`, which must be a batch boundary, into the offset that follows the preceding batch. For position 0,
+    /// returns the segment's base offset.
     pub(crate) fn end_before(&self, position: u64) -> Result<Offset, ScanError> {
         let floor = position
             .checked_sub(1)
@@ -134,7 +135,8 @@ impl<'a> VisibleSegment<'a> {
         let mut scan = self.headers(from)?;
         while let Some((position, header)) = scan.next()? {
             if header.last_offset() >= offset {
-                // If the indexed batch already begins after `offset`, the index may have skipped the right batch.
+                // If the indexed batch already begins after `offset`, the index may have skipped the right batch. Fail, so that the caller
+                // scans from the start of the segment.
                 let is_too_far = position == from && from > 0 && header.base_offset() > offset;
                 return if is_too_far {
                     Err(ScanError::Corrupt { position })

@@ -14,14 +14,15 @@ use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Segment};
 
-/// The result of one step of a scrub.
+/// The result of one step of a scrub, the background pass that verifies logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scrubbed {
     /// The offset at which the next step continues, or `None` at the end of the log.
     pub next: Option<Offset>,
     /// The bytes that were read.
     pub bytes: u64,
-    /// Whether a segment failed a check. It is then suspect, and the next step continues after it.
+    /// Whether the segment or one of its indexes failed a check. A damaged segment is marked as suspect, and the next step continues after
+    /// it.
     pub is_damaged: bool,
     /// Whether the rest of a segment was left out, because it cannot be read at the moment.
     pub is_unread: bool,
@@ -48,7 +49,7 @@ impl LogView {
         })
     }
 
-    /// Whether a segment has failed a check, so that the log must be salvaged.
+    /// Whether a segment has failed an integrity check, so that the log must be repaired by salvaging its intact batches.
     pub fn is_suspect(&self) -> bool {
         self.segments.iter().any(|segment| segment.is_suspect())
     }
@@ -75,7 +76,8 @@ impl LogView {
             .visible(at)
             .filter(|segment| from < self.log_end && !segment.segment.is_hole());
         if let Some(segment) = segment {
-            // While the I/O thread has jobs pending for this log, the segment's paths may still refer to other files.
+            // Report damage only while the I/O thread has no jobs pending for this log. Until they finish, the segment's paths may refer to
+            // other files.
             let is_settled = || segment.segment.home().jobs.load(Ordering::Acquire) == 0;
             let was_settled = is_settled();
             let is_first_step = from <= segment.base().max(self.log_start);
@@ -109,7 +111,8 @@ impl LogView {
         scrubbed
     }
 
-    /// Whether this is the view of a small closed log that has never had an index. Such a view ends with an empty segment.
+    /// Whether the segment belongs to a closed log that is so small that no index was written for it. The view of a closed log ends with an
+    /// extra empty segment, which is not counted.
     fn was_closed_without_index(&self, segment: &Segment) -> bool {
         let count = self.segments.len().saturating_sub(1);
         let name = FileKind::OffsetIndex.name(segment.base());
@@ -153,7 +156,8 @@ fn read_from_disk(
     Ok(reader.place())
 }
 
-/// Returns false if an index is missing or damaged.
+/// Verifies the segment's offset index and time index against their checksums. If one is missing or damaged, requests a rebuild and returns
+/// false.
 fn check_indexes(segment: &Segment) -> bool {
     [FileKind::OffsetIndex, FileKind::TimeIndex]
         .into_iter()

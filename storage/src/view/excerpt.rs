@@ -22,7 +22,7 @@ use crate::time::WallMillis;
 /// The last bytes of an excerpt: the format version, and the magic.
 const ENDING: [u8; 6] = *b"\0\x01OTCK";
 
-/// Some batches of a log, ready to be stored.
+/// Consecutive batches of one segment, encoded so that they can be stored in an object store and read without the log.
 #[derive(Clone, Debug)]
 pub struct Excerpt {
     /// The batches, followed by their aborted transactions and a trailer.
@@ -35,7 +35,7 @@ pub struct Excerpt {
     pub max_timestamp: WallMillis,
 }
 
-/// The size and age of a segment, or of its last part, for retention decisions.
+/// The size and age of a segment, for retention decisions. The size may exclude the segment's first batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentOutline {
     /// The offset after the segment's last batch.
@@ -51,7 +51,7 @@ pub struct SegmentOutline {
 }
 
 impl Excerpt {
-    /// The batches in the bytes of an excerpt, or `None` if the bytes have another format.
+    /// Returns the part of an encoded excerpt that holds the batches, or `None` if `bytes` is not an excerpt.
     pub fn records(bytes: &[u8]) -> Option<&[u8]> {
         Some(split(bytes)?.0)
     }
@@ -203,7 +203,7 @@ impl LogView {
         Ok(next < offsets.end)
     }
 
-    /// The unverified batches at these offsets, in one range for each segment.
+    /// Locates the batches in `offsets` without verifying them. Returns one file range for each segment.
     fn ranges(&self, offsets: Range<Offset>) -> impl Iterator<Item = Result<FileRange, ReadError>> {
         let limits = ReadLimits {
             bytes_max: u64::MAX,
@@ -268,8 +268,8 @@ impl LogView {
         Ok(outlines)
     }
 
-    /// Keeps the records from `from` on readable through this view for as long as the result lives, even if their files are
-    /// deleted or compacted meanwhile.
+    /// Returns handles to the segment files from the offset `from` on. While the caller holds them, this view can read those records even
+    /// if the segments are deleted or compacted, unless too many files are open at that time.
     pub fn pin(&self, from: Offset) -> Vec<Arc<dyn File>> {
         let segments = self.segments.iter().skip(self.segment_at(from));
         segments.map(|segment| segment.file_handle() as _).collect()

@@ -44,17 +44,18 @@ impl LogView {
             return Ok(true);
         }
         if range.is_empty() && range.has_more {
-            // The reader has no room for the first batch, and will come back for it.
+            // There is nothing to verify. The first batch exceeds the reader's size limit, so a later read will fetch it.
             return Ok(true);
         }
-        // An empty range means that the first batch's header extends to the reader's upper bound. Verify that batch anyway, because a
-        // corrupt header would block the reader forever.
+        // If the range is empty here, the first batch's header says that the batch is not entirely below the reader's upper bound. Verify
+        // that batch anyway, because a corrupt header would block the reader forever.
         let end = start.position + range.len.max(1);
         let segment = expected.segment;
         let (trust, now) = (&segment.segment.trust, segment.segment.home().now());
         let is_written =
             |now| segment.index.is_some() && self.active.written.covers(trust, start.position, now);
-        // A first batch that begins after `offset` may mean that a damaged header made the lookup skip the right one.
+        // Recently written bytes need no verification, unless the first batch begins after `offset`. In that case, a damaged header may
+        // have made the lookup skip the right batch.
         if start.base <= offset && now.is_some_and(is_written) {
             return Ok(true);
         }
@@ -81,7 +82,7 @@ impl LogView {
     }
 }
 
-/// Verifies the batches from an anchor up to the position `end`. One of them must begin at `start`.
+/// Verifies the batches between `from` and the byte position `end`. Fails unless one of them begins at the byte position `start`.
 fn verify(
     expected: Expected<'_>,
     from: Anchor,
