@@ -135,7 +135,7 @@ pub(crate) struct Directory {
     pub(crate) cleaned: CleanedOffsets,
     pub(crate) holdups: Holdups,
     pub(crate) doubts: Arc<doubts::Doubts>,
-    /// The logs that were set aside, with the names of their subdirectories.
+    /// The logs that were taken out of use but kept on disk, with the names of their `-stray` subdirectories.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
     pub(crate) checksums: Checksums,
     pub(crate) cheap_rolls: Arc<cheap_rolls::CheapRolls>,
@@ -199,7 +199,7 @@ impl Directory {
         self.clock.mono()
     }
 
-    /// Schedules `job` to run on the I/O thread after `delay`. The job is dropped if the directory stops first.
+    /// Schedules `job` to run on the I/O thread after `delay`. The job never runs if the data directory is shut down first.
     pub(crate) fn after(&self, delay: Duration, job: impl FnOnce(&Arc<Self>) + Send + 'static) {
         let due = self.now().saturating_add(delay);
         self.queue.at(due, TimerAction::Job(Box::new(job)));

@@ -123,7 +123,7 @@ pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     inner: Mutex<Inner>,
-    /// Whether a sync has failed. It is locked during a sync, because the kernel reports an error to only one of two callers.
+    /// Whether a sync has failed. The mutex also serialises syncs, because the kernel reports an error to only one concurrent caller.
     has_sync_failed: Mutex<bool>,
     existed_at_start: bool,
     /// If the file was damaged, the logs whose last record may be lost.
@@ -173,7 +173,7 @@ impl Journal {
             Ok(_) => match decode_header(&head) {
                 Ok(_) => Ok(true),
                 Err(error @ DecodeError::Newer { .. }) => Err(JournalError::of_header(path, error)),
-                // The rest of the directory shows whether this is a damaged journal or somebody else's file.
+                // Leave the decision to the caller. The directory's other files show whether this is a damaged journal or a foreign file.
                 Err(DecodeError::NotAJournal) => Ok(false),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -198,7 +198,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the journal without repairing it, or creates it if there is none. `stop` is the marker of the last stop, if that was clean.
+    /// Opens the journal without repairing it, or creates it if there is none. `stop` is the clean-shutdown marker, if one was found.
     pub(crate) fn read(
         fs: &Arc<dyn Fs>,
         dir: &Path,
@@ -454,12 +454,13 @@ impl Journal {
         self.rewrite(format)
     }
 
-    /// Whether the journal's format version may announce a write-ahead log. Releases without a write-ahead log refuse that version.
+    /// Whether the journal, or its unfinished rewrite, has the format version which says that a write-ahead log may exist. Releases
+    /// without a write-ahead log refuse that version.
     pub(crate) fn announces_write_ahead(&self) -> bool {
         !self.has_format(PLAIN)
     }
 
-    /// Durably switches the journal to the format version that announces a write-ahead log, or back. On the I/O thread only.
+    /// Durably sets the journal's format version, which says whether a write-ahead log may exist. On the I/O thread only.
     pub(crate) fn announce_write_ahead(&self, may_exist: bool) -> Result<(), Fault> {
         let format = if may_exist { WITH_WRITE_AHEAD } else { PLAIN };
         // This is a loop because the first call may only finish an interrupted rewrite to the other format.

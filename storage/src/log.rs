@@ -76,7 +76,7 @@ pub struct PartitionLog {
     producers: ProducerStates,
     snapshots: Snapshots,
     transactions: Transactions,
-    /// The first offset of the open transaction that was last reported to the directory as a `Holdup`.
+    /// The first offset of the oldest open transaction, as last reported to the data directory. Only a change is reported again.
     noted_transaction: Option<Offset>,
     phase: Phase,
     unflushed: Unflushed,
@@ -98,8 +98,8 @@ pub(crate) struct ActiveSegmentState {
     pub(crate) index: SegmentIndex,
     /// The highest timestamp of the segment's first batch.
     pub(crate) first_timestamp: Option<WallMillis>,
-    /// When the segment was created. It is used when there is no first timestamp. For a segment loaded from disk, this is the earlier of
-    /// its first timestamp and the time of loading.
+    /// When the segment was created, for time-based rolling. For a segment loaded from disk, this is the earlier of its first
+    /// timestamp and the time of loading.
     pub(crate) created: Option<WallMillis>,
     pub(crate) tail: Option<(Offset, u64)>,
     pub(crate) written: Written,
@@ -133,10 +133,10 @@ pub(crate) struct LoadedLog {
     /// The leader epochs that the checkpoint file holds.
     pub(crate) written_epochs: EpochCache,
     pub(crate) producers: ProducerStates,
-    /// The offset from which the producers were replayed.
+    /// The offset from which batches were replayed to rebuild `producers`.
     pub(crate) replayed_from: Offset,
     pub(crate) transactions: Transactions,
-    /// The names of the files that are set aside.
+    /// The names of the `.aside` files, which keep damaged or truncated records for an operator.
     pub(crate) set_aside: Vec<String>,
 }
 
@@ -262,7 +262,7 @@ impl PartitionLog {
 
     /// Forgets the producers that have been idle for longer than the configured expiry, and returns their number.
     ///
-    /// One call forgets a few thousand at most. Call it again while [`Self::producer_expiry_due`] has passed.
+    /// One call forgets a few thousand at most. Repeat the call as long as [`Self::producer_expiry_due`] returns a time in the past.
     pub fn expire_producers(&mut self, now: WallMillis) -> usize {
         let expiration = self.config.producers.expiry;
         self.snapshots.expire_some(now, expiration);

@@ -7,7 +7,7 @@
 //!   before it changes anything.
 //! - Startup reads the journal and opens no log, so a clean directory of any size starts at once. After an unclean stop, it replays the
 //!   write-ahead log. Only the dirty logs are then scanned, and they cannot be opened before their scan.
-//! - A log whose subdirectory is missing becomes one hole from its start to its end. It is never treated as empty.
+//! - If a log's subdirectory is missing, all its offsets are marked as missing (one hole). The log is never treated as empty.
 //! - A clean stop durably writes a marker as its last step. Startup durably removes the marker before it serves anything.
 //! - S7: a failed sync takes the directory offline until a restart.
 //!
@@ -101,11 +101,11 @@ pub struct Tuning {
     pub queue_capacity: usize,
     /// How often Kafka's text checkpoints are written.
     pub checkpoint_every: Duration,
-    /// Segment files that may be open at once. Idle ones are closed from two thirds of this number on. The default is three
-    /// quarters of the process's descriptors. A node sets its own limit through [`LogDir::segment_files`].
+    /// The most segment files that may be open at once. Once two thirds of this limit are in use, idle files are closed. The default is
+    /// three quarters of the process's descriptor limit. A node sets its own limit through [`LogDir::segment_files`].
     pub open_files: usize,
-    /// From this number of logs on, closing or recovering a small log writes no index and no snapshot. Reading such a log again
-    /// takes less time than the syncs of those files.
+    /// If the directory has at least this many logs, closing or recovering a small log writes no index and no producer snapshot.
+    /// Reading such a log again takes less time than syncing those files.
     pub crowded_from: usize,
     /// The size limit of each of the write-ahead log's files, of which at most two exist. The default of 32 MiB is also the maximum.
     pub write_ahead_file_bytes: u64,
@@ -162,7 +162,7 @@ pub enum LogStatus {
     Offline(Arc<OpenError>),
 }
 
-/// A started directory.
+/// A data directory that is in use. It creates, opens, closes, recovers and removes partition logs.
 #[derive(Debug)]
 pub struct LogDir {
     directory: Arc<Directory>,
@@ -191,9 +191,9 @@ struct Catalog {
     /// The result of the last retention check of each closed log.
     retention_check: Mutex<BTreeMap<LogKey, retain::RetentionCheck>>,
 
-    /// The logs in which a segment was salvaged since startup.
+    /// The logs in which a damaged segment was rebuilt from its intact batches since startup.
     salvaged: Mutex<BTreeSet<LogKey>>,
-    /// The logs that may have been longer before their scan.
+    /// The logs that may have lost their last records, according to their recovery scan.
     uncertain_ends: Mutex<BTreeMap<LogKey, recover::UncertainEnd>>,
 }
 
@@ -261,7 +261,7 @@ impl Catalog {
         self.retention_check.lock().insert(key, check);
     }
 
-    /// Claims a closed log for a scan or its removal. `None` if another job has it.
+    /// Takes exclusive access to a closed log's files, for a recovery scan or a removal. Returns `None` if another job has that access.
     fn claim(self: &Arc<Self>, key: LogKey) -> Option<Claim> {
         let catalog = Arc::clone(self);
         let is_free = self.claimed().insert(key);
@@ -294,7 +294,8 @@ impl LogDir {
         SegmentFiles(Arc::clone(&self.directory.open_files))
     }
 
-    /// The broker epoch of the clean stop before this start; `None` if that stop was not clean, or there was none.
+    /// The broker epoch that the last shutdown recorded. `None` if there was no clean shutdown, or if the journal was found damaged or
+    /// a log's subdirectory missing.
     pub fn clean_broker_epoch(&self) -> Option<i64> {
         self.clean_epoch
     }
@@ -339,7 +340,7 @@ impl LogDir {
             .sum()
     }
 
-    /// Whether a log can be opened.
+    /// Whether a log is closed, open, waiting for recovery or offline. An unknown log counts as closed.
     pub fn status(&self, key: LogKey) -> LogStatus {
         self.catalog.status(key)
     }
@@ -349,19 +350,19 @@ impl LogDir {
         self.directory.journal.outdated().is_some() || self.directory.doubts.contains(key)
     }
 
-    /// The logs that were marked as in doubt, and whose replicas have not been in sync since.
+    /// The logs that may have lost synced records at their end, and whose replicas have not been in sync since.
     pub fn logs_in_doubt(&self) -> Vec<LogKey> {
         self.directory.doubts.all()
     }
 
-    /// Ends the doubt about a log, because its replica is in sync again.
+    /// Clears the mark that a log may have lost synced records. Call this when its replica is in sync again.
     pub fn end_doubt(&self, key: LogKey) {
         if self.directory.doubts.end(key) {
             self.write_doubts(Doubts::save);
         }
     }
 
-    /// Starts storing on disk which logs are in doubt. This stays enabled in all later runs.
+    /// Starts recording on disk which logs may have lost synced records. This stays enabled after a restart.
     pub fn store_doubts(&self) {
         self.write_doubts(Doubts::begin_to_store);
     }
@@ -382,7 +383,7 @@ impl LogDir {
         self.directory.write_ahead.is_allowed() || self.directory.journal.announces_write_ahead()
     }
 
-    /// Extends cheap rolls to small files. Only simulations need this, because their logs have few segments and producers.
+    /// Makes `allow_cheap_rolls` apply to small files too. Only simulations need this, because their logs have few segments and producers.
     #[doc(hidden)]
     pub fn treat_files_as_large(&self) {
         self.directory.cheap_rolls.include_small_files();
@@ -398,12 +399,12 @@ impl LogDir {
         }));
     }
 
-    /// The logs in which a segment was salvaged since the start.
+    /// The logs in which a damaged segment was rebuilt from its intact batches since startup.
     pub fn salvaged(&self) -> Vec<LogKey> {
         self.catalog.salvaged().iter().copied().collect()
     }
 
-    /// Whether a segment of the log was salvaged since the start. Opening the log shows whether that has left holes.
+    /// Whether a damaged segment of the log was rebuilt since startup. To learn whether records were lost, open the log and list its holes.
     pub fn was_salvaged(&self, key: LogKey) -> bool {
         self.catalog.salvaged().contains(&key)
     }
@@ -413,7 +414,7 @@ impl LogDir {
         self.directory.cleaned.get(key).unwrap_or_default()
     }
 
-    /// The logs that wait for their scan.
+    /// The logs that were not closed cleanly, and are waiting for their recovery scan.
     pub fn unrecovered(&self) -> Vec<LogKey> {
         self.catalog.unrecovered().iter().copied().collect()
     }
@@ -469,7 +470,8 @@ impl LogDir {
     pub fn bytes_to_free(&self, percent: u64) -> u64 {
         let space = self.usable_space().ok().filter(|_| percent > 0);
         space.map_or(0, |space| {
-            // On a small disk, deleting the ballast can already satisfy `percent`, although the directory still refuses writes.
+            // Also require the space that a full directory needs to accept writes again. On a small disk, deleting the reserve file
+            // can already satisfy `percent`, although writes are still refused.
             let to_heal = if self.is_disk_full() {
                 crate::directory::ballast::room_needed(self.directory.ballast_bytes)
             } else {

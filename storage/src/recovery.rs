@@ -41,11 +41,12 @@ pub(crate) use patch::Patch;
 pub(crate) struct Recovered {
     /// The state to record in the journal.
     pub(crate) state: LogState,
-    /// Whether a segment was salvaged, which may have left holes.
+    /// Whether a damaged segment was rebuilt from its intact batches. The log may then lack some offsets.
     pub(crate) was_salvaged: bool,
 }
 
-/// Scans a log that is not known to be clean. It first salvages the segments at `suspects`, and later any that fails a check.
+/// Scans a log that is not known to be clean, and rebuilds damaged segments from their intact batches. `suspects` are the base offsets
+/// of segments that have already failed a check. They are rebuilt before the scan.
 pub(crate) fn recover(
     site: &LogContext,
     state: &LogState,
@@ -254,7 +255,7 @@ impl LogContext {
         }
     }
 
-    /// Marks the log as in doubt if `is_in_doubt` is true. Call this before removing the evidence that the log may have been longer.
+    /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this before removing the evidence of that.
     fn doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
             self.doubts.raise([self.key])
@@ -299,7 +300,7 @@ fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
     Ok(home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?)
 }
 
-/// Whether one id is a damaged copy of the other. The ids of two topics are random, so they differ in nearly every character.
+/// Whether the ids differ in exactly one character, which indicates damage. The random ids of two topics differ in nearly all of them.
 pub(crate) fn is_garbled(found: LogId, expected: LogId) -> bool {
     let (found, expected) = (found.to_string(), expected.to_string());
     found

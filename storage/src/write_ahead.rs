@@ -32,9 +32,9 @@ pub(crate) use format::FILE_BYTES_MAX;
 
 /// The largest flush that uses the write-ahead log. Above this size, writing the bytes twice costs more than the shared sync saves.
 pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
-/// One sync covers about this many bytes at most, which bounds the buffer and the wait of the first log.
+/// The approximate size limit of one write to the write-ahead log. It bounds the buffer, and how long the first log waits for its sync.
 pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
-/// A flush of this many logs is quicker if it waits for a new file than if it syncs their segments.
+/// If at least this many logs need a flush and no write-ahead file exists, creating one is faster than syncing each log's segment.
 const LOGS_WORTH_A_FILE: usize = 16;
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(crate) struct WriteAhead {
     /// Whether the cluster's feature level allows a write-ahead log.
     is_allowed: AtomicBool,
     is_upkeep_posted: AtomicBool,
-    /// Held during syncs, so a data core must never wait for it.
+    /// The current and old files. This lock is held during syncs, so a data-plane thread must never wait for it.
     files: Mutex<Files>,
 }
 
@@ -53,9 +53,9 @@ struct Files {
     current: Option<Current>,
     /// The files that take no more entries and are still to be removed.
     old: Vec<Coverage>,
-    /// Whether a flush has found no file, or too little room in it.
+    /// Whether a new file should be created, because a flush found the current one missing or nearly full.
     is_new_wanted: bool,
-    /// Whether a shortage was logged since the last file was created.
+    /// Whether a warning about a lack of space or descriptors was logged since the last file was created.
     has_warned: bool,
     created: u64,
 }
@@ -103,7 +103,7 @@ impl Files {
             return Ok(());
         };
         old.sync_some(directory);
-        // After a failed sync anywhere, a segment may look synced although its bytes are lost (S7).
+        // Keep the file if the directory is offline. After any failed sync, a segment may look synced although its bytes are lost (S7).
         if let Some(failure) = directory.failure() {
             return Err(Fault::Call(failure.source.kind().into()));
         }
@@ -177,7 +177,7 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
 }
 
 impl Current {
-    /// Adds the extension to the next commit. Returns false if it does not fit or cannot be read.
+    /// Adds a log's unflushed batches to the next write. Returns false if they do not fit or cannot be read.
     fn add(&mut self, directory: &Directory, log: &Arc<LogShared>, extension: &Extension) -> bool {
         if extension.bytes.is_empty() {
             return true;
@@ -185,7 +185,7 @@ impl Current {
         if !self.writer.add(log.key, extension) {
             return false;
         }
-        // This comes before the write, because a write that fails may still leave the entry in the file.
+        // Register the segment before the write, because a write that fails may still leave the entry in the file.
         self.coverage.add(log, extension);
         if self.first_entry_at.is_none() {
             self.first_entry_at = Some(directory.now());
@@ -198,7 +198,7 @@ impl Current {
 /// Durably removes all entries of a log from the write-ahead log. Even if this fails with a temporary error, the records of those entries
 /// are synced in the log's segments.
 ///
-/// While the log has entries, only the I/O thread and its groups may call this, and they must do so before they sync the log themselves.
+/// While the log has entries, only the I/O thread and its helper threads may call this. They must call it before they sync the log.
 pub(crate) fn release(directory: &Directory, key: LogKey) -> Result<(), Fault> {
     release_up_to(directory, key, Offset::MAX)
 }

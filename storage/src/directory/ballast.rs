@@ -11,14 +11,14 @@ use super::Directory;
 use crate::fs::{Fs, OpenMode, write_all_at};
 
 const FILE_NAME: &str = ".ballast";
-/// The minimum free space with which a full disk accepts appends again, however small the ballast is.
+/// A full disk must regain at least this much free space before appends are accepted again, even if the reserve file is tiny.
 const ROOM_BYTES_MIN: u64 = 1 << 20;
 /// How often a full disk is checked for free space.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Creates the ballast at startup, and returns whether there was room for it. A directory that has been used before (`is_used`) may start
-/// without the ballast, so that an operator can read and delete the data that filled the disk.
+/// Creates the reserve file (the ballast) at startup, and returns whether there was room for it. A directory that has been used before
+/// (`is_used`) may start without that file, so that an operator can read and delete the data that filled the disk.
 pub(crate) fn create_at_start(
     fs: &dyn Fs,
     dir: &std::path::Path,
@@ -33,7 +33,7 @@ pub(crate) fn create_at_start(
         return Ok(false);
     }
     create(fs, dir, bytes).map(|()| true).inspect_err(|_| {
-        // A start that fails must not leave the disk full.
+        // Remove the partly written file, so that a failed startup does not leave the disk full.
         let _ = fs.remove(&dir.join(FILE_NAME));
     })
 }
@@ -74,7 +74,7 @@ fn create(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     file.sync()
 }
 
-/// Deletes the ballast, then polls until there is room to recreate it and to accept appends again.
+/// Deletes the reserve file, then polls until there is room to recreate it and to accept appends again.
 pub(super) fn poll_for_space(directory: &Arc<Directory>) {
     if directory.is_offline() || !directory.is_full() {
         return;

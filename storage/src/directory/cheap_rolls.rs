@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Debug, Default)]
 pub(crate) struct CheapRolls {
-    /// Whether the cluster's feature level allows cheap rolls.
+    /// Whether the cluster's feature level lets a segment roll append to the checksum file and skip the producer snapshot.
     is_allowed: AtomicBool,
     includes_small_files: AtomicBool,
 }
@@ -18,7 +18,8 @@ impl CheapRolls {
         self.includes_small_files.store(true, Ordering::Relaxed);
     }
 
-    /// Whether cheap rolls apply to a file. Small files are normally excluded: they fit one disk block, so a rewrite is just as cheap.
+    /// Whether a roll may avoid writing a checksum file or snapshot in full. Small files are normally excluded, because they fit one
+    /// disk block and there is nothing to save.
     pub(crate) fn apply_to(&self, is_small: bool) -> bool {
         let is_included = !is_small || self.includes_small_files.load(Ordering::Relaxed);
         is_included && self.is_allowed.load(Ordering::Relaxed)

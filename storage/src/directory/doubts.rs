@@ -25,8 +25,8 @@ pub(crate) struct Doubts {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     keys: Mutex<Keys>,
-    /// The doubts of this run that no scan has reported yet. A partition's only replica can be in sync before its scan has finished, so
-    /// the end of a doubt does not change this set.
+    /// The logs that were marked as in doubt since startup, and whose recovery scan has not yet warned of the possible loss. Clearing
+    /// the mark leaves the log in this set, because a partition's only replica can be in sync before its scan has finished.
     unreported: Mutex<Keys>,
     /// The bytes of the file, if there is one. Only writers take this lock, so a reader never waits for the disk.
     stored: Mutex<Option<Vec<u8>>>,
@@ -43,7 +43,7 @@ impl Doubts {
         }
     }
 
-    /// Reads the file. If it is damaged, `all` logs are in doubt.
+    /// Reads the file that lists the logs in doubt. If it is damaged, every log that `all` returns is marked as in doubt.
     pub(crate) fn load(&self, all: impl FnOnce() -> Keys) -> io::Result<()> {
         let bytes = match read_all(&*self.fs, &self.dir.join(FILE), FILE_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -62,7 +62,7 @@ impl Doubts {
         self.keys.lock().contains(&key)
     }
 
-    /// Marks the logs as in doubt. If the directory stores doubts, the marks are durable when this returns.
+    /// Marks the logs as in doubt: they may have lost synced records. If the file of marks is in use, this also updates it durably.
     pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
         for key in keys {
             self.keys.lock().insert(key);
@@ -71,7 +71,7 @@ impl Doubts {
         self.save()
     }
 
-    /// Whether a doubt about the log was raised since the last call.
+    /// Whether the log was marked as in doubt since the last call for that log.
     pub(crate) fn take_unreported(&self, key: LogKey) -> bool {
         self.unreported.lock().remove(&key)
     }
@@ -80,12 +80,12 @@ impl Doubts {
         self.keys.lock().iter().copied().collect()
     }
 
-    /// Clears the doubt about a log, and returns whether there was one. The next [`Self::save`] updates the file.
+    /// Removes a log's in-doubt mark, and returns whether it had one. The next [`Self::save`] updates the file.
     pub(crate) fn end(&self, key: LogKey) -> bool {
         self.keys.lock().remove(&key)
     }
 
-    /// Creates the file if there is none.
+    /// Starts keeping the in-doubt marks on disk, and creates their file if it does not exist.
     pub(crate) fn begin_to_store(&self) -> Result<(), Fault> {
         self.stored.lock().get_or_insert_default();
         self.save()

@@ -48,19 +48,19 @@ pub enum LogEvent {
     },
     /// A flush failed: the directory is offline (S7).
     FlushFailed,
-    /// The files of a truncation, or of cleaned segments, are in place: appends and truncations are possible again.
+    /// The I/O thread has finished replacing files after a truncation or compaction. Operations that had to wait can be retried.
     FilesReady,
     /// The cleaner is waiting for the log's writer to call [`PartitionLog::serve_cleaner`](crate::log::PartitionLog::serve_cleaner).
     CleanerWaits,
-    /// An unclean log was scanned and may be opened.
+    /// A log that was not closed cleanly has passed its recovery scan, and may be opened.
     Recovered {
         /// The log end offset after recovery.
         log_end: Offset,
     },
-    /// An unclean log could not be recovered; its status has the reason.
+    /// The recovery scan of a log failed. `LogDir::status` returns the reason.
     RecoveryFailed,
-    /// A segment of an open log has failed a check. If [`LogView::is_suspect`](crate::LogView::is_suspect) still says so, the log
-    /// must be [salvaged](crate::log_dir::Repair::Salvage). An index only has to be
+    /// A segment or index of an open log has failed an integrity check. If [`LogView::is_suspect`](crate::LogView::is_suspect) is true,
+    /// the log must be [salvaged](crate::log_dir::Repair::Salvage). A damaged index only has to be
     /// [rebuilt](crate::log::PartitionLog::rebuild_indexes).
     Damaged,
     /// The log is no longer [backlogged](crate::log::PartitionLog::is_backlogged), so it may roll again.

@@ -24,7 +24,7 @@ use crate::time::MonoMillis;
 use crate::view::LogView;
 use crate::write_ahead::{self, WRITE_BYTES_MAX, Waiting};
 
-/// Starting a thread costs about as much CPU time as four syncs.
+/// The number of logs to sync that justifies another thread. Starting a thread costs about as much CPU time as four syncs.
 pub(crate) const LOGS_PER_THREAD: usize = 8;
 
 /// Flushes the logs, one group after the other, and reports the outcome to each log's owner.
@@ -73,14 +73,15 @@ fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogSh
     refused.into_iter().map(|(log, _)| log).collect()
 }
 
-/// Flushes a log whose settle timer has fired, together with other logs that are due. Marks a log clean if it gets no write meanwhile.
+/// Flushes a log whose flush timer has fired, together with other logs whose timers are due. Each log is then marked clean in the
+/// journal, unless it was written to during the flush or has pending file jobs.
 pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads: Threads) {
     let (mut group, mut load, now) = (Vec::new(), GroupSize::default(), directory.now());
     let due = std::iter::from_fn(|| directory.queue.take_settle(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
         if !load.admit(log.unsynced_bytes()) {
-            // This log does not fit. It starts the next group, after other work has had its turn.
+            // The group is full. Requeue this log's timer, so that the log starts the next group after other work has had its turn.
             directory
                 .queue
                 .at(MonoMillis::ZERO, TimerAction::Settle(Arc::downgrade(&log)));
@@ -91,7 +92,7 @@ pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads
     run(directory, group, true, threads);
 }
 
-/// Lets the disk write to all files at once, so that the syncs find most of their work done.
+/// Starts the write-back of every log's active segment without waiting for it, so that the syncs that follow finish sooner.
 fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
     for log in logs.iter().take_while(|_| !directory.is_offline()) {
         if let Err(source) = log.start_sync() {
@@ -114,7 +115,7 @@ fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, Failed> 
     } else {
         Failed::Finally
     };
-    // Handled at once, so that no thread goes on to another log after a failed sync (S7).
+    // Report the fault to the directory at once, so that no thread goes on to another log after a failed sync (S7).
     directory.handle(fault);
     Err(failed)
 }

@@ -21,7 +21,7 @@ const LOGS_MAX: usize = 64;
 const BYTES_MAX: u64 = 16 << 20;
 /// The most threads that work on a group, including the I/O thread.
 const THREADS_MAX: usize = 8;
-/// A [`LogJob`] makes at least three syncs, so two of them are worth the start of a thread.
+/// The number of jobs that justifies another thread. It is low because a [`LogJob`] typically makes three or more syncs.
 pub(crate) const JOBS_PER_THREAD: usize = 2;
 
 /// The number of logs and unsynced bytes in a group.

@@ -19,7 +19,7 @@ use super::group::{GroupSize, LogJob};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 
-/// How many flushes that nobody waits for are done in one turn.
+/// The most low-priority flushes that join one group of flushes. The limit keeps them from delaying acknowledgements.
 const UNHURRIED_PER_TURN: usize = 64;
 
 /// A task that runs on the I/O thread.
@@ -76,7 +76,7 @@ struct State {
     others_until: MonoMillis,
     /// Jobs and timers alternate. This is true if a timer goes next.
     is_timers_turn: bool,
-    /// When the I/O thread wakes by itself, if it sleeps and nobody has woken it yet.
+    /// When the sleeping I/O thread will time out. `None` if the thread is awake or has already been notified.
     sleeps_until: Option<MonoMillis>,
     is_closed: bool,
 }
@@ -137,7 +137,7 @@ impl Queue {
         self.wake_by(state, MonoMillis::ZERO);
     }
 
-    /// Posts a flush; the caller makes sure that the log is queued once.
+    /// Queues a flush of the log. The caller must ensure that the log is not in the queue already.
     pub(crate) fn flush(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.flushes.push(log);

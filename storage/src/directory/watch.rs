@@ -26,7 +26,7 @@ impl Watch {
         self.0.lock()
     }
 
-    /// Runs `call` and tracks it while it runs. Its age is measured from `due`.
+    /// Runs `call` and tracks it while it runs. The call's age counts from `due`, which may lie in the future to give it a grace period.
     pub(crate) fn during<T>(&self, due: MonoMillis, call: impl FnOnce() -> T) -> T {
         let number = {
             let mut calls = self.lock();

@@ -22,9 +22,10 @@ use crate::time::WallMillis;
 
 /// The minimum throughput that is expected of a healthy disk: 32 MB/s.
 const BYTES_PER_MILLISECOND: u64 = 32_000;
-/// The longest grace period of a call. The kernel may have written most of the bytes long ago, and a hung disk must still be noticed.
+/// The longest grace period before a call's duration counts towards the hung-disk timeout. It is capped, because the kernel may have
+/// written most bytes of a large sync long ago, and a hung disk must still be noticed.
 const ALLOWANCE_MAX: Duration = Duration::from_secs(10);
-/// A read may have to wait for those of all other watched threads: 64 reads of a megabyte each.
+/// The bytes that may be queued ahead of a read, which determine its grace period: 64 other threads that each read a megabyte.
 const BYTES_AHEAD_OF_READ: u64 = 64_000_000;
 
 thread_local! {
@@ -125,7 +126,7 @@ impl File for WatchedFile {
     }
 
     fn start_sync(&self) -> io::Result<()> {
-        // The call waits while the disk's queue is full.
+        // This call gets a grace period too, because it blocks while the disk's queue is full.
         let bytes = self.unsynced.load(Ordering::Relaxed);
         self.watcher
             .with_grace_period(bytes, || self.inner.start_sync())

@@ -36,7 +36,7 @@ pub enum Entry {
     Removed(LogKey),
 }
 
-/// Why the start of a file is not a header.
+/// Why a file's header was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
     /// Wrong magic or checksum.

@@ -18,7 +18,8 @@ pub(crate) struct Replayed {
     pub(crate) logs: BTreeMap<LogKey, LogState>,
     /// Where the last intact record ends.
     pub(crate) end: u64,
-    /// `None` if the journal is intact but for a torn tail. Otherwise the logs whose last record comes before some damage.
+    /// The logs whose state may be out of date, because damage follows their last intact record. `None` if the journal is undamaged.
+    /// An incomplete last write after a crash does not count as damage.
     pub(crate) outdated: Option<BTreeSet<LogKey>>,
 }
 
@@ -49,7 +50,7 @@ pub(crate) fn replay(
     let mut position = replayed.end;
     loop {
         let count = file.read_at(&mut bytes, position).map_err(io)?;
-        // A record that begins in the last part of a full chunk may go on in the next one.
+        // Stop short of the end of a full chunk, because a record there may continue beyond it. The next chunk reads that part again.
         let limit = if count < CHUNK_BYTES {
             count
         } else {

@@ -18,10 +18,10 @@ use crate::segment::{FileKind, SegmentDir, write_file};
 use crate::view::LogView;
 
 pub(crate) const FLAG: &str = "has-aborted-transactions";
-/// An entry is shorter than the marker that it stands for, so no index is as large as a segment.
+/// The size limit for reading a transaction index. Each entry is smaller than its abort marker, so no index is as large as a segment.
 const FILE_BYTES_MAX: u64 = 1 << 31;
 
-/// The view that [`save_new`] has last saved.
+/// How far [`save_new`] has saved the aborted transactions: the log's truncation count and end offset at its last call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Saved {
     generation: u64,
@@ -89,7 +89,7 @@ fn segments_in(
     all.filter(|(base, end)| base < end)
 }
 
-/// Whether `view` or the files know of an aborted transaction.
+/// Whether the log has an aborted transaction, according to either `view` or the flag file on disk.
 pub(super) fn are_in_use(home: &SegmentDir, view: &LogView) -> Result<bool, Fault> {
     Ok(!view.transactions.aborted.is_empty() || is_flagged(home).map_err(Fault::of_call)?)
 }
@@ -145,7 +145,7 @@ fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Faul
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)
 }
 
-/// Gives a cleaned segment its index, which is empty: the cleaner leaves no records of aborted transactions.
+/// Writes an empty transaction index for a cleaned segment, if the log uses such indexes. The cleaner leaves no aborted records.
 pub(crate) fn save_cleaned(home: &SegmentDir, base: Offset) -> Result<(), Fault> {
     if is_flagged(home).map_err(Fault::of_call)? {
         write_file(home, base, FileKind::TransactionIndex, &[])?;

@@ -66,7 +66,7 @@ pub enum PrepareError {
     /// The batch does not fit the group. Write and commit the group, then prepare the batch again in a new one.
     #[error("the group of batches for one write is full")]
     GroupFull,
-    /// The files of a truncation are being put in place: try again after `LogEvent::FilesReady`.
+    /// The I/O thread is still changing the log's files after a truncation. Retry after `LogEvent::FilesReady`.
     #[error("a truncation is under way")]
     Truncating,
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
@@ -120,7 +120,7 @@ pub enum WriteError {
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
     #[error("no space left on the disk")]
     DiskFull,
-    /// The process or the machine has no descriptors or no memory left: try again later.
+    /// File descriptors or memory ran out, or the log's subdirectory is missing and must be repaired. Retry later.
     #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The file system failed; the directory is offline.
@@ -290,7 +290,7 @@ impl PartitionLog {
         })
     }
 
-    /// Checks that the log accepts appends. A coordinator may append even on a full disk, using the space that the ballast has freed.
+    /// Checks that the log accepts appends. A coordinator may append even on a full disk, using the space of the deleted reserve file.
     pub(super) fn check_writable(&mut self, origin: AppendOrigin) -> Result<(), PrepareError> {
         if let Some(failure) = self.shared.directory.failure() {
             return Err(PrepareError::Offline(failure));
@@ -393,7 +393,8 @@ impl PartitionLog {
             // Publish the new write count even though the write failed. Otherwise the log could not be marked clean again.
             self.publish();
             if source.kind() == io::ErrorKind::NotFound {
-                // The log's directory was deleted from outside. The salvage recreates it, or finds that the whole disk is gone.
+                // The log's directory was deleted from outside. Flag the segment for repair, which either recreates the directory or
+                // finds that the whole disk is gone.
                 segment.suspect(&source);
                 return WriteError::OutOfResources;
             }

@@ -27,7 +27,7 @@ fn path(home: &SegmentDir, base: Offset, now: WallMillis) -> PathBuf {
     home.dir.join(name(base, now))
 }
 
-/// Sets a segment's log file aside, if it exists. The caller syncs the directory.
+/// Renames a segment's log file to an `.aside` name, if the file exists. The caller syncs the directory.
 pub(crate) fn rename(home: &SegmentDir, base: Offset, now: WallMillis) -> Result<(), Fault> {
     let renamed = home
         .fs

@@ -15,7 +15,7 @@ use crate::segment::Segment;
 use crate::segment::open_files::OpenFiles;
 use crate::view::LogView;
 
-/// The number of pending jobs that causes no throttling. One roll and one deletion are normal at any time.
+/// Writers are not throttled while a log has at most this many pending file jobs. One roll and one deletion are normal at any time.
 const JOBS_FREE: usize = 2;
 /// With this many pending jobs, a log refuses appends that would start a new segment.
 const JOBS_MAX: usize = 64;

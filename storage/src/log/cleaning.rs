@@ -45,14 +45,15 @@ impl PartitionLog {
     }
 
     fn begin_round(&mut self) -> Option<Box<Start>> {
-        // A log with a hole is not cleaned, because a missing record or marker may decide whether other records must be kept.
+        // A log that lacks records because of damage (a hole) is not cleaned. A missing record or marker may decide whether other
+        // records must be kept.
         if !self.is_ready()
             || !self.config.compaction.is_enabled
             || self.view().holes().next().is_some()
         {
             return None;
         }
-        // Rolls may have skipped producer snapshots before compaction was enabled.
+        // Write the producer snapshot that a roll may have skipped before compaction was enabled.
         self.post_owed_snapshot(self.bounds.log_start);
         Some(Box::new(Start {
             view: self.shared.view.load_full(),
@@ -102,7 +103,7 @@ impl PartitionLog {
         true
     }
 
-    /// The index of the first original among the log's segments. Returns `None` if the log has changed so that the copy no longer fits.
+    /// The index of the first segment that the cleaned copy replaces. Returns `None` if the log has changed so that the copy is outdated.
     fn position_of(&self, cleaned: &Cleaned) -> Option<usize> {
         if cleaned.generation != self.bounds.generation {
             return None;

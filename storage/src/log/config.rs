@@ -103,15 +103,15 @@ impl Default for CompactionConfig {
 /// When appended bytes go to stable storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlushConfig {
-    /// `flush.messages`: a flush is requested when this many records wait for one.
+    /// `flush.messages`: a flush is requested once this many records have been appended since the last request.
     pub messages: u64,
     /// `flush.ms`: a flush is requested when the oldest unflushed write is this old.
     pub age: Option<Duration>,
-    /// `flush.on.ack`: a flush is requested after every commit.
+    /// `flush.on.ack`: a flush is requested after every append.
     pub on_ack: bool,
-    /// `log.flush.dirty.bytes`: a flush is requested when this many bytes wait for one.
+    /// `log.flush.dirty.bytes`: a flush is requested once this many bytes have been appended since the last request.
     pub dirty_bytes: u64,
-    /// `log.flush.dirty.ms`: a write is synced at most this much later, whatever else is configured.
+    /// `log.flush.dirty.ms`: a sync is requested at most this long after a write, even if `flush.ms` is longer or unset.
     pub dirty_age: Duration,
 }
 

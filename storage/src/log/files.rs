@@ -29,10 +29,12 @@ pub(crate) const DELETED: &str = "deleted";
 /// A log up to this size can be read completely in less time than one sync takes.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 
-/// No file says when a batch arrived. A producer that is read back from a file therefore expires by its timestamp, but no sooner
-/// than this long after the file was written. That is time enough for a retry, and too short for restarts to keep ids alive.
+/// A producer that is loaded from a file is kept for at least this long after the file was written. Files do not record when a batch
+/// arrived, so the producer otherwise expires by its batch's timestamp. An hour is enough for a client's retry, but too short for
+/// repeated restarts to keep producer ids alive.
 const RETRY_TIME: Duration = Duration::from_hours(1);
-/// A replay grants `RETRY_TIME` only to the producers of this many most recent batches, because a segment may span many days.
+/// The number of batches at the end of a replayed log whose producers have their expiry postponed by `RETRY_TIME`. A segment
+/// may span many days, so its modification time says little about older batches.
 const RECENT_BATCHES_MAX: usize = 10_000;
 
 /// Whether a log is cheap to open without an index and a snapshot. It must still have its first record, because only a snapshot
@@ -215,7 +217,7 @@ pub(crate) fn rebuild_producers(
     let snapshots = snapshots(home).map_err(fault)?;
     let mut used = None;
     for offset in snapshots.iter().copied().rev() {
-        // A snapshot at the log start has the producers whose records are all deleted or in the object store.
+        // A snapshot exactly at the log start is usable. It has the producers whose records are all deleted or in the object store.
         if offset < view.log_start || offset > view.log_end {
             continue;
         }
@@ -274,7 +276,7 @@ fn read_snapshot(
 fn received_in(home: &SegmentDir, modified: WallMillis, expiry: Duration) -> Received {
     Received {
         earliest: modified.saturating_sub(expiry.saturating_sub(RETRY_TIME)),
-        // Either time may come from a clock that was behind.
+        // Take the later of the two times, because either may come from a clock that was behind.
         latest: home.wall().map_or(WallMillis::MAX, |now| now.max(modified)),
     }
 }
@@ -357,8 +359,8 @@ fn replay(
 }
 
 impl PartitionLog {
-    /// Syncs the log, writes the index and snapshot that speed up the next open, and marks the log clean. On the I/O thread, or a thread of
-    /// its group.
+    /// Syncs the log, writes the index and snapshot that speed up the next open, and marks the log clean. Call this only on the I/O
+    /// thread or one of its helper threads.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::release(&shared.directory, shared.key)
@@ -368,9 +370,10 @@ impl PartitionLog {
         result
     }
 
-    /// Drops a log that is being removed. No flush will follow, so its files must not wait for one before they are closed.
+    /// Drops a log that is being removed. No flush will follow, so its files may be closed without a sync.
     pub(crate) fn discard(self) {
-        // Flushed records must be durable in the segments, because the log may only be set aside, or a crash may interrupt its removal.
+        // Sync the segments that rely on the write-ahead log. Flushed records must stay durable, because the log may be kept as a
+        // stray, or a crash may interrupt its removal.
         if let Err(fault) = write_ahead::release(&self.shared.directory, self.shared.key) {
             self.shared.directory.handle(fault);
         }

@@ -21,9 +21,10 @@ use crate::time::WallMillis;
 
 /// The size limit of one write, so that one partition does not occupy a data core for long.
 const RUN_BYTES_MAX: usize = 1 << 20;
-/// The most offsets that one filler batch covers when a wide gap is bridged.
+/// The most offsets that one empty filler batch covers. Fillers bridge an offset gap that is too wide for a segment's index.
 const BRIDGE_SPAN: u64 = i32::MAX as u64 - 1;
-/// The widest gap that is bridged, with about 500 segments. The CRC does not cover a base offset, so a wider one may be damage.
+/// The widest offset gap that is bridged with filler batches, which takes about 500 segments. A wider gap may come from a damaged
+/// base offset, because the CRC does not cover that field.
 const GAP_MAX: u64 = 1 << 40;
 
 /// The result of appending fetched records.

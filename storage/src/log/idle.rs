@@ -46,7 +46,7 @@ impl PartitionLog {
             return Ok(None);
         };
         let modified = last.modified()?;
-        // The clock of a network file system may be behind the node's.
+        // Use the segment's creation time as a lower bound, because a network file system's clock may be behind the node's.
         let created = self.active.created.filter(|_| has_active_records);
         let written = created.map_or(modified, |created| created.max(modified));
         Ok(Some(self.config.idle_at(written)))

@@ -13,7 +13,7 @@ use crate::producer_state::ProducerEntry;
 use crate::time::WallMillis;
 
 impl PartitionLog {
-    /// Encodes the abort markers that must be written into `hole`.
+    /// Encodes the abort markers to write into `hole`, a range of lost offsets that an operator has decided to skip.
     pub(crate) fn markers_for(&self, hole: &Range<Offset>, now: WallMillis) -> Vec<u8> {
         let view = self.view();
         let known = view.transactions.aborted.ending_in(hole.start, hole.end);

@@ -300,7 +300,7 @@ pub(crate) fn expires_at(
     Ok(Some(just_kept.saturating_add(Duration::from_millis(1))))
 }
 
-/// The segment at `at`, if a timestamp far in the future keeps it from expiring.
+/// Describes the segment at index `at` if a timestamp far in the future keeps it from expiring. Returns `None` otherwise.
 pub(crate) fn postdated(
     limits: &RetentionConfig,
     view: &LogView,
@@ -309,7 +309,7 @@ pub(crate) fn postdated(
 ) -> Option<Postdated> {
     let segment = Postdated {
         wait: limits.age.filter(|_| limits.is_enabled)?,
-        // `is_expired` logs the error.
+        // A read error can be ignored here, because `is_expired` logs it.
         timestamp: view.max_timestamp_of(at).ok()??.timestamp,
         end: view.end_of(at),
     };
@@ -322,7 +322,7 @@ fn remove_segment_files(
     removed: Vec<RemovedSegment>,
     delay: Duration,
 ) {
-    // The files that remain lie below the log start, so retention removes them after the log is next loaded.
+    // It is safe to leave the files. They lie below the log start, so retention removes them after the log is next loaded.
     if directory.is_offline() || log.is_closed() {
         return;
     }
@@ -350,9 +350,10 @@ fn rename_all(
 ) -> Result<(), Fault> {
     log.journal().map_err(Fault::of_call)?;
     directory.journal.sync().map_err(Fault::Sync)?;
-    // Use the current view. Records appended since the job was posted have a file, and later deletions run this function again.
+    // Use the current view, not the one from when the job was posted. Any records appended since then already have a segment file, and
+    // any later deletion runs this function again.
     let view = log.view.load();
-    // If the journal is damaged later, the start of the first epoch still shows that these segments were removed on purpose.
+    // Write the epoch checkpoint first. Its first entry shows that the deletion was deliberate, even if the journal is damaged later.
     log.write_epochs(&view)?;
     files::ensure_active_file(&log.home, view.segments.len(), view.active_base())?;
     files::rename_all(&log.home, removed)

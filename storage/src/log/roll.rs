@@ -40,8 +40,8 @@ impl PartitionLog {
         let limits = &self.config.segment;
         let size = self.active.size + pending;
         if size == 0 {
-            // An empty segment rolls only if its index cannot represent the offset. An index that is too small for any entry is no reason:
-            // the next segment's index would be as small, and a first batch is found without an entry.
+            // An empty segment rolls only if its index cannot represent the offset. It does not roll because the index is too small for
+            // any entry: the next segment's index would be as small, and a lookup finds the first batch without an entry.
             return !self.active.index.can_express(incoming.last_offset);
         }
         size + incoming.size > u64::from(limits.bytes)

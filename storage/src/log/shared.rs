@@ -61,7 +61,8 @@ pub(crate) struct LogShared {
 /// The bytes of a segment's file after a truncation point. They are removed once no reader uses them.
 #[derive(Debug)]
 pub(crate) struct Tail {
-    /// The shortened segment. It is the `before` of the file's next tail, so this reference makes that tail wait for this one (S5).
+    /// The shortened segment. If the file is truncated again, the new `Tail` has this segment as its `before`. This reference
+    /// therefore delays the later cut until this one is done (S5).
     pub(crate) segment: Arc<Segment>,
     /// The file is held directly, because the segment may leave the log and the file may be renamed before the tail is removed.
     pub(crate) file: Arc<SegmentFile>,
@@ -100,7 +101,7 @@ struct Durable {
     /// The recovery point in the journal.
     journaled: Offset,
     high_watermark: Offset,
-    /// The lower of the high watermark and the first offset of the oldest unfinished transaction.
+    /// The last stable offset: the lower of the high watermark and the first offset of the oldest unfinished transaction.
     stable_end: Offset,
     written_epochs: Arc<EpochCache>,
     settle_after: Duration,
@@ -365,21 +366,21 @@ impl LogShared {
         self.request_flush();
     }
 
-    /// Asks the I/O thread to make everything that the view holds durable, in the quickest way.
+    /// Asks the I/O thread to make all appended records durable. It may use the write-ahead log instead of syncing the log's own files.
     pub(crate) fn request_flush(self: &Arc<Self>) {
         if !self.is_flush_queued.swap(true, Ordering::AcqRel) {
             self.directory.queue.flush(Arc::clone(self));
         }
     }
 
-    /// Asks for a flush that nobody waits for, so that the log's file can be closed.
+    /// Asks for a low-priority flush, whose only purpose is to let the log's file descriptor be closed.
     pub(crate) fn request_unhurried_flush(self: &Arc<Self>) {
         if !self.is_unhurried_flush_queued.swap(true, Ordering::AcqRel) {
             self.directory.queue.flush_unhurried(Arc::clone(self));
         }
     }
 
-    /// Turns an unhurried flush request into an ordinary one. Returns whether the caller has to queue the log.
+    /// Turns a low-priority flush request into an ordinary one. Returns whether the caller has to queue the log.
     pub(crate) fn promote_unhurried_flush(&self) -> bool {
         self.is_unhurried_flush_queued
             .store(false, Ordering::Release);
@@ -387,7 +388,7 @@ impl LogShared {
         !self.is_flush_queued.swap(true, Ordering::AcqRel)
     }
 
-    /// Asks for a flush after a pause. One timer serves all flushes that fail until it goes off.
+    /// Schedules the retry of a failed flush. Further flushes that fail before the timer fires share that retry.
     pub(crate) fn request_flush_later(self: Arc<Self>) {
         if !self.is_flush_postponed.swap(true, Ordering::AcqRel) {
             let log = Arc::clone(&self);
@@ -398,8 +399,8 @@ impl LogShared {
         }
     }
 
-    /// Begins a flush, and returns whether it must sync the log's own files. Requests that come later queue another flush, so the
-    /// log must have left the queue, and the flush must load its view afterwards.
+    /// Begins a flush, and returns whether it must sync the log's own files. From now on, a new request queues another flush. So call
+    /// this after taking the log from the queue, and before loading the view to flush.
     pub(crate) fn take_for_flush(&self) -> bool {
         // Unlike a store, a swap makes this thread see the view of every requester that found the flush already queued.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
@@ -425,13 +426,13 @@ impl LogShared {
         active.map_or(Ok(()), |segment| segment.file_handle().start_sync())
     }
 
-    /// Syncs the segments, leader epochs and directory entries of `view`. On the I/O thread, or a thread of its group.
+    /// Syncs the segments, leader epochs and directory entries of `view`. Only on the I/O thread or one of its helper threads.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
         self.recreating_missing_dir(|| self.sync_files(view))
     }
 
-    /// Runs `work` on the log's files. If the log's directory was deleted from outside, this recreates it, marks every segment as suspect
-    /// and runs `work` again, so that the other logs on the disk stay online. On the I/O thread, or a thread of its group.
+    /// Runs `work` on the log's files. If the log's directory was deleted from outside, this recreates it, flags every segment for repair
+    /// and runs `work` again, so that the other logs on the disk stay online. Only on the I/O thread or one of its helper threads.
     pub(crate) fn recreating_missing_dir(
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
@@ -479,8 +480,8 @@ impl LogShared {
         if Arc::ptr_eq(&written, &view.epochs) || *written == *view.epochs {
             return Ok(());
         }
-        // A flush may overtake the job of a truncation. Without the journal's record, a power cut would bring the truncated
-        // records back without their epochs.
+        // Sync the journal's record of a truncation first, because a flush may run before the truncation's job. Otherwise a power
+        // failure could bring the truncated records back without their epochs.
         if view.generation > 0 && self.is_mark_unsynced() {
             self.directory.journal.sync().map_err(Fault::Sync)?;
         }
@@ -501,7 +502,8 @@ impl LogShared {
 
     /// Records that everything in `view` is synced, and advances the recovery point in the journal.
     ///
-    /// With `is_settling`, marks the log clean in the journal if nothing was written meanwhile.
+    /// `is_settling` means that the log's flush timer caused this flush. The log is then also marked clean in the journal, unless it
+    /// has changed meanwhile or has pending file work.
     pub(crate) fn finish_flush(
         self: &Arc<Self>,
         view: &LogView,
@@ -586,7 +588,7 @@ impl LogShared {
         self.post_counted(job);
     }
 
-    /// Posts a job that is counted already.
+    /// Posts a job that the caller has already added to the log's count of pending jobs.
     pub(super) fn post_counted(
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,

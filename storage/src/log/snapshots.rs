@@ -17,12 +17,12 @@ use crate::segment::{FileKind, write_file};
 use crate::time::WallMillis;
 use crate::view::LogView;
 
-/// A snapshot that fits a block of the disk is always written.
+/// A roll does not skip a producer snapshot up to this size, which is one disk block.
 const SMALL_BYTES_MAX: u64 = 4096;
 /// A large snapshot is written once the log has grown by this multiple of the snapshot's size.
 const LOG_BYTES_PER_BYTE: u64 = 4;
 
-/// The producers of the log below `offset`.
+/// The producer state that results from the batches below `offset`.
 #[derive(Debug)]
 struct Snapshot {
     offset: Offset,
@@ -57,7 +57,7 @@ impl Snapshots {
         }
     }
 
-    /// Expires producers in the owed snapshot too, so that it does not keep them in memory.
+    /// Expires producers in the snapshot that a roll has postponed (`owed`), so that it does not keep them in memory.
     pub(super) fn expire_some(&mut self, now: WallMillis, expiration: Duration) {
         if let Some(owed) = &mut self.owed {
             owed.producers.expire_some(now, expiration);
@@ -70,7 +70,7 @@ impl Snapshots {
     }
 }
 
-/// The file work that saves the aborted transactions of a view, and maybe a snapshot at or below its end.
+/// A job that writes the transaction indexes of `view`, and optionally a producer snapshot at or below the view's log end.
 #[derive(Debug)]
 pub(super) struct SnapshotJob {
     view: LogView,
@@ -129,10 +129,10 @@ impl PartitionLog {
         }
     }
 
-    /// Posts the owed snapshot if a replay would otherwise need batches below `offset`, which is about to become the log start.
+    /// Queues the postponed producer snapshot if a replay would otherwise need batches below `offset`, the upcoming log start.
     ///
-    /// The log must still list the aborted transactions of those batches. The job saves that list before the new log start is
-    /// durable, so a crash may bring the batches back.
+    /// Call this while the log still lists the aborted transactions of those batches. The job saves that list before the new log start
+    /// is durable, and a crash in between brings the batches back.
     pub(super) fn snapshot_before_losing(&mut self, offset: Offset) {
         if self.snapshots.written >= offset {
             return;
@@ -140,7 +140,7 @@ impl PartitionLog {
         self.post_owed_snapshot(offset.max(self.bounds.log_start));
     }
 
-    /// Posts the job that writes the owed snapshot. Does nothing if that snapshot lies below `log_start`, where no replay would use it.
+    /// Queues the write of the producer snapshot that a roll has postponed. Does nothing if it lies below `log_start`, where it is useless.
     pub(super) fn post_owed_snapshot(&mut self, log_start: Offset) {
         let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
             return;

@@ -21,7 +21,8 @@ pub(crate) struct VisibleTransactions {
     pub(crate) aborted: AbortedSnapshot,
     pub(crate) first_unstable: Option<Offset>,
     open: Open,
-    /// Whether the state was replayed across a hole. It is then not saved, so that it is replayed again after the repair.
+    /// Whether the state was rebuilt from a log that lacks records because of damage. Such a state is not saved, so that it is rebuilt
+    /// again after the repair.
     pub(crate) is_partial: bool,
 }
 
@@ -32,7 +33,7 @@ impl VisibleTransactions {
     }
 }
 
-/// A hole that a replay has crossed. It may have held the markers of the transactions that were open before it.
+/// A range of lost offsets (a hole) that a replay of the log has passed. It may have held the markers of the transactions open before it.
 #[derive(Clone, Debug)]
 pub(crate) struct CrossedHole {
     hole_end: Offset,
@@ -143,7 +144,7 @@ impl Transactions {
             .min();
     }
 
-    /// Forgets the holes below the log start.
+    /// Forgets the ranges of lost offsets below the new log start, so that they no longer hold back the last stable offset.
     pub(super) fn start_at(&mut self, producers: &ProducerStates, log_start: Offset) {
         self.doubts.retain(|doubt| doubt.hole_end > log_start);
         self.find_first_unstable(producers);
@@ -170,8 +171,8 @@ impl Transactions {
 
     /// The provisional state after a truncation at `end`, until the state is rebuilt. A transaction that loses its marker is open again.
     ///
-    /// The crossed holes are left out, because the rebuild finds them again. Until then no snapshot is written, and `first_unstable` still
-    /// accounts for them.
+    /// The result lists no `CrossedHole`, because the rebuild finds them again. Until then no snapshot is written, and `first_unstable`
+    /// still accounts for them.
     pub(super) fn truncated(&self, end: Offset) -> Self {
         let all = self.aborted.snapshot();
         let reopened = all.ending_from(end).map(|txn| txn.first_offset);

@@ -67,7 +67,7 @@ struct Truncation {
     delete_after: Duration,
     now: WallMillis,
     producer_expiry: Duration,
-    /// Whether the records that are cut off are set aside rather than deleted.
+    /// Whether the truncated records are kept for a day in `.aside` files, instead of being deleted.
     sets_aside: bool,
     /// The producers from before the cut. Freeing them may take long, so the I/O thread does that.
     outdated: Option<(ProducerStates, Snapshots)>,
@@ -76,8 +76,7 @@ struct Truncation {
 /// Why a log could not be truncated.
 #[derive(Debug, thiserror::Error)]
 pub enum TruncateError {
-    /// Files of another truncation, or of cleaned segments, are being put in place: try again after
-    /// `LogEvent::FilesReady`.
+    /// The I/O thread is still replacing files for an earlier truncation or for the cleaner. Retry after `LogEvent::FilesReady`.
     #[error("an earlier truncation or compaction is still replacing files")]
     Truncating,
     /// The disk is full, or there are no descriptors or no memory left: try again later.
@@ -228,7 +227,7 @@ impl PartitionLog {
             })
     }
 
-    /// If `error` was caused by a shortage, reports it to the directory and returns `Shortage`. Returns any other error unchanged.
+    /// Reports a lack of disk space, descriptors or memory to the directory, and returns `Shortage`. Returns any other error unchanged.
     fn report_shortage(&self, error: TruncateError) -> TruncateError {
         match error {
             TruncateError::Segment {
@@ -308,7 +307,7 @@ impl PartitionLog {
         let mut active = ActiveSegmentState::new(base, &self.config.segment);
         active.created = Some(now);
         let next = Arc::new(Segment::growing(base, Arc::clone(&self.shared.home), None));
-        // A restarted log keeps no transactions, not even those below its new start.
+        // If no segment is kept, forget all transactions, including those below the new log start.
         let kept_end = if kept.is_empty() { Offset::ZERO } else { end };
         let transactions = self.transactions.truncated(kept_end);
         let view = Arc::new(LogView {

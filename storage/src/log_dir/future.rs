@@ -43,7 +43,7 @@ pub enum MoveError {
     /// The disk is full, or there are no descriptors or no memory left: try again later.
     #[error("out of disk space, file descriptors or memory")]
     Shortage,
-    /// The copy would fill its disk, which other logs need.
+    /// The target disk has too little free space. The copy must leave room for the logs that are already there.
     #[error("the log does not fit on the other disk")]
     NoRoom,
     /// An earlier log still has the name that the copy needs. Retry later.
@@ -94,7 +94,7 @@ impl LogDir {
         if to.is_offline() || from.directory.is_offline() {
             return Err(MoveError::Offline);
         }
-        // The retained log of a deleted topic may still have the name that the copy will need.
+        // Free the subdirectory name that the copy will need. The retained log of a deleted topic may still have it.
         let (catalog, topic) = (Arc::clone(&self.catalog), Arc::clone(&state.topic));
         to.queue.post(Box::new(move |to| {
             if !to.is_offline()
@@ -310,7 +310,7 @@ impl FutureLog {
         copied.file.set_modified(modified).map_err(writing)
     }
 
-    /// Checks that `bytes` more bytes fit on the target disk, and still leave the free space that a full disk needs to accept writes again.
+    /// Checks that the target disk has room for `bytes` more bytes, plus a margin of twice the size of its reserve file.
     fn check_room(&self, bytes: u64) -> Result<(), MoveError> {
         let needed = bytes + 2 * self.to.ballast_bytes;
         let space = self.to.fs.space(&self.to.path);

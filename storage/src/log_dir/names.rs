@@ -15,7 +15,7 @@ pub(super) const FUTURE: &str = "-future";
 
 /// The longest file name that common file systems accept.
 const NAME_BYTES_MAX: usize = 255;
-/// A parked name shortens the topic's name to this length, to leave room for the topic id and any partition number.
+/// How much of a topic's name is kept in a substitute directory name, to leave room for the topic id and any partition number.
 const PARKED_TOPIC_BYTES_MAX: usize = 200;
 
 /// The directory of a log: the topic's name and the partition's number.
@@ -54,7 +54,8 @@ pub(super) fn unparked(topic: &str) -> &str {
     topic.split_once('~').map_or(topic, |(name, _)| name)
 }
 
-/// The original name of a stray directory, or `None` if `name` is not a stray's. Further strays of the same log end with a number.
+/// The name that a `-stray` directory had before it was renamed, or `None` for any other directory. A numbered suffix such as
+/// `-stray.2` is accepted too.
 pub(super) fn before_stray(name: &str) -> Option<&str> {
     let (renamed, number) = name.rsplit_once(STRAY)?;
     let is_last = number.is_empty() || number.strip_prefix('.')?.parse::<u32>().is_ok();

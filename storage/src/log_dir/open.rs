@@ -1,4 +1,4 @@
-//! Creates and opens logs. This runs on the I/O thread, or in parallel on the threads of a group.
+//! Creates and opens logs. This runs on the I/O thread, or in parallel on its helper threads.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,7 +17,7 @@ use crate::log::{LoadedLog, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, LogContext, OpenError};
 
-/// The most bytes that opening one log counts towards a group's size limit. The limit matters because flushes wait for the whole group.
+/// Logs are opened in groups, whose size in bytes is limited because flushes wait for the whole group. One log counts as at most this.
 const WEIGHT_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
@@ -81,7 +81,7 @@ impl LogDir {
     }
 }
 
-/// The caller's callback. The caller gets its answer whether or not the queue takes the job.
+/// The callback of an open request. The job and its submitter share it, so that it is called even if the queue refuses the job.
 #[derive(Clone)]
 struct Answer(Arc<Mutex<Option<OpenDone>>>);
 
@@ -144,8 +144,8 @@ fn create(
     open(directory, catalog, key, config)
 }
 
-/// Loads a log that already has the right name, or creates it if the name is free. Neither affects another log, so this may run in a group.
-/// Returns `None` in all other cases, which [`create`] handles.
+/// Loads a log whose subdirectory already has the right name, or creates the log if that name is free. Neither affects another log, so
+/// this may run in parallel with their jobs. Returns `None` in all other cases, which [`create`] handles.
 fn load_in_group(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -304,11 +304,12 @@ fn load(
     let name = names::log_dir_name(&state.topic, key.partition);
     let mut tried = BTreeSet::new();
     loop {
-        // Recovery writes checksums, so each attempt reads them again.
+        // Build a new context for each attempt, so that it reads the checksums that recovery has just written.
         let site = LogContext::new(directory, key, &name, Arc::clone(config));
         let error = match recovery::load(&site, &state) {
             Ok(Some(found)) => {
-                // The log is as it was closed. After further appends, a scan would report an earlier doubt with the wrong offset.
+                // The files match the journal, so drop any pending warning about lost records. If a later scan issued it, after further
+                // appends, it would name the wrong offset.
                 directory.doubts.take_unreported(key);
                 return Ok((site, state, found));
             }
@@ -337,13 +338,13 @@ pub(super) fn open_closed(
     assemble(directory, load(directory, catalog, key, config)?)
 }
 
-/// Builds the writer of a loaded log. This updates the cleaner's checkpoint, which all logs share, so it must not run in a group.
+/// Builds the writer of a loaded log. This updates the cleaner's checkpoint, which all logs share, so it must not run in a parallel job.
 fn assemble(
     directory: &Arc<Directory>,
     (site, state, mut found): Loaded,
 ) -> Result<PartitionLog, OpenError> {
     let (key, config) = (site.key, &site.config);
-    // Keep the files that were set aside while the log has holes, because they may hold the last copy of the missing records.
+    // Let the `.aside` files expire only if the log lacks no records, because they may hold the last copy of the missing ones.
     if found.view().holes().next().is_none() {
         aside::expire(directory, &site.home, std::mem::take(&mut found.set_aside));
     }

@@ -16,7 +16,7 @@ use crate::journal::{FILE_NAME, LogKey, LogState};
 use crate::recovery::{OpenError, epochs, is_garbled, read_metadata};
 use crate::segment::{FileKind, SegmentDir};
 
-/// Enough for one line for each of a million logs with the longest names.
+/// The size limit for reading a checkpoint file. It allows for about a million logs with the longest topic names.
 const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 
 /// Kafka's text checkpoints. After a clean stop they are a second copy of the journal's offsets.
@@ -43,7 +43,7 @@ pub(super) fn reconcile(
         if was_clean {
             tracing::error!(path = %path.display(), "the partition journal is damaged: it is rebuilt from the logs, which are scanned");
         } else {
-            // A power failure can keep a later page of the journal and lose an earlier one.
+            // This is only a warning, because a power failure can keep a later page of the journal and lose an earlier one.
             tracing::warn!(path = %path.display(), "the partition journal has unreadable records, \
                 after a power failure or a fault of the disk: it is rebuilt from the logs, which \
                 are scanned");
@@ -113,7 +113,7 @@ fn follow_renames(
         if entries.iter().all(|entry| entry.name != old)
             || holds_another_log(directory, &old, &BTreeSet::from([key]))
         {
-            // After a killed process, the rename may still be only in memory.
+            // Sync the rename before recording it. If the process was killed, the rename may still be only in the page cache.
             directory.fs.sync_dir(&directory.path)?;
             let topic = Arc::from(topic);
             directory.journal.put(key, LogState { topic, ..state })?;
@@ -123,7 +123,7 @@ fn follow_renames(
     Ok(has_found)
 }
 
-/// Whether the subdirectory belongs to none of `keys`. The journal has then lost the records of a topic that was created again.
+/// Whether the subdirectory's topic id matches none of `keys`. That happens if a topic was recreated and the journal lost that change.
 fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>) -> bool {
     let found = read_metadata(&*directory.fs, &directory.path.join(name));
     let is_other = |log| {
@@ -161,7 +161,7 @@ fn adopt_log(
         Ok(None) | Err(_) => keys.next(),
     };
     let Some(key) = key else {
-        // The topic id is on disk before the first byte of a log, so this directory has probably never held one.
+        // The topic id is written before a log's first record, so this directory has probably never held any records.
         tracing::warn!(dir = %dir.display(), "ignoring a directory that is named like a partition, \
             but is not in the partition journal and has no readable partition.metadata. A crash \
             during a partition's creation can leave one behind; you can delete it if it holds no \
@@ -200,7 +200,7 @@ fn adopt_log(
         partition,
     };
     // A power failure can lose the log's first segments. Without an intact journal, that looks like a deletion. Treat the missing segments
-    // as a hole, because a replica that considered them deleted would make the other replicas delete them too.
+    // as damage, because a replica that considered them deleted would make the other replicas delete them too.
     let may_lack_beginning = !was_clean && !was_retained();
     let deleted_below = if may_lack_beginning {
         Offset::ZERO

@@ -22,10 +22,10 @@ use crate::segment::FileKind;
 use crate::time::MonoMillis;
 use crate::write_ahead;
 
-/// How long a possible loss at the end of a log is reported. Nothing can cure it, so only time ends the report.
+/// How long a possible loss of a log's last records is reported. No repair can rule the loss out, so the report simply expires.
 const UNCERTAIN_FOR: Duration = Duration::from_hours(24);
 
-/// The end of a log that was in doubt when it was scanned.
+/// The log end that a recovery scan found, for a log that may have lost synced records after that offset.
 #[derive(Debug)]
 pub(super) struct UncertainEnd {
     offset: Offset,
@@ -35,7 +35,7 @@ pub(super) struct UncertainEnd {
 /// The logs that are still to be scanned.
 type Pending = Mutex<VecDeque<LogKey>>;
 
-/// Takes one large log, or a group of small ones, whose scans mostly wait for syncs.
+/// Takes the next logs to scan: one large log, or several small ones. Small scans mostly wait for syncs, so they run in parallel.
 fn next_group(directory: &Directory, pending: &Pending) -> Option<Vec<LogKey>> {
     let (mut pending, mut load) = (pending.lock(), GroupSize::default());
     let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
@@ -59,7 +59,8 @@ fn active_size(directory: &Directory, key: LogKey) -> Option<u64> {
 }
 
 impl LogDir {
-    /// The logs that may have lost their last records according to a scan of the last day, each with the first such offset.
+    /// The logs that may have lost their last records, according to recovery scans in the past 24 hours. Each comes with the first
+    /// offset that may be lost.
     pub fn uncertain_ends(&self) -> Vec<(LogKey, Offset)> {
         let now = self.directory.now();
         let mut ends = self.catalog.uncertain_ends.lock();
@@ -151,7 +152,7 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     directory.events.partition(key, event);
 }
 
-/// Names the offset from which a scanned log may have lost records, if it has come into doubt.
+/// If the scanned log was newly marked as possibly incomplete, warns of that and records its end offset for `uncertain_ends`.
 fn report_doubt(directory: &Directory, catalog: &Catalog, key: LogKey, state: &LogState) {
     if !directory.doubts.take_unreported(key) {
         return;
@@ -169,7 +170,7 @@ fn report_doubt(directory: &Directory, catalog: &Catalog, key: LogKey, state: &L
     catalog.uncertain_ends.lock().insert(key, end);
 }
 
-/// Schedules a scan for after a delay, and for when the disk has space. Few logs need this, so the I/O thread runs it.
+/// Schedules a recovery scan after a delay, and postpones it while the disk is full. Few logs need this, so the I/O thread runs it.
 pub(super) fn scan_later(
     directory: &Arc<Directory>,
     catalog: &Arc<Catalog>,
@@ -189,7 +190,7 @@ pub(super) fn scan_later(
     });
 }
 
-/// Recovers a closed log, salvaging the segments at `suspects`, and records the result in the journal.
+/// Recovers a closed log, and records the result in the journal. `suspects` are the base offsets of segments that have failed a check.
 pub(super) fn recover(
     directory: &Arc<Directory>,
     catalog: &Catalog,

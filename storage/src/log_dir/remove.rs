@@ -35,7 +35,8 @@ pub enum RemoveError {
 }
 
 impl LogDir {
-    /// Has the I/O thread call `found` with the journal's record of a log, unless the log is absent, offline or already being removed.
+    /// Makes the I/O thread call `found` with the journal's record of a log. `found` is not called if the log is unknown or being
+    /// removed, or if the directory is offline.
     pub fn look_up(&self, key: LogKey, found: Done<LogState>) {
         let catalog = Arc::clone(&self.catalog);
         self.directory.queue.post(Box::new(move |directory| {
@@ -60,7 +61,7 @@ impl LogDir {
         self.take_away(key, log, Some(delay), done);
     }
 
-    /// Deletes a log and its files as soon as the log is closed, and deletes its strays too. An unknown log is not an error.
+    /// Deletes a log and its files as soon as the log is closed. Also deletes its `-stray` directories. An unknown log is not an error.
     pub fn purge(&self, key: LogKey) {
         self.purge_strays(key);
         let catalog = Arc::clone(&self.catalog);
@@ -138,7 +139,7 @@ impl Removal {
         if self.catalog.being_removed().insert(self.key) {
             self.run(directory);
         } else {
-            // An earlier removal of the same log is under way and goes on until it is done.
+            // Report success at once, because an earlier removal of the same log is in progress and is retried until it is done.
             (self.done)(Ok(()));
         }
     }

@@ -38,7 +38,7 @@ fn holder(
         .map(|state| (owner, state.topic)))
 }
 
-/// Returns `topic`, or its parked name if it clashes with another topic on a file system that ignores case.
+/// Returns `topic`, or a unique substitute name if it clashes with another topic on a file system that ignores case.
 pub(super) fn distinct_name(
     directory: &Directory,
     key: LogKey,
@@ -52,7 +52,7 @@ pub(super) fn distinct_name(
     })
 }
 
-/// Frees the subdirectory for `topic` and the partition of `key`. If another log occupies it and is closed, that log is parked.
+/// Frees the subdirectory name for `topic` and the partition of `key`. If another closed log has it, that log gets a substitute name.
 pub(super) fn free_name(
     directory: &Directory,
     catalog: &Catalog,
@@ -65,7 +65,8 @@ pub(super) fn free_name(
     Ok(())
 }
 
-/// Renames a closed log after `topic`. If that name cannot be freed, parks the log instead, so that it does not block its old name.
+/// Renames a closed log's subdirectory to match `topic`. If that name cannot be freed, the log gets a substitute name instead, so that
+/// it does not block its old name.
 pub(super) fn take_name(
     directory: &Directory,
     catalog: &Catalog,
@@ -79,7 +80,7 @@ pub(super) fn take_name(
     Ok(())
 }
 
-/// Durably renames a log after `topic`. Returns false if the log is in use or missing, or if the name is taken.
+/// Durably renames a log's subdirectory to match `topic`. Returns false if the log is in use or missing, or if the name is taken.
 fn rename(
     directory: &Directory,
     catalog: &Catalog,
@@ -90,7 +91,7 @@ fn rename(
         catalog.status(key),
         LogStatus::Closed | LogStatus::Offline(_)
     );
-    // No claim is needed: a scan has finished with the files before it changes the status, and removals run on this thread.
+    // This needs no `Claim` on the files: a scan has finished with them before it changes the status, and removals run on this thread.
     let state = directory.journal.state(key);
     let Some(state) = state.filter(|_| is_at_rest && !catalog.is_being_removed(key)) else {
         return Ok(false);

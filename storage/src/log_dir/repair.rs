@@ -23,22 +23,22 @@ use crate::verify::stored_view;
 use crate::view::Scrubbed;
 use crate::write_ahead;
 
-/// How often a repair tries to reopen the log while disk space or descriptors are short.
+/// The most attempts to reopen a repaired log while disk space, descriptors or memory are short.
 const OPEN_ATTEMPTS: u32 = 10;
 
-/// A kind of repair. Every kind also salvages the segments that are suspect.
+/// A kind of repair. Every kind includes `Salvage` for the segments that have failed an integrity check.
 #[derive(Clone, Debug)]
 pub enum Repair {
-    /// Keep the intact batches of the suspect segments, and make holes of the rest.
+    /// Keep the intact batches of the segments that have failed a check. Their other offsets become *holes*: ranges known to be missing.
     Salvage,
-    /// Fill a hole, or a part of one.
+    /// Fill all or part of a missing range with batches from another replica.
     Patch {
         /// The offsets to fill.
         offsets: Range<Offset>,
         /// All batches that another replica has within `offsets`.
         records: Bytes,
     },
-    /// Give up the records of all holes, so that readers can continue past them.
+    /// Accept the loss of all missing records, so that readers can continue past them.
     Skip,
     /// Move the log start back to this offset. The records that the log no longer has become a hole.
     StartEarlier(Offset),
@@ -69,7 +69,7 @@ impl LogDir {
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
         let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
         self.directory.queue.post(Box::new(move |directory| {
-            // Release the write-ahead log here. Closing the log does that too, but the repair continues even if the close fails.
+            // Remove this log's entries from the write-ahead log now. Closing does that too, but the repair continues if the close fails.
             let is_released = || {
                 write_ahead::release(directory, log.key())
                     .map_err(|fault| directory.handle(fault))
@@ -124,7 +124,8 @@ impl LogDir {
     }
 }
 
-/// The patches of a repair, or `None` if it cannot be done now.
+/// The batches that a repair will write into the log's missing ranges. Returns `None` if they do not fit those ranges, or if the
+/// directory is offline or lacks the space for the repair.
 fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Vec<Patch>> {
     let view = log.view();
     let suspects = view

@@ -157,7 +157,7 @@ fn retain(
     let found = match recovery::load_segments(&site, state) {
         Ok(Some(found)) => found,
         Err(error) if error.damaged_segment().is_none() => return Err(error),
-        // Opening the log recovers or salvages it.
+        // The files are damaged or do not match the journal. Have the caller open the log, which recovers it.
         _ => return Ok(None),
     };
     let view = found.view();

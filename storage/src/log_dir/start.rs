@@ -207,8 +207,8 @@ impl LogDir {
     }
 }
 
-/// Replays the write-ahead log, and deletes the ballast if the disk is full. The replay needs new space, because a power failure frees the
-/// blocks of unsynced records.
+/// Replays the write-ahead log. If the disk is full, deletes the reserve file and tries again. The replay needs new space, because a
+/// power failure frees the blocks of unsynced records.
 fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
     let mut replayed = replay::at_start(directory, entries);
     if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_full(source)) {
@@ -261,7 +261,7 @@ fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[Dir
     for (key, state) in directory.journal.logs() {
         let name = names::log_dir_name(&state.topic, key.partition);
         let is_taken_away = [names::DELETE, names::STRAY].iter().any(|suffix| {
-            // Match by prefix, because further strays of the same log end with a number.
+            // Match by prefix, because a second `-stray` directory of the same log has a number appended.
             let renamed = names::renamed(&state.topic, key, suffix);
             let first = there.range(renamed.as_str()..).next();
             first.is_some_and(|first| first.starts_with(&renamed))

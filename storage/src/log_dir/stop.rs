@@ -38,13 +38,13 @@ pub enum CloseError {
 /// Why a stop was not clean.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
-    /// Logs are open or were not recovered: the marker was not written.
+    /// Some logs are still open or need recovery, so the clean-shutdown marker was not written.
     #[error("{count} logs were not closed cleanly")]
     Unclean {
         /// The number of such logs.
         count: usize,
     },
-    /// The file system failed: the marker was not written.
+    /// The file system failed, so the clean-shutdown marker was not written.
     #[error("the directory is offline")]
     Offline,
 }

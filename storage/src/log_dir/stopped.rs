@@ -38,7 +38,7 @@ pub struct StoredLog {
     pub bytes: u64,
     /// The latest leader epoch found in the log's checkpoint, its batches or the journal.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether the log was set aside.
+    /// Whether the log was taken out of use and renamed with the suffix `-stray`.
     pub is_stray: bool,
     /// Whether the log has a substitute name, because another topic's log needed the real one.
     pub is_parked: bool,
@@ -211,7 +211,8 @@ fn last_epoch_in(
             .fs
             .open(&home.path(*base, FileKind::Log), OpenMode::Read)?;
         let mut scan = HeaderScan::new(&*file, 0, *size);
-        // A torn or unreadable end must not prevent a recovery. The node checks the epochs again when it opens the log.
+        // Stop at the first unreadable batch without an error, so that it cannot block a quorum recovery. The node checks the epochs
+        // again when it opens the log.
         let headers = std::iter::from_fn(|| scan.next().ok()?);
         let later = headers.filter(|(_, it)| it.last_offset() >= from);
         let epoch = later.filter_map(|(_, it)| it.leader_epoch()).max();

@@ -13,7 +13,7 @@ impl Directory {
         self.strays.lock()
     }
 
-    /// Remembers a subdirectory if it is a stray.
+    /// Adds a subdirectory to the list of stray logs, if its name has the `-stray` suffix.
     pub(super) fn note_stray(&self, name: &str) {
         let renamed = names::before_stray(name).and_then(|_| name.rsplit_once(names::STRAY));
         let key = renamed.and_then(|(renamed, _)| names::parse_renamed(renamed, ""));
@@ -28,7 +28,7 @@ impl LogDir {
         self.directory.strays().iter().cloned().collect()
     }
 
-    /// Removes the strays of a log.
+    /// Schedules the deletion of all `-stray` directories of a log.
     pub(super) fn purge_strays(&self, key: LogKey) {
         self.directory.queue.post(Box::new(move |directory| {
             let mut strays = directory.strays();

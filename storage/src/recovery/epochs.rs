@@ -67,7 +67,7 @@ pub(crate) fn read(home: &SegmentDir) -> Result<EpochCache, OpenError> {
 
 /// Where the log starts, if the checkpoint shows that everything below the segment at `first` was deleted on purpose.
 ///
-/// Retention shortens the checkpoint before it removes a segment, so this holds even if the journal has lost its record of that.
+/// Retention shortens the checkpoint before it removes a segment, so this works even if the journal has lost the new log start.
 pub(crate) fn start_after_retention(
     home: &SegmentDir,
     first: Offset,
@@ -125,7 +125,7 @@ fn scan(
             if header.base_offset() >= end {
                 break;
             }
-            // Ignore a falling epoch. The placeholder batch of a hole has a guessed epoch, which may be too low.
+            // Ignore an epoch below the previous one. A placeholder for lost records has a guessed epoch, which may be too low.
             let is_rising = |epoch: &_| epochs.latest().is_none_or(|latest| latest.epoch <= *epoch);
             if let Some(epoch) = header.leader_epoch().filter(is_rising) {
                 epochs.assign(epoch, header.base_offset());

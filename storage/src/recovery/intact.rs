@@ -38,12 +38,12 @@ pub(crate) struct Piece {
 /// Lost offsets, and the epoch of the batch before them.
 pub(crate) type Hole = (Range<Offset>, Option<LeaderEpoch>);
 
-/// The intact pieces and the holes that were found in a segment's file.
+/// The ranges of intact batches in a segment's file, and the ranges of offsets that are lost.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) holes: Vec<Hole>,
-    /// Whether several batches in a row contradict the log's epochs. Then the epochs are wrong, and not the batches.
+    /// Whether several batches in a row contradict the leader epoch checkpoint. The checkpoint is then taken to be wrong.
     pub(crate) are_epochs_wrong: bool,
     /// Whether a torn tail was dropped, together with any batches after it.
     pub(crate) has_cut_tail: bool,
@@ -102,7 +102,7 @@ fn read_runs(
         index: None,
     });
     let index_crc = home.checksums.of(&FileKind::OffsetIndex.name(base));
-    // Only an index with a checksum can overrule a batch. Without one, the index itself may be damaged.
+    // Drop a batch that contradicts the index only if the index has a checksum. Without one, the index itself may be damaged.
     let is_index_guarded = index_crc
         .map_err(|source| ScanError::Io {
             position: 0,
@@ -213,7 +213,7 @@ pub(crate) fn next_batch(
     }
 }
 
-/// A cheap test that random bytes almost never pass, so that the search computes few CRCs.
+/// Whether the header's fields have plausible values. Random bytes almost never pass, so the search for a batch computes few CRCs.
 fn is_plausible(header: &BatchHeader) -> bool {
     let is_counted =
         (0..=i64::from(header.last_offset_delta()) + 1).contains(&header.record_count().into());

@@ -12,7 +12,7 @@ use crate::segment::scan::HeaderScan;
 pub(super) struct Listing {
     pub(super) bases: Vec<Offset>,
     files: Vec<(Offset, FileKind)>,
-    /// The names of the files that are set aside.
+    /// The names of the `.aside` files, which keep damaged or truncated records for an operator.
     pub(super) set_aside: Vec<String>,
 }
 

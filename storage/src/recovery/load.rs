@@ -181,7 +181,7 @@ fn sealed_end(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
 
 type Split = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
 
-/// The sealed segments with their sizes, and the file of the active one if it has been made; `None` if the files
+/// Returns the base offset and size of each sealed segment, and the active segment's file if it exists. Returns `None` if the files
 /// contradict the journal.
 fn split(
     site: &LogContext,
@@ -284,7 +284,7 @@ fn scan_into(
     let mut scan = HeaderScan::new(file, from, size);
     let mut next = base;
     while let Some((position, header)) = scan.next().map_err(fault)? {
-        // S9: a salvage trusts the index, so a damaged base offset must not get into it.
+        // S9: reject an out-of-order base offset before it gets into the index, because the repair of a segment trusts the index.
         if header.base_offset() < next {
             return Err(fault(ScanError::Corrupt { position }).into());
         }

@@ -13,10 +13,10 @@ use crate::ids::LeaderEpoch;
 use crate::log::files::remove_snapshots_above;
 use crate::view::LogView;
 
-/// Batches that have been checked to fit a hole.
+/// Batches that have been checked to fit a *hole*, a range of offsets that the log has lost through damage.
 #[derive(Debug)]
 pub(crate) struct Patch {
-    /// The offsets of the placeholder, and its epoch.
+    /// The offsets of the whole hole, and the leader epoch that the log assumes for them.
     hole: (Range<Offset>, Option<LeaderEpoch>),
     /// The offsets that are filled.
     offsets: Range<Offset>,

@@ -22,7 +22,7 @@ use crate::segment::reader::BatchReader;
 use crate::segment::write_file;
 use crate::time::WallMillis;
 
-/// The contents of a new segment: either bytes copied from the damaged file, or a hole.
+/// The contents of a new segment: either bytes copied from the damaged file, or a placeholder for lost offsets.
 enum Part<'a> {
     Copy(&'a dyn File, Range<u64>),
     Hole(Range<Offset>, Option<LeaderEpoch>),
@@ -37,7 +37,7 @@ impl Part<'_> {
     }
 }
 
-/// Salvages the segment that begins at `base`, whose file may be missing. It rebuilds the indexes too.
+/// Replaces the damaged or missing segment at `base` with its intact batches and placeholders for the rest. Also rebuilds the indexes.
 pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Result<(), OpenError> {
     let home = &site.home;
     let next = leftovers::tidy(home)?
@@ -70,7 +70,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         epochs::discard(home)?;
         epochs.clear();
     }
-    // The page cache may still hold the right bytes of a file that is damaged on the disk. The copy then repairs it.
+    // Keep the file only if it is intact on the disk too. If only the page cache has the right bytes, copying them repairs the file.
     let is_whole = matches!(&pieces[..], [Piece { bytes, .. }] if *bytes == (0..size))
         && is_intact_on_disk(home, base, size)?;
     let copies = pieces.iter().filter(|_| !is_whole).zip(file.iter().cycle());
@@ -176,13 +176,13 @@ fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool,
     }
 }
 
-/// One placeholder for each leader epoch of a hole, so that the epochs can still be rebuilt from the batches.
+/// Builds placeholders for a range of lost offsets, split by leader epoch so that the epochs can still be rebuilt from the batches.
 fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offset, Part<'a>)> {
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
-        // Do not split at the first epoch entry. It follows the log start, which may lie inside a batch, and that batch would then fit
-        // neither part of the hole.
+        // Do not split at the first epoch entry. Its offset moves with the log start, which may lie inside a batch. That batch would
+        // then fit neither part when the lost range is refilled.
         let next_epoch = epochs
             .entries()
             .iter()

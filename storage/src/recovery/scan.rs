@@ -45,8 +45,8 @@ struct Outcome {
     log_end: Offset,
 }
 
-/// Scans an unclean log, cuts it at its last valid batch and makes everything durable. If a segment has to be
-/// salvaged first, the error names it.
+/// Scans a log that was not closed cleanly, truncates it after its last valid batch, and syncs it. If a damaged segment has to be
+/// repaired first, the error contains that segment's base offset.
 pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, OpenError> {
     let listing = leftovers::tidy(&site.home)?;
     let mut outcome = scan(site, state, &listing)?;
@@ -75,8 +75,8 @@ pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, 
 }
 
 fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Outcome, OpenError> {
-    // Always include the journal's active segment. If a clean log's files do not match the journal, it was written to after its last
-    // record.
+    // Always scan the segment that the journal lists as active. If a log is marked clean but its files differ, it was written to after
+    // its last journal record.
     let from = state
         .recovery_point
         .min(state.active_base.max(state.log_start));
@@ -99,7 +99,7 @@ fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Outcom
         .is_some_and(|first| *first > state.log_start);
     for (at, base) in listing.bases.iter().copied().enumerate() {
         let next = listing.bases.get(at + 1).copied();
-        // A roll and a truncation begin a segment exactly where the one before ends: anything else is a hole.
+        // Every segment must begin exactly where the previous one ends. Otherwise the scanned log ends here, and the rest is surplus.
         is_broken = is_broken || order.is_some_and(|order| order.next_offset() != base);
         if is_broken {
             outcome.surplus.push(base);
@@ -232,7 +232,7 @@ impl Scanned {
             }
             match self.end.check(&batch) {
                 Ok(()) => self.add(header),
-                // The previous batch may be the damaged one, so let the salvage decide.
+                // The previous batch may be the damaged one. Return an error, so that `salvage` examines the whole segment.
                 Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
                     return Err(damaged);
                 }
@@ -276,7 +276,7 @@ impl Outcome {
         has_cut_tail || has_lost_segment || !self.surplus.is_empty()
     }
 
-    /// Whether the log is small and has no index files, which could describe bytes that are now cut off.
+    /// Whether the log is small and has no index files. Existing ones must be rewritten, because they may describe truncated bytes.
     fn is_small_and_bare(&self, state: &LogState, listing: &Listing) -> bool {
         let has_index = |base| {
             listing.has(base, FileKind::OffsetIndex) || listing.has(base, FileKind::TimeIndex)
@@ -411,8 +411,8 @@ fn epochs_of(
 ) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
     let mut epochs = epochs::find(site, state.log_start, trusted)?.all;
-    // In the scanned range, the batches replace the checkpoint's entries. Those entries may include an epoch whose batches were cut off.
-    // With them in place, assigning an epoch that began before the range would also move its start forward.
+    // Drop the checkpoint's entries for the scanned range, and take the epochs from the batches. An entry may belong to an epoch whose
+    // batches were truncated. If the entries stayed, assigning an epoch that began before the range would also move its start forward.
     if let Some(first) = outcome.scanned.first() {
         epochs.truncate_from_end(first.base);
     }
@@ -424,7 +424,7 @@ fn epochs_of(
     Ok(epochs)
 }
 
-/// Writes the producer snapshot unless the log `stays_bare`, syncs the directory, and returns the state to record in the journal.
+/// Writes the producer snapshot unless `stays_bare` is set, syncs the directory, and returns the state to record in the journal.
 fn finish(
     site: &LogContext,
     state: &LogState,

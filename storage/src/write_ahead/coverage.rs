@@ -13,19 +13,19 @@ use crate::journal::LogKey;
 use crate::log::{Extension, LogShared};
 use crate::segment::file::SegmentFile;
 
-/// Acknowledgements wait while a step runs, so it syncs fewer segments and bytes than a group of flushes.
+/// The most segments that one step syncs. It is lower than the limit for flushes, because acknowledgements wait while a step runs.
 const STEP_SEGMENTS_MAX: usize = 32;
 const STEP_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct Coverage {
     pub(super) name: FileName,
-    /// The base offset of each log's first segment that has an entry.
+    /// For each log, the base offset of its first segment that has batches in this write-ahead file.
     first_bases: BTreeMap<LogKey, Offset>,
     unsynced: BTreeMap<(LogKey, Offset), Covered>,
 }
 
-/// A segment that has entries.
+/// A segment that has batches in the write-ahead file, and must be synced before that file is removed.
 #[derive(Debug)]
 struct Covered {
     log: Weak<LogShared>,

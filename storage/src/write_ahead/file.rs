@@ -23,11 +23,11 @@ pub(super) struct Writer {
     file: Arc<dyn File>,
     size_max: u64,
     size: u64,
-    /// The position of the end mark.
+    /// The position after the last entry. The end mark is stored there, and the next write overwrites it.
     end: u64,
     /// The entries for the next commit.
     pending: Vec<u8>,
-    /// The batches of one entry. It is kept to save allocations.
+    /// A buffer for the batches of one entry, which is reused to save allocations.
     batches: Vec<u8>,
 }
 
@@ -64,7 +64,7 @@ impl Writer {
         self.end >= self.size_max / 8 * 7
     }
 
-    /// Reads an extension into an entry for the next commit. Returns false if it does not fit, or cannot be read.
+    /// Copies a log's unflushed batches into an entry for the next commit. Returns false if they do not fit, or cannot be read intact.
     pub(super) fn add(&mut self, key: LogKey, extension: &Extension) -> bool {
         let len = extension.bytes.len();
         let needed = self.pending.len() + ENTRY_HEAD_BYTES + len + END_MARK_BYTES;
@@ -74,7 +74,8 @@ impl Writer {
         let position = extension.bytes.start;
         self.batches.resize(len, 0);
         let read = read_exact_at(&*extension.file, &mut self.batches, position.into());
-        // After a failed write-back the kernel may return older bytes. Only a sync of the segment reports that failure.
+        // Check the CRCs, because the kernel may return older bytes after a failed write-back. Refusing the entry makes the log sync its
+        // own segment, which reports that failure.
         if read.is_err() || !are_intact(&self.batches) {
             return false;
         }
@@ -125,7 +126,7 @@ fn are_intact(batches: &[u8]) -> bool {
     Batches::new(batches).all(|batch| batch.is_ok_and(|batch| batch.is_crc_valid()))
 }
 
-/// Removes a file durably. The marker goes first, because a marker without its file means damage.
+/// Durably removes a write-ahead file and its `.live` marker. The marker goes first, because a marker without its file means damage.
 pub(super) fn remove(fs: &dyn Fs, dir: &Path, name: FileName) -> Result<(), Fault> {
     for name in [name.of_marker(), name.of_file()] {
         ignore_missing(fs.remove(&dir.join(name))).map_err(Fault::of_call)?;

@@ -21,7 +21,7 @@ pub(super) const ENTRY_HEAD_BYTES: usize = 64;
 
 const NAME_PREFIX: &str = "write-ahead-";
 
-/// Names a file and its marker.
+/// The common name of a write-ahead file (`.wal`) and of the empty marker (`.live`) that shows that the file must exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FileName {
     number: u64,

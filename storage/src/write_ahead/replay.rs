@@ -30,7 +30,7 @@ pub(crate) struct WriteAheadFiles<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
     names: BTreeSet<FileName>,
-    /// The files that have a marker. The others were being created or removed, and no record relies on them.
+    /// The files that have a `.live` marker. The others were being created or removed, so no acknowledged record relies on them.
     marked: BTreeSet<FileName>,
 }
 
@@ -39,7 +39,7 @@ struct SegmentEntries<'a> {
     segment: PathBuf,
     log_dir: PathBuf,
     base: Offset,
-    /// Whether the journal has the segment as the active one.
+    /// Whether the journal lists this segment as the log's active segment, and as not empty.
     is_active: bool,
     entries: &'a [Entry<'a>],
 }
@@ -84,7 +84,7 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
     finish().map_err(|fault| failed_at(&directory.path)(source_of(fault)))
 }
 
-/// Marks all dirty logs as in doubt, because a lost entry may have held the last records of any of them.
+/// Marks all dirty logs as possibly incomplete (in doubt), because a lost entry may have held the last records of any of them.
 fn doubt_dirty_logs(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
     let mut dirty = directory.journal.logs();
     dirty.retain(|(_, state)| state.is_dirty);
@@ -102,7 +102,7 @@ fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
     state.active_base == entry.base && state.active_size > 0
 }
 
-/// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as a hole (S10).
+/// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as damage (S10).
 fn after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
@@ -244,7 +244,8 @@ impl SegmentEntries<'_> {
         file.sync().map_err(Fault::Sync)
     }
 
-    /// Whether a missing segment was lost rather than expired. Retention leaves a later segment, even if the journal does not show it.
+    /// Whether a missing segment was lost, rather than deleted by retention. Retention always leaves the file of a later segment, even
+    /// if the journal has no record of the deletion.
     fn should_exist(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -255,7 +256,7 @@ impl SegmentEntries<'_> {
         Ok(self.is_active && !has_later)
     }
 
-    /// Replaces a segment that the disk has lost. The scan makes a hole of the part that no entry fills.
+    /// Creates an empty file for a segment that the disk has lost. The recovery scan marks the offsets that no entry restores as missing.
     fn recreate(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, Fault> {
         fs.create_dir(&self.log_dir).map_err(Fault::of_call)?;
         let created = fs.open(&self.segment, OpenMode::Create);
@@ -280,7 +281,7 @@ impl SegmentEntries<'_> {
     }
 }
 
-/// S7: a failed sync must not look like a full disk, after which the caller would try again.
+/// Converts a fault to an I/O error. A failed sync loses its error kind, so that the caller cannot retry it like a full disk (S7).
 fn source_of(fault: Fault) -> io::Error {
     match fault {
         Fault::Sync(source) => io::Error::other(source),

@@ -14,7 +14,7 @@ use super::format::FileName;
 use super::{Current, Files};
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 
-/// A file is replaced this long after its first entry, so that records do not outlive their retention there.
+/// A write-ahead file is replaced this long after its first entry, so that it does not keep copies of records that retention has deleted.
 pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
 /// A file is created only if the disk has room for this many files, so that the last free space is left for the segments.
 const ROOM_IN_FILES: u64 = 4;
@@ -24,7 +24,7 @@ const ROOM_IN_FILES: u64 = 4;
 struct Facts {
     is_allowed: bool,
     is_disk_full: bool,
-    /// The journal's format version announces a write-ahead log.
+    /// The journal's format version says that a write-ahead log may exist.
     is_announced: bool,
     has_current: bool,
     has_old: bool,
@@ -69,7 +69,7 @@ impl Facts {
     }
 }
 
-/// Makes the I/O thread check whether an upkeep step is due. Any thread may call this.
+/// Makes the I/O thread check whether a write-ahead file must be created, closed or removed. Any thread may call this.
 pub(crate) fn wake(directory: &Directory) {
     if claim(directory) {
         directory.queue.post(Box::new(run));

@@ -99,7 +99,7 @@ fn is_plain_table(disk: &SimDisk) -> bool {
     own == format!("{:08x}\n", crc32fast::hash(body)).as_bytes()
 }
 
-/// With cheap rolls, a roll does not rewrite the checksums of all segments. Below feature level 21 it does.
+/// From feature level 21 on (`has_cheap_rolls`), a roll appends to the checksum file. Below that level, it rewrites the whole file.
 #[test]
 fn a_roll_writes_the_same_however_many_segments_there_are() {
     for has_cheap_rolls in [true, false] {
@@ -168,7 +168,7 @@ fn appended_checksums_outlast_a_power_cut_at_any_step() {
 
 const PRODUCERS: u32 = 600;
 
-/// Appends one batch for each of many producers. A segment holds about fourteen.
+/// Appends one batch for each of many producers. A segment holds about fourteen of these batches.
 fn churn(bench: &Bench, log: &mut PartitionLog) {
     for id in 0..PRODUCERS {
         append(
@@ -187,7 +187,7 @@ fn after_a_kill(disk: &SimDisk) -> PartitionLog {
     started(&killed).1
 }
 
-/// With cheap rolls, not every roll stores all producers again. Below feature level 21 every roll does.
+/// From feature level 21 on (`has_cheap_rolls`), a roll may skip the producer snapshot. Below that level, every roll writes one.
 #[test]
 fn snapshots_take_less_room_than_the_log() {
     for has_cheap_rolls in [true, false] {

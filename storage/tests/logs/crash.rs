@@ -196,7 +196,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
     }
     for step in 0..rng.below(60) {
         if is_frugal && step % 5 == 4 {
-            // Without flushes, the unsynced segments would use up the limit.
+            // Run the pending flushes. Otherwise the unsynced segments would use up the limit on open files.
             bench.dir.run_pending();
         }
         match rng.below(12) {

@@ -22,7 +22,7 @@ use ottla_storage::{
 use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
 use crate::support::*;
 
-/// The first offset and the marker of each aborted transaction.
+/// The first offset of each aborted transaction, and the offset of its abort marker.
 type Aborted = BTreeSet<(Offset, Offset)>;
 
 const FIRST: &str = "00000000000000000000.log";
@@ -77,7 +77,7 @@ fn fill(log: &mut PartitionLog) {
     log.note_high_watermark(log.log_end());
 }
 
-/// A cleanly stopped directory, and the answers of its undamaged log.
+/// A cleanly stopped directory, and the query results of its undamaged log.
 struct Original {
     disk: SimDisk,
     config: Arc<LogConfig>,
@@ -99,7 +99,7 @@ fn offsets_of(batch: &[u8]) -> Range<Offset> {
     header.base_offset()..header.next_offset()
 }
 
-/// The batches with records or a producer within `offsets`, and the aborted transactions among them.
+/// Reads the batches within `offsets`, and the aborted transactions among them. Omits empty batches that have no producer id.
 fn read(view: &LogView, offsets: Range<Offset>) -> Result<(Vec<Vec<u8>>, Aborted), ReadError> {
     let (mut batches, mut aborted, mut at) = (Vec::new(), BTreeSet::new(), offsets.start);
     while at < offsets.end {
@@ -258,7 +258,7 @@ impl Original {
         }
     }
 
-    /// Patches the log's holes, and checks that it then equals the original. Returns how many batches had been lost.
+    /// Refills the log's lost ranges, and checks that it then equals the original. Returns how many batches had been lost.
     fn heal(&self, disk: &SimDisk, what: &str) -> usize {
         let (bench, mut log) = self.salvage(disk, what);
         let view = log.view();
@@ -532,7 +532,7 @@ fn a_directory_that_is_removed_under_an_open_log_costs_only_that_log() {
     assert!(bench.dir.failure().is_none());
 }
 
-/// The batch at offset 3 has two records.
+/// The batch at offset 3 has two records, so the log start of 4 lies inside it.
 #[test]
 fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
     let original = Original::new(false);

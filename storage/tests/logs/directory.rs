@@ -286,7 +286,7 @@ fn stopped_log(disk: &SimDisk) -> StoredLog {
     stopped.logs().unwrap().remove(0)
 }
 
-/// Regression: such a log was not scanned before the next start, so a topic that was deleted and restored lacked a replica.
+/// Regression: a log whose close failed was not scanned until the next start, so a deleted and restored topic lacked a replica.
 #[test]
 fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     let disk = SimDisk::new();
@@ -700,7 +700,7 @@ fn a_clean_stop_is_believed_once_and_an_unclean_one_is_not_claimed() {
     assert_eq!(bench.dir.log(key(0)).unwrap().high_watermark, offset(4));
 }
 
-/// A marker that stays would make the next crash look like a clean stop, and nothing would be scanned.
+/// Startup must remove the clean-shutdown marker. Otherwise the next crash would look like a clean stop.
 #[test]
 fn a_clean_stop_is_believed_once() {
     let disk = SimDisk::new();
@@ -826,7 +826,7 @@ fn a_log_renamed_for_removal_is_not_reported_missing() {
     }
 }
 
-/// A cold start over many closed logs reads one file.
+/// Startup takes the state of cleanly closed logs from the journal, without opening them.
 #[test]
 fn a_clean_start_opens_no_log() {
     let disk = SimDisk::new();

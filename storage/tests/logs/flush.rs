@@ -21,8 +21,8 @@ fn open(disk: &SimDisk, config: &Arc<LogConfig>) -> (Arc<Bench>, PartitionLog) {
     (Arc::new(bench), log)
 }
 
-/// The flush of one record runs while the next is being written. If that flush clears the mark of the second write, the next
-/// one syncs nothing and announces both: with `flush.on.ack`, an acknowledged record is lost in a power cut.
+/// One record is flushed while a second is being written. That flush must leave the file marked as unsynced. Otherwise the next flush
+/// would report both records as durable without a sync, and a power failure could lose an acknowledged record.
 #[test]
 fn a_write_that_overlaps_a_flush_is_synced_by_the_next() {
     let (disk, config) = (SimDisk::new(), small_config());
@@ -96,7 +96,7 @@ fn jobs_catch_up_after_a_long_flush() {
     let clock = Arc::clone(&bench.clock);
     disk.during_next_sync(move || clock.advance(Duration::from_secs(1)));
     bench.dir.run_pending();
-    // The job of each sealed segment asks for a flush, and they share one.
+    // The job of each sealed segment requests a flush, and a single flush serves all those requests.
     let sealed = bench
         .files()
         .into_iter()
@@ -128,7 +128,7 @@ fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
     }
 }
 
-/// A directory with `count` logs. Each has one record that is flushed and one of `bytes` that is not.
+/// Creates a directory with `count` logs. Each has one flushed record, followed by an unflushed record of `bytes` bytes.
 fn many_logs(disk: &SimDisk, count: u32, bytes: usize) -> (Arc<Bench>, Vec<PartitionLog>) {
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
     let make = |partition| {
@@ -194,7 +194,7 @@ fn logs_that_are_due_settle_in_groups_of_limited_size() {
     }
 }
 
-/// Two threads would otherwise sync the same log at once, and write the same temporary files.
+/// If the log were queued twice, two threads could sync it at once and write the same temporary files.
 #[test]
 fn a_log_that_settles_while_it_waits_for_a_flush_is_queued_once() {
     let disk = SimDisk::new();
@@ -294,7 +294,7 @@ fn a_journal_whose_sync_failed_never_reports_success() {
     assert!(!journal.is_synced(number));
 }
 
-/// S6, with the real threads. Syncs are held while the requests are posted, so that they form groups.
+/// Checks durability (S6) with real threads. Syncs are blocked while the requests are posted, so that the requests form groups.
 #[test]
 fn logs_that_are_made_flushed_and_closed_in_groups_survive_a_power_cut() {
     const LOGS: u32 = 100;

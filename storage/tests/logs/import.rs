@@ -109,7 +109,7 @@ fn only_sealed_synced_and_committed_segments_are_linked() {
     }
 }
 
-/// Without a filler, a scan takes the gap for the end of the log.
+/// The import must fill an offset gap with an empty batch. Otherwise a recovery scan would mistake the gap for the end of the log.
 #[test]
 fn a_gap_survives_a_scan_of_the_whole_log() {
     let site = Site::new();
@@ -232,7 +232,7 @@ fn preallocated_zeros_are_not_an_old_format() {
 #[test]
 fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
     const FAR: u32 = 3_000_000_000;
-    // A repair can leave a filler that overlaps the records which an earlier backup has copied. This one is for the offsets 6 to 9.
+    // A repair can leave an empty filler batch that overlaps records in an earlier backup. Borrow one for offsets 6 to 9 from an import.
     let imported = Site::new();
     imported.import().unwrap();
     let filler = fs::read(imported.file("data/orders-0", 6)).unwrap();

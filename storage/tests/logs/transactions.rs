@@ -249,7 +249,8 @@ fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
     take(log, id, step, &rng.below(30).to_string()).unwrap();
 }
 
-/// Runs one random history. A compacted log skips no snapshot, so with cheap rolls, compaction is enabled only after the last restart.
+/// Runs one random history, and returns the number of successful cleaner rounds. With `has_cheap_rolls`, compaction is enabled only after
+/// the last restart, because a compacted log would never skip a producer snapshot.
 fn history(seed: u64, has_cheap_rolls: bool) -> usize {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();

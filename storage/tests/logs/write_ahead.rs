@@ -18,7 +18,7 @@ mod power;
 
 const DATA: &str = "/data";
 const FILE_BYTES: usize = 64 << 10;
-/// The records that each log has in its synced segment when a test begins.
+/// The number of records that each log has in its synced segment when a test begins.
 const SYNCED: u32 = 2;
 
 /// Logs whose next flushes use the write-ahead log.
@@ -37,7 +37,7 @@ fn segment(partition: u32) -> PathBuf {
     format!("{DATA}/{TOPIC}-{partition}/{:020}.log", 0).into()
 }
 
-/// The files of the write-ahead log, each after its marker.
+/// The paths of the write-ahead log's files. Each `.live` marker is listed before its `.wal` file.
 fn files(disk: &SimDisk) -> Vec<PathBuf> {
     let names = disk.mount().list(Path::new(DATA)).unwrap().into_iter();
     let names = names.filter(|name| name.starts_with("write-ahead-"));
@@ -219,7 +219,7 @@ fn a_log_that_is_set_aside_keeps_its_flushed_records() {
     }
 }
 
-/// S7, for a sync of the write-ahead log and for that of a segment which relies on it.
+/// S7: a failed sync is final, whether it is that of the write-ahead log or that of a segment with records in the write-ahead log.
 #[test]
 fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
     for is_retiring in [false, true] {
@@ -341,7 +341,7 @@ fn a_power_failure_with_two_files_loses_nothing() {
 
 #[test]
 fn a_replay_may_use_the_space_of_the_ballast() {
-    /// The simulated disk does not count the bytes of a removed file as free.
+    /// Lifts the space limit once the reserve file is deleted. The simulated disk does not count the bytes of a removed file as free.
     fn free_with_ballast(disk: SimDisk) {
         disk.clone().during_next_write(move || {
             if disk.read(&Path::new(DATA).join(".ballast")).is_some() {

@@ -29,7 +29,8 @@ impl LogShared {
     pub(crate) fn extension(&self, view: &LogView) -> Option<Extension> {
         let durable = self.lock();
         let FlushPosition { base, size, .. } = durable.flushed;
-        // The first flush of a segment syncs its name and the segments before it. A truncation always begins a new segment.
+        // Only a segment that was synced before can use the write-ahead log, because its first flush must also sync its directory
+        // entry and the earlier segments. A truncation always begins a new segment.
         let is_segment_durable =
             durable.generation == view.generation && durable.synced.is_inside_active(view);
         let are_epochs_durable = durable.written_epochs == view.epochs
@@ -48,7 +49,7 @@ impl LogShared {
         })
     }
 
-    /// Notes that the write-ahead log has made the extension durable.
+    /// Advances the flushed end after the write-ahead log has made these batches durable, unless the log was truncated meanwhile.
     pub(crate) fn finish_extension(&self, extension: &Extension) {
         let mut durable = self.lock();
         if durable.generation == extension.generation {
@@ -64,7 +65,8 @@ impl LogShared {
     pub(crate) fn note_segment_synced(&self, base: Offset) -> io::Result<()> {
         let mut durable = self.lock();
         let view = self.view.load();
-        // A truncation writes its journal record before it publishes its view. A record made from the old view must not follow it.
+        // Do nothing if a truncation has written its journal record but not yet published its view. A record made from the old view
+        // would supersede the truncation's.
         let is_view_current = durable.generation == view.generation;
         let has_advanced = durable.flushed.base == base && durable.synced.end < durable.flushed.end;
         if self.is_closed() || !is_view_current || !has_advanced {

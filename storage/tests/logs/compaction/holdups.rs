@@ -1,4 +1,4 @@
-//! Tests of the holdups that the cleaner reports when it makes no progress on a log.
+//! Tests of how the cleaner reports failed rounds, and the progress of a running round.
 
 use std::time::Duration;
 

@@ -77,7 +77,7 @@ impl Workload {
         self.truncate(key(0), 2)?;
         self.epoch += 1;
         self.write(4)?;
-        // This removes a whole segment, and the next one gets its name.
+        // This truncation removes a whole segment, and the new active segment reuses its file name.
         self.truncate(key(0), 4)?;
         self.write(12)?;
         self.delete(key(1))?;
@@ -159,7 +159,7 @@ impl Workload {
         Some(())
     }
 
-    /// Seals a segment that has entries.
+    /// Writes until the log rolls, which seals a segment that has records in the write-ahead log.
     fn write_until_roll(&mut self, key: LogKey) -> Option<()> {
         self.write(3)?;
         let base = self.log(key).view().active_base();
@@ -173,7 +173,8 @@ impl Workload {
         &mut self.logs.get_mut(&key).unwrap().0
     }
 
-    /// The records that are not kept may be lost once `removal` begins, and must not return once its file work has ended.
+    /// Runs `removal` and updates the expectations. Records that fail `is_kept` may be lost once it begins, and must stay gone once its
+    /// file work has finished.
     fn remove(
         &mut self,
         key: LogKey,
@@ -250,7 +251,7 @@ impl Workload {
         Some(())
     }
 
-    /// Only the first entry of a flush fits on the disk.
+    /// Fills the disk during a flush, so that only the first write-ahead entry fits. Then frees the space again.
     fn fill_disk(&mut self) -> Option<()> {
         self.append()?;
         self.disk.limit_space(Some(200));
@@ -261,7 +262,7 @@ impl Workload {
         self.work()
     }
 
-    /// Recovers the disk, and compares each copy of each log with its promise.
+    /// Recovers the disk, and checks that each copy of each log has all required records and only allowed ones.
     fn check(&self, disk: &SimDisk, case: &str) {
         let dirs = start_dirs(disk).unwrap();
         for (key, promise) in &self.promises {
