@@ -15,7 +15,7 @@ pub(crate) struct LogIdRecord {
     pub(crate) index: u64,
 }
 
-/// This node's vote in a term. The vote is committed once a majority has granted it.
+/// A node's vote for a candidate in a term. The vote is committed once a majority has granted it.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VoteRecord {
     pub(crate) term: u64,

@@ -33,10 +33,10 @@ pub(crate) use standing::Standing;
 use unfit_leader::UnfitLeader;
 pub(crate) use voting::ENGINE_LEASE;
 
-/// How often a leader checks whether it should step aside.
+/// How often a leader checks whether it should let another voter lead, because its disk is full or it is leaving the quorum.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The extra time that an unfit voter waits before it stands for election. It is longer than the pause of an unfit leader, because
-/// replacing one unfit leader with another gains nothing.
+/// The extra time that a voter waits before it stands for election if it is unfit to lead (its disk is full, or it is leaving). It is
+/// longer than an unfit leader pauses its heartbeats, because replacing one unfit leader with another gains nothing.
 const UNFIT_WAIT: Duration = unfit_leader::HEARTBEAT_PAUSE.saturating_mul(2);
 
 /// A successful candidate makes three writes in sequence: its vote, its committed vote, and its first entry.
@@ -57,7 +57,7 @@ pub(crate) struct Elections {
 }
 
 impl Elections {
-    /// Reads this node's Raft role and standing directly from the engine, because the engine's metrics lag slightly.
+    /// Reads this node's Raft role and its place in the membership directly from openraft, whose metrics lag slightly.
     async fn read_state(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
         let (node, directory) = (self.node, self.directory);
         let look = engine.with_raft_state(move |state| {

@@ -11,7 +11,7 @@ use crate::machine::Machine;
 use crate::types::{Member, NodeId};
 
 openraft::declare_raft_types!(
-    /// The types of this crate's quorum. The standard leader id allows only one leader in a term (Q2).
+    /// The type parameters of openraft. With this `LeaderId`, a term has at most one leader, as in standard Raft (Q2).
     pub(crate) Types:
         D = Command,
         R = Response,

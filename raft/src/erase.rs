@@ -18,7 +18,7 @@ use crate::types::LogIndex;
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Raft {
-    /// Lists the files in `dir` that may hold commands or states, including those that were set aside.
+    /// Lists the log and snapshot files in `dir`, including the `.aside` files that a repair or recovery has left.
     ///
     /// # Errors
     ///
@@ -61,8 +61,8 @@ impl Raft {
             }
             self.pause().await?;
         }
-        // The writer removes segments only after it has completed the group that contains the purge. The first flush may be part of that
-        // group, so only the second flush is sure to wait for the removal.
+        // The writer removes segments only after it has acknowledged the write that contains the purge. The first flush may be part of
+        // that write, so only the second flush is sure to wait for the removal.
         log.flush().await.map_err(failed)?;
         log.flush().await.map_err(failed)
     }

@@ -90,7 +90,7 @@ pub enum ProposeError {
     Stopped(#[from] Fatal),
 }
 
-/// Why a barrier did not succeed. The caller may retry.
+/// Why `Raft::barrier` could not confirm that this node is the leader and up to date. The caller may retry.
 #[derive(Debug, thiserror::Error)]
 pub enum BarrierError {
     /// This node is not the leader.

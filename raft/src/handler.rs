@@ -175,8 +175,8 @@ fn is_well_formed(call: &Call) -> bool {
     call.vote().is_well_formed() && is_possible
 }
 
-/// Replaces the answer with a refusal if it would show the caller a later vote for the caller's own node id. That vote belongs to another
-/// disk with the same id. The caller's openraft would adopt the vote, and lead in a term in which it was not elected.
+/// Replaces the answer with a refusal if it holds a later vote for the caller's own node id. That vote was for another process, with the
+/// same node id but a different disk. The caller's openraft would adopt the vote, and lead in a term in which it was not elected.
 fn reject_vote_for_same_id(
     answer: Answer,
     asked: &VoteRecord,

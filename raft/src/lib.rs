@@ -5,7 +5,7 @@
 //!
 //! - Q1: committed entries are applied once, in order, on every node.
 //! - Q2: a term has at most one leader.
-//! - Q3: a barrier sees every commit that came before it.
+//! - Q3: when `Raft::barrier` succeeds, the node has applied every entry that was committed before the call.
 //! - Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
 //!
 //! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A full disk does not. The node then

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// A voter counts as reachable for this long after its last response. This exceeds the heartbeat pause of a leader that steps aside.
+/// A voter counts as reachable for this long after its last response. A leader that pauses its heartbeats on purpose resumes them sooner.
 const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(3);
 
 /// Returns the voters that have not answered recently, or `None` if a majority has answered.

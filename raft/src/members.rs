@@ -118,7 +118,7 @@ fn withdrawal(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Cha
     is_possible(metrics, &after).then_some(Change::FewerVotes(after))
 }
 
-/// Whether a majority of the present voters answers, and a majority of the voters `after` a change.
+/// Whether a majority answers both among the current voters and among `after`, the voters that a change would produce.
 fn is_possible(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
     let healthy = |set: &BTreeSet<NodeId>| {
         set.iter()

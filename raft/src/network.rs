@@ -41,11 +41,13 @@ const KIB_BACKOFF: Duration = Duration::from_micros(30);
 const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
 /// The backoff after a call that did not reach an observer.
 const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
-/// The backoff after a failed snapshot transfer. Each attempt sends a large piece, and a forked node refuses it until an operator acts.
+/// The backoff after a failed snapshot transfer. It is long because each attempt sends a large piece, and a node whose committed entries
+/// contradict the leader's refuses every attempt until an operator acts.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a peer counts as failing after a failed append or snapshot. The leader retries the call within this time.
 const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(3);
-/// A process that no member has ever called may be a clone. It counts a pre-vote only if the voter grants it again after this delay.
+/// A process that no member has ever called may run on a copy of a live node's disk. It therefore counts a granted pre-vote only if the
+/// voter grants it again after this delay.
 const UNREACHED_WAIT: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
 
@@ -66,8 +68,8 @@ pub(crate) struct Network {
     pub(crate) log: LogStore,
 }
 
-/// The time of each peer's last response. A peer that has forked, or whose disk is full or hung, still answers heartbeats. Those responses
-/// are ignored while the peer accepts no entries, because it cannot help to commit any.
+/// The time of each peer's last response. A peer whose log contradicts the leader's, or whose disk is full or hung, may still answer
+/// heartbeats. Those responses are ignored while the peer accepts no entries, because it cannot help to commit any.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts(Mutex<BTreeMap<NodeId, Contact>>);
 

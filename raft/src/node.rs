@@ -46,7 +46,8 @@ pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// The maximum number of entries in one append. [`LogStore`] limits their total size.
 const APPEND_ENTRIES_MAX: u64 = 300;
-/// How long a barrier waits for a majority. That can take two round trips, because openraft first waits for the heartbeat in flight.
+/// How long `Raft::barrier` waits for a majority to confirm the leader. That can take two round trips, because openraft first waits for
+/// the heartbeat in flight.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A handle to a running node of a quorum. Clones refer to the same node.
@@ -320,7 +321,7 @@ impl Raft {
         if leader != Some(inner.config.node) {
             return Err(BarrierError::NotLeader { leader });
         }
-        // A barrier sends heartbeats, which would keep the other voters from replacing this unfit leader.
+        // This leader has paused its heartbeats so that another voter is elected. Fail, because confirming it would send heartbeats.
         if inner.elections.is_aside.load(Ordering::Relaxed) {
             return Err(BarrierError::NoQuorum);
         }
@@ -681,7 +682,7 @@ fn leadership_of(server: &ServerMetrics) -> Leadership {
     }
 }
 
-/// The leader that the engine names, unless that is another node and has been silent for too long.
+/// Returns `named`, the leader according to openraft. Returns `None` instead if that is another node and it has timed out (`is_lost`).
 fn known_leader(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
     named.filter(|leader| *leader == me || !is_lost)
 }
@@ -744,7 +745,7 @@ fn watch_engine(
     tokio::spawn(async move {
         let mut has_ended = false;
         loop {
-            // A blocked node refuses all calls, so it would not learn of a newly elected leader.
+            // Report no leader while a write waits for disk space. The node then refuses all calls, so it would not learn of a new one.
             let is_blocked = *blocked.borrow_and_update();
             let is_lost = *leader_lost.borrow_and_update();
             let stopped = metrics.borrow_watched().running_state.clone().err();

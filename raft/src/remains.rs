@@ -115,7 +115,7 @@ impl Remains {
     ///
     /// # Errors
     ///
-    /// The file system failed. Read the remains again, and repeat the call.
+    /// The file system failed. To retry, call `Remains::read` again and then this method.
     pub fn begin_anew(
         &self,
         fs: &dyn Fs,

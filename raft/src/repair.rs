@@ -12,7 +12,7 @@ use crate::snapshot::{self, Current};
 use crate::types::NodeId;
 
 /// Checks the log and the snapshot in `dir` without changing them, and returns the reasons for which [`Raft::start`] would
-/// refuse them. A directory that does not exist has no problems, and neither has a torn tail.
+/// refuse them. Neither a missing directory nor an incomplete last write counts as a problem.
 pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
     let purged = log::verify(fs, &dir.join(LOG));
     match (purged, snapshot::newest(fs, &dir.join(SNAPSHOTS))) {

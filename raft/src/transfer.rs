@@ -17,7 +17,7 @@ use crate::members::OrderError;
 use crate::node::{Inner, Raft};
 use crate::types::NodeId;
 
-/// The longest time for which commands are held back.
+/// The timeout for a leadership transfer. It also limits how long the leader holds back new commands.
 const TRANSFER_WITHIN: Duration = Duration::from_secs(3);
 
 impl Raft {
@@ -50,7 +50,7 @@ impl Raft {
             !is_leader(now.current_leader) || matching.map(|id| id.index) >= now.last_log_index
         });
         let vote = caught_up.await.map_err(|_| OrderError::NotLeader)?.vote;
-        // This also restarts the election timers of the other voters, so that the chosen one comes first.
+        // Confirm the leadership. The heartbeats for that restart the voters' election timers, so no voter stands before `to`.
         self.barrier().await.map_err(|_| OrderError::NotLeader)?;
         if to == inner.config.node {
             return Ok(());

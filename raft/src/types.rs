@@ -87,6 +87,6 @@ pub struct Peer {
 pub struct Leadership {
     /// The latest term this node has seen.
     pub term: Term,
-    /// The leader of that term, once known. A leader acts only after a barrier in its own term.
+    /// The leader of that term, once known. A new leader's state may be outdated, so it must call `Raft::barrier` before it acts on it.
     pub leader: Option<NodeId>,
 }

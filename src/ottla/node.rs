@@ -625,8 +625,8 @@ fn take_role(
     ))
 }
 
-/// Warns about settings that have no effect. An authorizer needs a high enough feature level, and an existing cluster keeps its own cluster
-/// id and `min.insync.replicas`.
+/// Warns about settings that have no effect: an authorizer while the feature level is too low for it, and a cluster id or
+/// `min.insync.replicas` that differs from the existing cluster's.
 fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(

@@ -276,7 +276,7 @@ pub struct QuorumMember {
     /// The members whose stored addresses are no longer in `--peers`.
     pub(crate) left_behind: MovedMembers,
     server: Option<Server>,
-    /// The id of this incarnation of the cluster.
+    /// The id that all members of this quorum share: at first the cluster id, and a new id after each recovery, restore or import.
     pub(crate) quorum: Uuid,
     pub(crate) handle: QuorumHandle,
     pub(crate) admission: watch::Receiver<Admission>,
@@ -485,7 +485,8 @@ impl QuorumStartup {
                     said.say(waiting.to_string());
                     tokio::time::sleep(ASK_EVERY).await;
                 }
-                // A voter from before a recovery may still run, so only a leader knows the present incarnation.
+                // The cluster was recovered, restored or imported. Ask a leader for its current incarnation id, because a peer that
+                // answered may still have an older one.
                 Step::Join { .. }
                     if asked
                         .iter()
@@ -618,7 +619,8 @@ impl QuorumStartup {
             .map_err(QuorumError::Bind)?;
         self.doors.set_cluster(cluster, incarnation);
         if self.config.identity.voter().is_some() {
-            // This node has set an earlier log aside. Even if all nodes have done so, they must not create the cluster again.
+            // This node has given up a damaged or lost log. Report that a quorum exists, so that the nodes do not create the cluster again
+            // even if all of them have lost their logs.
             self.doors.set_initialized();
         }
         self.asking.connections.roster().follow(&raft.metrics());

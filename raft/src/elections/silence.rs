@@ -44,8 +44,8 @@ struct TimerState {
 }
 
 impl TimerState {
-    /// Whether this node has yet to stand for election. An unfit node waits longer only before its first attempt. If it did so before every
-    /// attempt, the other voters' terms would stay ahead of its own, even when it is the only node that can win.
+    /// Whether this node has yet to stand for election. A node that is leaving or has a full disk delays only its first attempt. If it
+    /// delayed every attempt, the other voters' terms would stay ahead of its own, even when it is the only node that can win.
     fn is_before_elections(self) -> bool {
         !matches!(self.last, LastEvent::Candidacy(_) | LastEvent::ShorterLog)
     }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a leader stays unfit before it steps aside. The wait doubles after each failed attempt, because stepping aside is useless while
-/// no other voter is fit.
+/// How long a leader that is leaving or has a full disk waits before it pauses its heartbeats. The wait doubles after each pause in which
+/// no other voter was elected, because pauses are useless while no other voter can lead.
 const WAIT: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_hours(1);
 /// How long the leader pauses its heartbeats so that the other voters can hold an election.
 pub(super) const HEARTBEAT_PAUSE: Duration = Duration::from_secs(2);
 
-/// Tracks how long the leader has been unfit.
+/// Tracks how long the leader has been unfit to lead, because its disk is full or it is leaving the quorum.
 #[derive(Debug)]
 pub(super) struct UnfitLeader {
     since: Option<Instant>,

@@ -24,7 +24,7 @@ use marker::Marker;
 
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// Whether this node has found a fork, in this run or an earlier one.
+/// Whether this node has found that the leader's log contradicts entries that are committed here. The flag survives a restart.
 #[derive(Debug)]
 pub(crate) struct Fork {
     is_found: watch::Sender<bool>,
@@ -130,7 +130,7 @@ impl Inner {
         let Some(index) = contradiction else {
             return false;
         };
-        // A former leader may hold other entries that it never committed. openraft tells it that its term is over.
+        // Conflicting entries that a former leader never committed are no fork. Pass its call to openraft, which answers with the new term.
         let is_former_leader = own.is_some_and(|own| vote.term < own.term);
         let is_committed_there = committed.is_some_and(|committed| index <= committed.index);
         is_committed_there || !is_former_leader

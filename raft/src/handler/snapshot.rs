@@ -29,7 +29,7 @@ impl Inner {
         let own_vote = Answer::Snapshot {
             vote: (&own).into(),
         };
-        // A former leader's piece must not disturb the snapshot of its successor.
+        // Ignore a piece from a former leader, which would disturb the snapshot that the current leader is sending.
         if own > vote {
             return Ok(own_vote);
         }

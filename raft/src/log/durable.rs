@@ -57,7 +57,7 @@ impl Durable {
     }
 }
 
-/// Keeps the file up to date. Its failures are ignored, because the log is correct without it and a full disk must not stop a node.
+/// Writes the file `durable`. I/O errors are ignored, because the log is correct without the file and a full disk must not stop a node.
 #[derive(Debug)]
 pub(super) struct DurableFile(Option<Arc<dyn File>>);
 

@@ -69,7 +69,7 @@ pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError>
     Ok(replay.entries.purged().map(|id| id.index))
 }
 
-/// Sets all files of the log aside. The file `durable` is renamed last, so that the log still counts as damaged after a crash midway.
+/// Appends `.aside` to the names of the segments and, last, of the file `durable`. After a crash midway, the log thus counts as damaged.
 pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let names = fs::list_if_there(fs, dir)?;
     let segments = segment::numbers(&names)

@@ -138,7 +138,7 @@ impl Intact {
         }
     }
 
-    /// Notes the frames that are missing before this sequence number.
+    /// If frames are missing between the last intact frame and `sequence`, records the last of them in `last_lost`.
     fn lose_before(&mut self, sequence: u64) {
         if sequence > self.last_frame + 1 {
             self.last_lost = sequence - 1;

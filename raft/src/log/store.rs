@@ -49,7 +49,7 @@ pub(crate) struct LogStore {
     is_flush_due: Arc<AtomicBool>,
     /// If this is set, a purge waits until a durable snapshot covers the entries.
     coverage: Option<watch::Receiver<Coverage>>,
-    /// A proposal holds this lock while it claims space, which keeps proposals in order.
+    /// A proposal holds this lock while it reserves space in the log, which keeps proposals in order.
     turn: Arc<tokio::sync::Mutex<()>>,
     /// Entries above this size in bytes need an enlarged spare segment. The rest of an ordinary segment is kept for votes and elections.
     ordinary_size_max: usize,
@@ -302,7 +302,8 @@ impl LogStore {
         has_room
     }
 
-    /// Asks the writer for a spare segment that holds `size` bytes in addition to the claimed bytes. Returns whether the disk had space.
+    /// Ensures that `size` bytes fit beside the space that proposals have reserved, if need be by enlarging the preallocated next segment.
+    /// Returns whether the disk had space.
     async fn make_room(&self, size: usize) -> bool {
         if self.shared.room.has_in_active(size) {
             return true;
@@ -400,7 +401,7 @@ impl LogStore {
     /// Seals every segment that holds an entry, and returns the index up to which a purge must go to remove them all.
     pub(crate) async fn seal(&self) -> io::Result<Option<u64>> {
         let (reply, done) = oneshot::channel();
-        // This bypasses `submit`, because a truncation must wait for the write that replaces its entries.
+        // Bypass `submit`, which would also persist pending truncations. Those must wait for the write that replaces their entries.
         let job = Job {
             ops: vec![Op::Seal],
             done: Done::Sealed(reply),

@@ -97,7 +97,7 @@ impl Group {
     }
 }
 
-/// The segment that receives new frames. Between two groups, everything before `position` is durable.
+/// The segment that receives new frames. While no write is in progress, everything before `position` is durable.
 #[derive(Debug)]
 pub(super) struct Active {
     pub(super) number: u64,
@@ -434,7 +434,7 @@ impl Writer {
             && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
     }
 
-    /// Makes the spare `extra` bytes larger than a segment. If there is no space for that, the old spare stays.
+    /// Makes the preallocated next segment `extra` bytes larger than an ordinary one. If the disk lacks the space, the existing file stays.
     fn enlarge_spare(&mut self, extra: usize) -> io::Result<()> {
         let size = extra.saturating_add(usize32(self.segment_size));
         let size = u32::try_from(size).map_err(|_| too_large())?;
@@ -459,7 +459,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes purged segments and prepares the next spare. This normally runs after a group is complete, so that it delays no waiter.
+    /// Removes purged segments and preallocates the next one. This normally runs after a write is acknowledged, so as not to delay it.
     fn maintain_segments(&mut self) {
         if self.shared.failure().is_err() {
             return;
@@ -506,7 +506,7 @@ impl Writer {
         let shared = Arc::clone(&self.shared);
         let create = move || {
             let made = segment::create_blank(&*fs, &dir, segment::SPARE, size).map(|_file| ());
-            // Publish the result at once. The writer sees it only after its next group, and that group's commands may be waiting for it.
+            // Publish the result from here. The writer checks this thread only after its next write, which may be waiting for the result.
             shared.note_next(&made);
             made
         };
@@ -545,7 +545,8 @@ impl Writer {
     }
 }
 
-/// Keeps a failed sync from being retried as a full disk. The kernel may have dropped the data, and a second sync would not report that.
+/// Hides the "disk full" kind of a sync error, so that the writer does not retry the sync. The kernel may have dropped the data, and a
+/// second sync would not report that.
 fn failed_sync(error: io::Error) -> io::Error {
     if is_full(&error) {
         io::Error::other(error)

@@ -123,7 +123,7 @@ impl Order {
             Self::Remove { .. } => {
                 let is_change = after.remove(&node) || seating.promised.contains(&node);
                 refuse_if(!is_change, OrderError::NotAVoter(node))?;
-                // Removals that are stored but not carried out yet count too.
+                // Also leave out the voters whose removal an earlier request has stored but that still vote.
                 after.retain(|voter| !seating.withdrawn.contains(voter));
             }
             Self::Transfer { .. } => {

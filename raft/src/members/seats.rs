@@ -28,7 +28,7 @@ pub struct Seating {
     pub joined: BTreeSet<NodeId>,
     /// The nodes that get a vote as soon as they have caught up.
     pub promised: BTreeSet<NodeId>,
-    /// Whether the cluster's feature level allows storing promises.
+    /// Whether the cluster's feature level allows storing `promised` in the metadata.
     pub can_promise: bool,
     /// The nodes that an operator has removed from the voters.
     pub withdrawn: BTreeSet<NodeId>,
@@ -45,9 +45,9 @@ pub enum Step {
     Change(Change),
     /// Update [`Seating::promised`] in a single log entry.
     Promise {
-        /// The node whose promise ends.
+        /// The node for which a place among the voters is no longer reserved.
         from: Option<NodeId>,
-        /// The node that gets a promise.
+        /// The node that is to become a voter once it has caught up.
         to: Option<NodeId>,
     },
     /// Transfer the leadership to this voter, because the leader is about to lose its own vote.
@@ -55,7 +55,7 @@ pub enum Step {
 }
 
 impl Seating {
-    /// The next step, if one is due. `metrics` are the leader's, and `seen` are the nodes that have just introduced themselves.
+    /// Returns the leader's next action, if one is due. `metrics` are the leader's, and `seen` lists the nodes that currently answer it.
     pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let own = || {
             self.promise(metrics, seen)
@@ -111,7 +111,8 @@ impl Seating {
         })
     }
 
-    /// Promises a vote to a voter whose disk was replaced, and clears the promises that are fulfilled or can no longer be fulfilled.
+    /// Reserves (promises) a place among the voters for a voter whose disk was replaced. Ends a promise once its node votes. If the node
+    /// is dead or may not vote, passes the promise to a suitable observer, if there is one.
     fn promise(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
@@ -173,7 +174,7 @@ impl Seating {
                 || (is_odd && !self.leaving.may_vote(**node))
         };
         metrics.voters.keys().filter(is_unfit).find_map(|node| {
-            // Clear the voter's promise first. Otherwise it would pass to another node after the replacement, and add an extra voter.
+            // First cancel the place that is reserved for this voter. After the replacement it would pass on, and add an extra voter.
             if self.promised.contains(node) {
                 let from = Some(*node);
                 return self
@@ -199,8 +200,8 @@ impl Seating {
     }
 }
 
-/// Whether the automatic promotion of nodes from `--peers` is off, which is the case once a joined node is among three or more voters.
-/// Restoring an odd number would interfere with an operator who adds one voter and then removes another.
+/// Whether the automatic promotion of nodes from `--peers` is off. It is off if there are at least three voters and one of them was added
+/// with `--join`. Promoting a node to keep the number odd would interfere with an operator who adds one voter and then removes another.
 pub fn are_voters_chosen(metrics: &Metrics, has_joined: impl Fn(NodeId) -> bool) -> bool {
     metrics.voters.len() >= VOTERS_MIN && metrics.voters.keys().copied().any(has_joined)
 }

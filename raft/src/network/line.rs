@@ -18,7 +18,7 @@ use crate::types::Peer;
 
 /// The timeout for a vote or pre-vote. It is long, because the voter may have a slow disk, and the request is not retried.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for an empty append. It need not be short, because the transport detects lost connections.
+/// The base timeout for an append or a request to stand for election. It need not be short, because the transport detects lost connections.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for a piece of a snapshot. It is long, because the peer installs the whole snapshot before it answers the last piece.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);

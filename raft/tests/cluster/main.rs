@@ -40,7 +40,7 @@ use crate::world::World;
 const GROWN_WITH_A_LONG_LOG: [u64; 23] = [
     10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
 ];
-/// A test goes on with these seeds until every kind of event has happened. A fixed number of seeds would sometimes miss a rare event.
+/// Extra seeds, which a test runs until every kind of event has happened. A fixed number of seeds would sometimes miss a rare event.
 const SPARE_SEEDS: Range<u64> = 100..300;
 
 fn run(seed: u64) -> Counts {

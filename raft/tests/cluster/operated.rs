@@ -1,8 +1,8 @@
 //! Simulates six nodes and an operator who joins nodes, adds and removes voters, transfers the leadership and recovers the quorum.
 //! Meanwhile, nodes crash and links are cut.
 //!
-//! Each incarnation has a [`History`] of its own, which panics if two nodes apply different commands at one index. The operator
-//! is careless: after a recovery the old voters often go on running, and the survivor keeps its directory id.
+//! Each recovery starts a new *incarnation* of the quorum with its own [`History`], which panics if two nodes apply different commands at
+//! one index. The operator is careless: after a recovery the old voters often keep running, and the recovered node keeps its directory id.
 
 mod keeper;
 mod operator;

@@ -294,7 +294,7 @@ impl World {
         namesake.cloned().or_else(|| self.node(node))
     }
 
-    /// Whether that process of the node still runs.
+    /// Whether `incarnation` is the number of the node's current process.
     pub(crate) fn is_current(&self, node: NodeId, incarnation: u64) -> bool {
         let running = self.running.borrow();
         running

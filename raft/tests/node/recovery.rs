@@ -68,7 +68,7 @@ impl Written {
         Ok((disk, raft, journal))
     }
 
-    /// How many commands end before the first byte that differs.
+    /// Counts the commands that end before the first byte at which `content` differs from the original segment.
     fn whole_in(&self, content: &[u8]) -> usize {
         let same = content
             .iter()
@@ -119,12 +119,12 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     });
 }
 
-/// Recovery never truncates damage in synced data. The exception is the last group of frames, where damage looks like a torn write.
+/// Recovery never truncates damage in synced data. The exception is damage in the last write, which looks like a torn write.
 #[test]
 fn damage_before_the_last_frames_is_refused_at_every_byte() {
     runtime().block_on(async {
         let written = write(12).await;
-        // The last group of frames holds only the committed index.
+        // The last write holds only the committed index.
         let frames: Vec<_> = inspect::segment(&written.segment)
             .map(Result::unwrap)
             .collect();
@@ -172,8 +172,8 @@ fn a_missing_segment_in_the_middle_is_refused() {
     });
 }
 
-/// Regression: if the last segment holds only one group, none of its frames records a durable position. Recovery mistook that segment for a
-/// torn tail of the previous one, and zeroed it.
+/// Regression: if the last segment has had only one write, none of its frames records a durable position. Recovery mistook that segment
+/// for a torn tail of the previous one, and zeroed it.
 #[test]
 fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
     runtime().block_on(async {

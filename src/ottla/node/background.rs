@@ -74,7 +74,8 @@ async fn keep_logs_intact(broker: Arc<Broker>) {
     );
 }
 
-/// Looks for problems, returns free memory, and starts the jobs that most nodes never need.
+/// Watches for problems, runs the background work of share groups and the schema registry, and returns free memory to the system. Starts
+/// mirroring and tiering once they are needed.
 async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, tiering::Service)) {
     let runner = || Runner::new(broker.problem_list());
     let run_mirrors = async {

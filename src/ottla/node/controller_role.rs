@@ -33,7 +33,7 @@ pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver
 }
 
 /// Stops the node if the leader reports it as decommissioned or as a duplicate. A controller-only node sends no broker heartbeats, so each
-/// granted application also counts as its contact with the controller.
+/// request for membership that the leader grants also counts as the node's contact with the controller.
 pub(super) async fn keep_contact(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,

@@ -28,7 +28,7 @@ use crate::replica::replicas::ReplicaMap;
 pub(crate) const QUORUM_LOG: &str = "ottla.quorum.log";
 /// The `meta.properties` key for the id under which this node votes, if that differs from the directory's id.
 pub(crate) const QUORUM_VOTER: &str = "ottla.quorum.voter";
-/// The `meta.properties` key for the cluster's incarnation, which a recovery of the quorum sets.
+/// The `meta.properties` key for the cluster's incarnation, an id that changes with each recovery, restore or import.
 pub(crate) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 
 /// A mark in `meta.properties` that an offline operation sets with its first write and clears with its last. No node starts on a
@@ -275,7 +275,7 @@ pub(super) struct DiskIdentity {
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
     wanted: Option<Uuid>,
-    /// The listen address and the inter-broker address, which are stored after the advertised quorum address.
+    /// The quorum's listen address and the inter-broker address. In `meta.properties`, they follow the advertised quorum address.
     pub(super) other_addresses: String,
 }
 

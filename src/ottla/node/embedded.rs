@@ -27,7 +27,7 @@ struct Shared {
 }
 
 impl Embedded {
-    /// Returns before the node is ready, because it may need other nodes for that.
+    /// Starts a node on a new thread. Returns before the node is ready, because its startup may wait for other nodes.
     pub(crate) fn spawn(config: NodeConfig) -> io::Result<Self> {
         let (mut endings, ended) = StopRequests::new();
         endings.owns_process = false;

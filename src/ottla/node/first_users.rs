@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Users that the cluster is to create.
 struct Wanted {
-    /// Tells the controller which kind of users they are.
+    /// The principal that sends the request. It tells the controller whether the request is for the administrator or for Bitnami's users.
     principal: &'static str,
     request: AlterUserScramCredentialsRequest<'static>,
     is_settled: Box<dyn Fn(&MetadataImage) -> bool + Send>,

@@ -27,7 +27,7 @@ pub(super) struct QuorumListener {
     pub(super) listener: Listener,
     /// The address that is advertised to other nodes, unless `--peers` gives a different one.
     pub(super) address: String,
-    /// The second and third address to store under [`ADDRESSES`].
+    /// The quorum's listen address and the inter-broker address, separated by a comma. They are stored under [`ADDRESSES`].
     pub(super) other_addresses: String,
 }
 

@@ -47,7 +47,7 @@ pub(super) fn resolve(
     address
 }
 
-/// Runs `work` before the node has a runtime.
+/// Runs `work` on a temporary runtime, for the steps of startup that come before the node has its own.
 ///
 /// # Errors
 /// The node was asked to stop before `work` finished.

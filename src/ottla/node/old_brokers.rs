@@ -1,4 +1,4 @@
-//! Keeps a node that has moved from using broker addresses that may be those of another running cluster.
+//! After a node's address has changed, keeps the node from using stored broker addresses, which may belong to another running cluster.
 //!
 //! Fetchers, coordinators and clients connect to the addresses of active brokers. In a restored backup, those addresses point to the
 //! original cluster until each broker has registered again or been fenced. The node starts its data plane only after that.

@@ -76,8 +76,8 @@ impl OldSecrets {
         Ok(is_found)
     }
 
-    /// Returns whether the file is in use and holds obsolete credentials. In a file that was set aside, they are zeroed at once. That file
-    /// is kept, because it may be the last trace of lost metadata.
+    /// Returns whether the file is in use and holds obsolete credentials. In an `.aside` file, which a repair or recovery has left, this
+    /// zeroes them in place. Such a file is not deleted, because it may be the last trace of lost metadata.
     fn search_file(&self, path: &Path) -> io::Result<bool> {
         let file = self.disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];

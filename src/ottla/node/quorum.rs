@@ -60,7 +60,7 @@ const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 struct Handles {
     cluster: Uuid,
-    /// The id of this incarnation of the cluster.
+    /// The cluster's incarnation: at first the cluster id, and a new id after each recovery, restore or import.
     incarnation: Uuid,
     controller: ControllerHandle,
     quorum: QuorumHandle,
@@ -195,7 +195,7 @@ impl QuorumThread {
         ControllerSide { service, admin }
     }
 
-    /// Starts the checkups, which stop the node if they find a fatal problem.
+    /// Starts the periodic checks between this node and the other nodes. They stop this node if they find a fatal problem.
     pub(super) fn start_checkups(
         &self,
         broker: Arc<crate::broker::Broker>,

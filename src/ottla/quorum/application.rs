@@ -24,14 +24,14 @@ pub(super) enum Application {
 pub(super) struct Applicant {
     pub(super) node: BrokerId,
     pub(super) directory: Uuid,
-    /// The incarnation of the cluster that the node's disk belongs to.
+    /// The id of the quorum that the node's disk belongs to: the cluster id, or the id from the last recovery, restore or import.
     pub(super) quorum: Uuid,
     pub(super) address: String,
     /// The node's roles, rack and feature levels. The `seat` field is not transmitted.
     pub(super) record: NodeRecord,
 }
 
-/// The answer to an application.
+/// The response to a joining node's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ApplicationResponse {
     pub(super) cluster: Uuid,
@@ -42,7 +42,7 @@ pub(super) struct ApplicationResponse {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// A leader that a majority has confirmed grants the application. The value is the version of the leader's metadata.
+    /// The leader grants the request, after a majority has confirmed its leadership. The value is the version of the leader's metadata.
     Granted(ImageVersion),
     /// The id that was reserved.
     Id(BrokerId),

@@ -14,7 +14,7 @@ use super::{ASK_EVERY, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, 
 const OTHERS_MIN: usize = 2;
 
 impl QuorumStartup {
-    /// Returns once the quorum's files can be opened.
+    /// Repairs a damaged or missing quorum log, or discards it so that the node copies the metadata from others. This may wait for them.
     pub(super) async fn repair_log(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
         let repair_failed = |source| QuorumError::Repair {

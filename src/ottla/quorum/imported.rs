@@ -18,7 +18,7 @@ use crate::metadata::{Publisher, snapshot};
 pub(crate) const IMPORTED_METADATA: &str = "imported-metadata";
 
 impl QuorumStartup {
-    /// Returns once the imported cluster has a quorum, and at once if this is not the first start after an import.
+    /// At the first start after an import or restore, creates the quorum or waits until another node has done so. Otherwise does nothing.
     pub(super) async fn begin_imported(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
         let path = dir.with_file_name(IMPORTED_METADATA);
@@ -42,7 +42,8 @@ impl QuorumStartup {
             .map_err(failed)
     }
 
-    /// Waits until this node must create the quorum, and returns its details. Returns `None` if another node has created the quorum.
+    /// Waits until this node must create the quorum, and returns its own directory id and address. Returns `None` if another node has
+    /// created the quorum.
     async fn await_turn(&self) -> Option<Founder> {
         if !self.seeds.is_empty() {
             self.await_leader_at_seeds().await;

@@ -36,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How many observers are asked for the leader in one attempt, when no voter answers.
 const OBSERVERS_ASKED: usize = 3;
 
-/// The leader's latest decision on this node's application.
+/// The leader's latest decision on this node's request for membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Pending,
@@ -284,7 +284,7 @@ fn is_known(keeper: &MembershipManager, metrics: &Metrics, applicant: &Applicant
 enum Failure {
     /// No leader was reached.
     Unanswered(String),
-    /// A node gave a reason that the operator has to know.
+    /// A node refused the request, or belongs to another quorum. The text explains that to the operator.
     Refused(String),
 }
 

@@ -39,7 +39,7 @@ const CHECKS_PER_WARNING: u32 = 20;
 /// How long the leader remembers an application. A node that has not been admitted yet applies again within this time.
 const APPLICATION_COUNTS_FOR: Duration = Duration::from_secs(3);
 
-/// The state that the membership task shares with the handlers of applications and orders.
+/// The state that the membership task shares with the handlers of nodes' requests to join and operators' requests to change the voters.
 pub(super) struct MembershipManager {
     pub(super) raft: Raft,
     pub(super) asking: PeerPoller,
@@ -48,14 +48,14 @@ pub(super) struct MembershipManager {
     registry: Option<Registry>,
     runtime: Handle,
     wake: Notify,
-    /// Held while an order is checked and stored.
+    /// Held while an operator's request to change the voters is checked and stored, and during a leadership transfer that one asked for.
     ordering: tokio::sync::Mutex<()>,
     noted: Mutex<AdmissionState>,
 }
 
 #[derive(Default)]
 struct AdmissionState {
-    /// The applicants that the leader has reached, and when.
+    /// The nodes that have asked to join, each with the time at which the leader last reached it.
     applicants: BTreeMap<NodeId, (Member, Instant)>,
     /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
     founders: BTreeMap<BrokerId, u16>,
@@ -66,7 +66,7 @@ struct AdmissionState {
 /// The task's state for one term as the leader.
 #[derive(Default)]
 struct LeaderState {
-    /// The term in which this node has passed a barrier, and has therefore applied all earlier commits.
+    /// The term in which `Raft::barrier` has confirmed that this node leads and has applied all earlier commits.
     term: Option<Term>,
     /// When this leader first knew of each node. A node's silence counts only from then, because this node was not calling it before.
     known_since: BTreeMap<NodeId, Instant>,
@@ -101,7 +101,7 @@ impl MembershipManager {
         let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
         let mut greeted = None;
         loop {
-            // A new leader checks at once, because an operator may be waiting for an order that the previous leader started.
+            // A new leader checks at once, because an operator may be waiting for a change of the voters that the previous leader started.
             tokio::select! {
                 () = task::sleep_aligned(LOOK_EVERY) => {}
                 () = self.wake.notified() => {}
@@ -123,7 +123,7 @@ impl MembershipManager {
         }
     }
 
-    /// Takes the next step, if one is due.
+    /// On the leader, takes the next step towards the desired membership, if one is due.
     async fn lead(&self, reign: &mut LeaderState) {
         let seen = self.reachable_nodes().await;
         let metrics = self.raft.metrics();
@@ -174,7 +174,7 @@ impl MembershipManager {
                 }
             }
             Step::Promise { from, to } => {
-                // Back off while an order is being stored, because it may change the same nodes' seats.
+                // Back off while an operator's request to change the voters is being stored, because it may change the same node records.
                 let Ok(_no_order) = self.ordering.try_lock() else {
                     tokio::time::sleep(orders::CHECK_EVERY).await;
                     return Ok(());
@@ -231,7 +231,7 @@ impl MembershipManager {
                 let hello = hello.filter(|hello| {
                     hello.quorum() == me.quorum() && peer.id.is_none_or(|id| id == hello.node)
                 })?;
-                // Skip a joined node, because it reports its own address in its application.
+                // Skip a node that was added with --join, because it reports its own address when it asks for membership.
                 (!self.record(hello.node).has_joined)
                     .then(|| (node_id(hello.node), member(hello.directory, peer.address())))
             });

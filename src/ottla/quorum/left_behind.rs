@@ -48,7 +48,7 @@ impl MovedMembers {
         }
     }
 
-    /// Returns the members that were found, except those whose old and new addresses lead to the same process.
+    /// Returns the ids of the moved members, except those whose old and new addresses lead to the same process.
     pub(crate) async fn nodes(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {

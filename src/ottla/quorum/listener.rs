@@ -48,7 +48,7 @@ pub trait ServeBrokers: Send + Sync {
     /// Creates the handler for one connection, on the listener's thread. The handler is dropped when the connection closes.
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection>;
 
-    /// Answers a `Hello` call whose body is a checkup. Returns `None` for any other body.
+    /// Answers a `Hello` call that carries a checkup, the periodic check between two nodes. Returns `None` for any other body.
     fn checkup(&self, _body: &[u8]) -> Option<Vec<u8>> {
         None
     }
@@ -177,7 +177,7 @@ impl ListenerState {
         hello.peers = peers;
     }
 
-    /// Starts accepting applications from other nodes.
+    /// Starts accepting other nodes' requests to join, which `keeper` decides.
     pub(super) fn admit_through(&self, keeper: &Arc<MembershipManager>) {
         let _ = self.0.keeper.set(Arc::downgrade(keeper));
     }
@@ -294,7 +294,7 @@ impl Service for QuorumConnection {
                     .ok()
                     .map(i32::from_be_bytes)
                     .and_then(BrokerId::from_wire);
-                // Only a member of a cluster sends a request that holds just its id.
+                // The caller counts as a member of an existing cluster if it sends just its id, or a `Hello` that reports a quorum.
                 let greeting = Hello::decode(request.body).ok();
                 if let Some(member) =
                     asker.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))

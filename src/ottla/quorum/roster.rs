@@ -37,7 +37,7 @@ struct Learned {
     /// The addresses in this node's copy of the membership.
     stored: BTreeMap<BrokerId, String>,
     voters: Vec<BrokerId>,
-    /// The voters that the leader named when this node last applied to it. The membership may be older or empty.
+    /// The voters named in the last response to this node's request to join. This node's own copy of the membership may be older or empty.
     reported_voters: Addresses,
 }
 
@@ -114,7 +114,7 @@ impl Roster {
         }
     }
 
-    /// Judges the node that answered at `address`.
+    /// Decides whether the node that answered at `address` belongs to this cluster or to another copy of it.
     pub(super) fn judge(&self, address: &str, hello: &Hello, expected: &Expected) -> Verdict {
         match self.judge_by_peers(address, hello, expected.peers.as_deref()) {
             Verdict::Foreign if self.is_expected(expected) => Verdict::Ours,

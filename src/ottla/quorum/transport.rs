@@ -44,13 +44,13 @@ const FORWARD_LIMITS: PeerLimits = PeerLimits {
 /// The timeout for a `Hello` call.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
 
-/// The timeout for an application. It allows for the `Hello` calls with which the leader checks the applicant.
+/// The timeout for a request to join. It allows for the `Hello` calls with which the leader checks the joining node.
 const ADMIT_WITHIN: Duration = Duration::from_secs(6);
 
-/// The recipient of an application.
+/// The recipient of a request to join the cluster.
 #[derive(Clone, Debug)]
 pub(super) enum Target {
-    /// A node of the stored membership, which the [`Roster`] has to accept.
+    /// A node of the stored membership. It is called only if the [`Roster`] finds that it is not part of another copy of the cluster.
     Member(Peer),
     /// Any node that listens at this address, which came from the operator or from an accepted node.
     Address(String),
@@ -155,7 +155,7 @@ impl Peers {
         });
     }
 
-    /// Sends an application. Returns `None` if the recipient runs a release that does not support applications.
+    /// Sends a request to join the cluster. Returns `None` if the recipient runs a release that does not support such requests.
     pub(super) async fn apply(
         &self,
         to: &Target,
@@ -296,7 +296,7 @@ impl Transport for Peers {
 #[derive(Clone, Debug)]
 pub struct Carriers {
     peers: Peers,
-    /// Orders for the quorum are forwarded like other requests, but over connections of their own.
+    /// Separate connections for forwarding an operator's requests to change the quorum's voters or leader.
     for_orders: Peers,
 }
 

@@ -13,7 +13,7 @@ use super::{FOUNDER_COUNT, NODES, Operated, Process};
 const DEAD_AFTER: Duration = Duration::from_secs(2);
 
 impl Process {
-    /// Builds the seating from the commands that this process has applied since the last recovery.
+    /// Builds the input for choosing the voters, from the commands that this process has applied since the last recovery.
     pub(super) fn seating(&self) -> Seating {
         let mut seating = Seating {
             joined: NODES[FOUNDER_COUNT..].iter().copied().collect(),

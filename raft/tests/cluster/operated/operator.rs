@@ -106,7 +106,7 @@ impl Operated {
         self.start(node).await;
     }
 
-    /// Starts a node in the present incarnation.
+    /// Starts a node. If its disk predates the latest recovery of the quorum, the node gets an empty disk first.
     pub(super) async fn rejoin(self: &Rc<Self>, node: NodeId) {
         if self
             .host(node)
@@ -118,7 +118,7 @@ impl Operated {
         self.start(node).await;
     }
 
-    /// Begins a new incarnation from the disk of `node`.
+    /// Recovers the quorum from the disk of `node`, which becomes the only voter.
     async fn recover(self: &Rc<Self>, node: NodeId) {
         let Some(process) = self.process(node).filter(|it| it.state.now().last > 0) else {
             return;

@@ -3,7 +3,7 @@
 //! A busy node soon uses its free memory again, so it is measured seldom, and trimmed only if two measurements in a row agree.
 
 const SURPLUS_MIN: u64 = 8 << 20;
-/// A trim is worthwhile only if the surplus is at least the resident memory divided by this number.
+/// A trim is worthwhile only if the memory that it could return is at least the resident memory divided by this number.
 const SURPLUS_PART: u64 = 8;
 /// A busy node is measured only once in this many checks.
 const BUSY_LOOKS: u32 = 12;

@@ -92,7 +92,7 @@ impl MembershipManager {
             let pending = self.noted().applicants.get(&node).map(|(it, _)| it.clone());
             let others = known.into_iter().chain(pending).map(|it| it.address);
             match self.check(&applicant, others.collect()).await {
-                // If a copy applied while the real member was down, the real member waits instead of exiting as a duplicate.
+                // The applicant is the real member, and a copy of it applied while it was down. Tell it to wait instead of exiting.
                 Err(Outcome::Duplicate(reason)) if is_member => return Err(Outcome::Wait(reason)),
                 checked => checked?,
             }

@@ -18,13 +18,13 @@ use crate::metadata::BrokerId;
 use crate::metadata::node::Seat;
 use crate::quorum::broker_id;
 
-/// How often an order checks whether it has taken effect.
+/// The polling interval while an operator's request to change the voters or the leader is in progress.
 pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
 const ORDER_WITHIN: Duration = Duration::from_secs(15);
 /// A new leader has heard from every running member after this long.
 const HEARD_WITHIN: Duration = Duration::from_millis(600);
 
-/// The handle through which the rest of the node reads the quorum's status and submits orders.
+/// The handle through which the rest of the node reads the quorum's status and requests changes of the voters or the leader.
 #[derive(Clone)]
 pub(crate) struct QuorumHandle(pub(in crate::quorum) Arc<MembershipManager>);
 
@@ -89,7 +89,7 @@ impl MembershipManager {
         let heard_by = Instant::now() + HEARD_WITHIN;
         let node = loop {
             match check().await {
-                // Right after another change, a member may only seem to be behind.
+                // Retry for a moment, because right after an election or another change, a healthy member can seem to be behind.
                 Err(
                     OrderError::Behind(_)
                     | OrderError::CostsMajority

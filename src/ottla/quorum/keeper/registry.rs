@@ -101,7 +101,7 @@ impl MembershipManager {
             .unwrap_or_default()
     }
 
-    /// Whether the stored record matches the applicant's own description, ignoring the seat.
+    /// Whether the stored record matches the applicant's own description. The `seat` field is ignored, because applicants do not send it.
     pub(in crate::quorum) fn has_record_of(&self, applicant: &Applicant) -> bool {
         let seat = applicant.record.seat;
         applicant.record

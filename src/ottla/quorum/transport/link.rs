@@ -81,7 +81,7 @@ pub(in crate::quorum) enum OpenError {
          node --join"
     )]
     Foreign { address: String },
-    /// This node is a copy, and `--peers` names a node of the original.
+    /// Another process with this node's id runs at `twin`, in the peer's cluster. This node is a copy, or its old process was not stopped.
     #[error(
         "the node at {address} is not called, because its cluster has a running node with this node's id at {twin}. If this \
          node is a copy, remove the original's addresses from --peers. If it has moved, stop the old process"
