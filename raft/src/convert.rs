@@ -123,7 +123,7 @@ impl From<EntryRecord> for Entry {
 }
 
 /// Decodes an archived entry without copying its command, which remains a slice of `bytes`.
-pub(crate) fn entry_in_place(bytes: &Bytes) -> Option<Entry> {
+pub(crate) fn decode_entry_in_place(bytes: &Bytes) -> Option<Entry> {
     let entry = archive::access::<EntryRecord>(bytes)?;
     let id = LogIdRecord {
         term: entry.id.term.into(),

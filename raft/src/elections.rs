@@ -91,7 +91,8 @@ impl Elections {
         // This call fails only when the engine has stopped.
         while let Ok((state, standing)) = self.read_state(&engine).await {
             if state == ServerState::Leader {
-                self.lead(&engine, &mut unfit, standing).await;
+                self.check_leader_fitness(&engine, &mut unfit, standing)
+                    .await;
                 continue;
             }
             self.pause_heartbeats(&engine, false);
@@ -130,7 +131,12 @@ impl Elections {
     }
 
     /// Pauses or resumes this leader's heartbeats as needed, then waits until the engine's state changes or the next check is due.
-    async fn lead(&self, engine: &Engine, unfit: &mut UnfitLeader, standing: Standing) {
+    async fn check_leader_fitness(
+        &self,
+        engine: &Engine,
+        unfit: &mut UnfitLeader,
+        standing: Standing,
+    ) {
         let is_unfit = self.is_unfit() && standing != Standing::Alone;
         self.pause_heartbeats(engine, unfit.steps_aside(Instant::now(), is_unfit));
         self.silence.note_leader();

@@ -15,7 +15,7 @@ use crate::node::{LOG, Raft, SNAPSHOTS};
 use crate::types::LogIndex;
 
 /// The interval at which an erasure polls its progress.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Raft {
     /// Lists the log and snapshot files in `dir`, including the `.aside` files that a repair or recovery has left.
@@ -45,7 +45,7 @@ impl Raft {
     pub async fn erase_history(&self) -> Result<(), Fatal> {
         let (log, failed) = (&self.inner.log, |error| Fatal(Arc::new(error)));
         while !log.has_spare().await {
-            self.pause().await?;
+            self.wait_for_next_poll().await?;
         }
         let Some(last) = log.seal().await.map_err(failed)?.map(LogIndex) else {
             return Ok(());
@@ -59,7 +59,7 @@ impl Raft {
             } else if metrics.applied >= Some(last) {
                 self.trigger_snapshot().await?;
             }
-            self.pause().await?;
+            self.wait_for_next_poll().await?;
         }
         // The writer removes segments only after it has acknowledged the write that contains the purge. The first flush may be part of
         // that write, so only the second flush is sure to wait for the removal.
@@ -68,8 +68,8 @@ impl Raft {
     }
 
     /// Waits for a moment, and fails if the engine no longer answers.
-    async fn pause(&self) -> Result<(), Fatal> {
-        tokio::time::sleep(PAUSE).await;
+    async fn wait_for_next_poll(&self) -> Result<(), Fatal> {
+        tokio::time::sleep(POLL_INTERVAL).await;
         self.is_initialized().await.map(drop)
     }
 }

@@ -66,7 +66,7 @@ fn vote() -> VoteRecord {
 }
 
 #[test]
-fn a_segment_keeps_its_bytes() {
+fn a_segment_matches_its_golden_file() {
     let mut bytes = Vec::new();
     let mut link = Link {
         sequence: 100,
@@ -112,7 +112,7 @@ fn a_segment_keeps_its_bytes() {
 }
 
 #[test]
-fn a_snapshot_keeps_its_bytes() {
+fn a_snapshot_matches_its_golden_file() {
     let meta = SnapshotRecord {
         last: Some(id(5, 13)),
         membership_at: Some(id(5, 13)),
@@ -126,7 +126,7 @@ fn a_snapshot_keeps_its_bytes() {
 }
 
 #[test]
-fn calls_and_answers_keep_their_bytes() {
+fn calls_and_answers_match_their_golden_files() {
     let address = Address {
         cluster: [0xc; 16],
         from: Identity {
@@ -249,7 +249,7 @@ fn any_entry() -> impl Strategy<Value = EntryRecord> {
 
 proptest! {
     #[test]
-    fn entries_survive_their_frames(
+    fn entries_round_trip_through_frames(
         entries in prop::collection::vec(any_entry(), 1..6),
         sequence in 0..u64::MAX - 10,
         chain: u32,
@@ -269,7 +269,7 @@ proptest! {
             prop_assert_eq!(frame.durable, durable);
             prop_assert_eq!(&frame.content, &Content::Entry(entry.id));
             let body = bytes::Bytes::copy_from_slice(&bytes[frame.body.clone()]);
-            let in_place = convert::entry_in_place(&body).unwrap();
+            let in_place = convert::decode_entry_in_place(&body).unwrap();
             prop_assert_eq!(in_place.log_id, crate::engine::LogId::from(entry.id));
             let owned = archive::from_bytes::<EntryRecord>(&body);
             prop_assert_eq!(owned.as_ref(), Some(entry));
@@ -296,7 +296,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_read_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
-        read_all(&bytes);
+        run_all_decoders(&bytes);
     }
 
     /// Gives the random bytes a valid checksum, so that they reach the archive decoder.
@@ -308,15 +308,15 @@ proptest! {
         let kinds = [Kind::Segment, Kind::Entry, Kind::Vote, Kind::Committed, Kind::Truncate];
         let kind = kinds.get(usize::from(kind)).copied().unwrap_or(Kind::Purge);
         frame::encode(&mut bytes, &mut Link { sequence: 1, chain: 0 }, kind, 0, &body);
-        read_all(&bytes);
+        run_all_decoders(&bytes);
         let _ = archive::from_bytes::<Request>(&body);
         let _ = archive::from_bytes::<Response>(&body);
         let _ = archive::from_bytes::<SnapshotRecord>(&body);
-        let _ = convert::entry_in_place(&body.into());
+        let _ = convert::decode_entry_in_place(&body.into());
     }
 }
 
-fn read_all(bytes: &[u8]) {
+fn run_all_decoders(bytes: &[u8]) {
     for position in 0..bytes.len().min(64) {
         let _ = frame::decode(bytes, position);
     }

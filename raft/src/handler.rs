@@ -82,7 +82,7 @@ impl Inner {
                 entries,
                 committed,
             } => {
-                let _hearing = self.hear(&vote);
+                let _hearing = self.note_leader_call(&vote);
                 let size = entries.iter().map(entry_size).sum();
                 if !entries.is_empty() && !self.log.has_room(size).await {
                     return Err(Refusal::DiskFull);
@@ -121,7 +121,7 @@ impl Inner {
                 Ok(Answer::PreVote { is_granted })
             }
             Call::Stand { vote } => Ok(Answer::Stand {
-                is_standing: self.stand_for(vote),
+                is_standing: self.stand_on_request(vote),
             }),
             Call::Snapshot {
                 vote,
@@ -130,8 +130,8 @@ impl Inner {
                 data,
                 is_last,
             } => {
-                let _hearing = self.hear(&vote);
-                let taken = self.take_piece(vote.into(), meta, offset, &data, is_last);
+                let _hearing = self.note_leader_call(&vote);
+                let taken = self.receive_snapshot_piece(vote.into(), meta, offset, &data, is_last);
                 let answer = taken.await?;
                 reject_vote_for_same_id(answer, &vote, from)
             }
@@ -146,7 +146,7 @@ impl Inner {
     }
 
     /// Restarts the election timer if the caller is a leader whose term is not outdated.
-    fn hear(&self, vote: &VoteRecord) -> Option<LeaderCallGuard> {
+    fn note_leader_call(&self, vote: &VoteRecord) -> Option<LeaderCallGuard> {
         let term = self
             .engine
             .server_metrics()

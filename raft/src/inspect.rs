@@ -122,7 +122,7 @@ pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
         };
         let damage = |reason| {
             Some(Err(Damage {
-                position: wide(position),
+                position: to_u64(position),
                 reason,
             }))
         };
@@ -132,7 +132,7 @@ pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
                     sequence: frame.sequence + 1,
                     chain: frame.checksum,
                 });
-                let shown = show(bytes, position, &frame);
+                let shown = to_public_frame(bytes, position, &frame);
                 position = frame.end;
                 Some(Ok(shown))
             }
@@ -167,23 +167,23 @@ pub fn snapshot(bytes: &[u8]) -> Result<Snapshot<'_>, Damage> {
         }
     })?;
     Ok(Snapshot {
-        last: view.meta.last.map(show_id),
-        membership: show_membership(view.meta.membership),
+        last: view.meta.last.map(term_and_index),
+        membership: to_public_membership(view.meta.membership),
         id: view.meta.id,
         state: view.state,
     })
 }
 
-fn show(bytes: &[u8], position: usize, frame: &frame::Frame) -> Frame {
+fn to_public_frame(bytes: &[u8], position: usize, frame: &frame::Frame) -> Frame {
     let item = match &frame.content {
         Content::Segment(header) => Item::Segment {
             number: header.number,
-            last: header.last.map(show_id),
-            purged: header.purged.map(show_id),
+            last: header.last.map(term_and_index),
+            purged: header.purged.map(term_and_index),
         },
         Content::Entry(id) => {
-            let (term, index) = show_id(*id);
-            let payload = show_payload(bytes.get(frame.body.clone()).unwrap_or_default());
+            let (term, index) = term_and_index(*id);
+            let payload = to_public_payload(bytes.get(frame.body.clone()).unwrap_or_default());
             Item::Entry {
                 term,
                 index,
@@ -200,29 +200,29 @@ fn show(bytes: &[u8], position: usize, frame: &frame::Frame) -> Frame {
         Content::Purge(upto) => Item::Purge(LogIndex(upto.index)),
     };
     Frame {
-        position: wide(position),
-        size: wide(frame.end - position),
+        position: to_u64(position),
+        size: to_u64(frame.end - position),
         sequence: frame.sequence,
         durable: u64::from(frame.durable),
         item,
     }
 }
 
-fn show_payload(archive: &[u8]) -> Payload {
+fn to_public_payload(archive: &[u8]) -> Payload {
     let entry = archive::access::<EntryRecord>(archive);
     match entry.map(|entry| &entry.payload) {
         Some(ArchivedPayloadRecord::Command(bytes)) => Payload::Command(bytes.to_vec()),
         Some(ArchivedPayloadRecord::Membership(membership)) => {
             let membership = rkyv::deserialize::<MembershipRecord, rkyv::rancor::Error>(membership);
             membership.map_or(Payload::Blank, |membership| {
-                Payload::Membership(show_membership(membership))
+                Payload::Membership(to_public_membership(membership))
             })
         }
         Some(ArchivedPayloadRecord::Blank) | None => Payload::Blank,
     }
 }
 
-fn show_membership(membership: MembershipRecord) -> Membership {
+fn to_public_membership(membership: MembershipRecord) -> Membership {
     let voters = membership.voters.into_iter();
     let members = membership.members.into_iter().map(|member| {
         let directory = DirectoryId(member.directory);
@@ -242,10 +242,10 @@ fn show_membership(membership: MembershipRecord) -> Membership {
     }
 }
 
-fn show_id(id: LogIdRecord) -> (Term, LogIndex) {
+fn term_and_index(id: LogIdRecord) -> (Term, LogIndex) {
     (Term(id.term), LogIndex(id.index))
 }
 
-fn wide(n: usize) -> u64 {
+fn to_u64(n: usize) -> u64 {
     u64::try_from(n).unwrap_or(u64::MAX)
 }

@@ -89,7 +89,7 @@ impl Machine {
         self.snapshot_due.subscribe()
     }
 
-    async fn with_user<R: Send + 'static>(
+    async fn with_machine<R: Send + 'static>(
         &self,
         is_long: bool,
         work: impl FnOnce(&mut dyn StateMachine) -> R + Send + 'static,
@@ -131,7 +131,7 @@ impl RaftStateMachine<Types> for Machine {
                     let index = LogIndex(entry.log_id.index);
                     size = size.saturating_add(command.0.len());
                     let apply = move |user: &mut dyn StateMachine| user.apply(index, &command.0);
-                    response.0 = self.with_user(size > INLINE_SIZE_MAX, apply).await;
+                    response.0 = self.with_machine(size > INLINE_SIZE_MAX, apply).await;
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
@@ -159,7 +159,7 @@ impl RaftStateMachine<Types> for Machine {
             last_log_id: self.last_applied,
             last_membership: self.membership.clone(),
         };
-        let state = self.with_user(true, |user| user.snapshot()).await;
+        let state = self.with_machine(true, |user| user.snapshot()).await;
         self.uncovered = 0;
         Builder {
             meta,
@@ -178,7 +178,7 @@ impl RaftStateMachine<Types> for Machine {
             .save(meta.clone(), Arc::clone(&state))
             .await?;
         let restored = self
-            .with_user(true, move |user| user.restore(index, &state))
+            .with_machine(true, move |user| user.restore(index, &state))
             .await;
         restored.map_err(io::Error::other)?;
         self.uncovered = 0;

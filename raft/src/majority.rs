@@ -55,15 +55,15 @@ impl Metrics {
 mod tests {
     use super::*;
 
-    fn after(seconds: &[Option<u64>]) -> Option<Vec<i32>> {
+    fn missing_voters(seconds: &[Option<u64>]) -> Option<Vec<i32>> {
         missing((1..).zip(seconds.iter().map(|since| since.map(Duration::from_secs))))
     }
 
     #[test]
     fn more_than_half_of_the_voters_must_have_answered_recently() {
-        assert_eq!(after(&[Some(0)]), None);
-        assert_eq!(after(&[Some(0), Some(2), None]), None);
-        assert_eq!(after(&[Some(0), Some(3), None]), Some(vec![2, 3]));
-        assert_eq!(after(&[Some(0), Some(60)]), Some(vec![2]));
+        assert_eq!(missing_voters(&[Some(0)]), None);
+        assert_eq!(missing_voters(&[Some(0), Some(2), None]), None);
+        assert_eq!(missing_voters(&[Some(0), Some(3), None]), Some(vec![2, 3]));
+        assert_eq!(missing_voters(&[Some(0), Some(60)]), Some(vec![2]));
     }
 }

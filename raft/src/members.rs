@@ -92,21 +92,21 @@ pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Optio
     if let Some(node) = observers.find(|node| leaving.members.contains(node)) {
         return Some(Change::Dismiss(*node));
     }
-    withdrawal(metrics, seen, leaving).or_else(|| {
+    demote_leaving_voters(metrics, seen, leaving).or_else(|| {
         seen.iter()
             .find_map(|one| change_for(metrics, one, seen, leaving))
     })
 }
 
 /// Demotes the voters that are leaving. If the leader is one of them, nothing happens until another node leads.
-fn withdrawal(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
+fn demote_leaving_voters(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     let voters = || metrics.voters.keys().copied();
     let mut after: BTreeSet<_> = voters().filter(|node| leaving.may_vote(*node)).collect();
     if after.len() == metrics.voters.len() || !after.contains(&metrics.node) {
         return None;
     }
     if after.len() % 2 == 0 {
-        if let Some(next) = ready(metrics, seen, leaving).first() {
+        if let Some(next) = promotable_learners(metrics, seen, leaving).first() {
             after.insert(*next);
         } else if after.len() > 2 {
             // Demote one more voter to keep the number odd, preferably one that does not answer.
@@ -115,11 +115,11 @@ fn withdrawal(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Cha
             after.retain(|node| Some(*node) != last);
         }
     }
-    is_possible(metrics, &after).then_some(Change::FewerVotes(after))
+    has_both_majorities(metrics, &after).then_some(Change::FewerVotes(after))
 }
 
 /// Whether a majority answers both among the current voters and among `after`, the voters that a change would produce.
-fn is_possible(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
+fn has_both_majorities(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
     let healthy = |set: &BTreeSet<NodeId>| {
         set.iter()
             .filter(|node| is_healthy(metrics, **node))
@@ -132,7 +132,7 @@ fn is_possible(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
 }
 
 /// Returns the learners that are ready for promotion.
-fn ready(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId> {
+fn promotable_learners(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId> {
     let has_same_disk = |seen: &&Seen| {
         let known = metrics.observers.get(&seen.node);
         known.is_some_and(|known| known.directory == seen.member.directory)
@@ -168,7 +168,7 @@ fn change_for(metrics: &Metrics, seen: &Seen, all: &[Seen], leaving: &Leaving) -
         None => Some(Change::AddLearner(seen.clone())),
         Some(learner) if !has_same_disk(learner) => Some(Change::RemoveLearner(node)),
         Some(_) => {
-            let ready = ready(metrics, all, leaving);
+            let ready = promotable_learners(metrics, all, leaving);
             let is_odd = metrics.voters.len() % 2 == 1;
             let needed = if is_odd && metrics.voters.len() > 2 {
                 2
@@ -345,7 +345,7 @@ mod tests {
     }
 
     /// Returns the next change when no node is leaving.
-    fn due(metrics: &Metrics, seen: &[Seen]) -> Option<Change> {
+    fn due_change(metrics: &Metrics, seen: &[Seen]) -> Option<Change> {
         next_change(metrics, seen, &Leaving::default())
     }
 
@@ -361,9 +361,9 @@ mod tests {
     #[test]
     fn nothing_changes_while_all_directories_match() {
         let all = [seen(1, 1), seen(2, 2), seen(3, 3)];
-        assert_eq!(due(&leader_of(3), &all), None);
+        assert_eq!(due_change(&leader_of(3), &all), None);
         // Nodes that do not answer cause no change either.
-        assert_eq!(due(&leader_of(3), &all[..1]), None);
+        assert_eq!(due_change(&leader_of(3), &all[..1]), None);
     }
 
     #[test]
@@ -371,45 +371,48 @@ mod tests {
         let wiped = [seen(3, 9)];
         let mut metrics = leader_of(3);
         silence(&mut metrics, 3);
-        assert_eq!(due(&metrics, &wiped), Some(voters(&[1, 2])));
+        assert_eq!(due_change(&metrics, &wiped), Some(voters(&[1, 2])));
         metrics.voters.remove(&NodeId(3));
         metrics.replicas.remove(&NodeId(3));
         let add = Some(Change::AddLearner(wiped[0].clone()));
-        assert_eq!(due(&metrics, &wiped), add);
+        assert_eq!(due_change(&metrics, &wiped), add);
         metrics.observers.insert(NodeId(3), disk(9));
-        assert_eq!(due(&metrics, &wiped), None, "it has nothing yet");
+        assert_eq!(due_change(&metrics, &wiped), None, "it has nothing yet");
         let behind = Replica {
             log_end: Some(LogIndex(1000 - PROMOTION_LAG_MAX - 1)),
             ..Replica::default()
         };
         metrics.replicas.insert(NodeId(3), behind);
-        assert_eq!(due(&metrics, &wiped), None, "it is too far behind");
+        assert_eq!(due_change(&metrics, &wiped), None, "it is too far behind");
         let near = Replica {
             log_end: Some(LogIndex(1000 - PROMOTION_LAG_MAX)),
             ..Replica::default()
         };
         metrics.replicas.insert(NodeId(3), near);
-        assert_eq!(due(&metrics, &wiped), Some(voters(&[1, 2, 3])));
+        assert_eq!(due_change(&metrics, &wiped), Some(voters(&[1, 2, 3])));
         metrics.membership_at = near.log_end;
-        let none = due(&metrics, &wiped);
+        let none = due_change(&metrics, &wiped);
         assert_eq!(none, None, "it does not know yet that it may vote");
         // The disk is wiped again before the promotion.
         let again = Some(Change::RemoveLearner(NodeId(3)));
-        assert_eq!(due(&metrics, &[seen(3, 8)]), again);
+        assert_eq!(due_change(&metrics, &[seen(3, 8)]), again);
     }
 
     #[test]
     fn a_vote_is_withdrawn_only_while_a_majority_of_all_answers() {
         let mut metrics = leader_of(3);
         silence(&mut metrics, 2);
-        assert_eq!(due(&metrics, &[seen(3, 9)]), None);
+        assert_eq!(due_change(&metrics, &[seen(3, 9)]), None);
         // With two voters, the remaining voter alone is not a majority.
-        assert_eq!(due(&leader_of(2), &[seen(2, 9)]), None);
+        assert_eq!(due_change(&leader_of(2), &[seen(2, 9)]), None);
         let mut metrics = leader_of(5);
         silence(&mut metrics, 4);
-        assert_eq!(due(&metrics, &[seen(5, 9)]), Some(voters(&[1, 2, 3, 4])));
+        assert_eq!(
+            due_change(&metrics, &[seen(5, 9)]),
+            Some(voters(&[1, 2, 3, 4]))
+        );
         silence(&mut metrics, 3);
-        assert_eq!(due(&metrics, &[seen(5, 9)]), None);
+        assert_eq!(due_change(&metrics, &[seen(5, 9)]), None);
     }
 
     #[test]
@@ -441,26 +444,26 @@ mod tests {
         for number in [1, 3, 4] {
             let node = NodeId(u64::from(number));
             let change = Change::Address(node, "elsewhere:9093".to_owned());
-            assert_eq!(due(&metrics, &[moved(number)]), Some(change));
+            assert_eq!(due_change(&metrics, &[moved(number)]), Some(change));
         }
         let both = [moved(3), seen(3, 3)];
-        assert_eq!(due(&metrics, &both), None, "it has two names");
+        assert_eq!(due_change(&metrics, &both), None, "it has two names");
         // If the directory has changed as well as the address, the node counts as a different voter.
         let mut other = moved(3);
         other.member.directory = DirectoryId([9; 16]);
-        assert_eq!(due(&metrics, &[other]), Some(voters(&[1, 2])));
+        assert_eq!(due_change(&metrics, &[other]), Some(voters(&[1, 2])));
     }
 
     /// Regression: the leader died halfway through promoting node 3, and its successor did not finish the change. The loss of either node 1
     /// or node 2 then stopped the quorum, without any explanation in the log.
     #[test]
-    fn a_change_that_was_cut_short_is_ended_before_anything_else() {
+    fn an_interrupted_change_is_completed_first() {
         let mut metrics = leader_of(3);
         let sets = [&[1, 2][..], &[1, 2, 3]].map(|set| set.iter().copied().map(NodeId).collect());
         metrics.voter_sets = sets.into();
-        assert_eq!(due(&metrics, &[seen(3, 9)]), Some(fewer(&[1, 2, 3])));
+        assert_eq!(due_change(&metrics, &[seen(3, 9)]), Some(fewer(&[1, 2, 3])));
         metrics.node = NodeId(4);
-        let ended = due(&metrics, &[]);
+        let ended = due_change(&metrics, &[]);
         assert_eq!(ended, Some(voters(&[1, 2, 3])), "it leaves itself");
         let said = describe_missing(&metrics, &[seen(1, 1), seen(3, 3)]).unwrap();
         assert!(said.contains("2 of its 2 voters"), "{said}");
@@ -471,7 +474,7 @@ mod tests {
     fn a_node_alone_grows_by_the_peers_that_answer() {
         let metrics = leader_of(1);
         let add = Some(Change::AddLearner(seen(2, 2)));
-        assert_eq!(due(&metrics, &[seen(1, 1), seen(2, 2)]), add);
+        assert_eq!(due_change(&metrics, &[seen(1, 1), seen(2, 2)]), add);
     }
 
     fn leaving(votes: &[u64], members: &[u64]) -> Leaving {
@@ -512,7 +515,11 @@ mod tests {
         metrics.observers.insert(NodeId(4), disk(4));
         metrics.replicas.insert(NodeId(4), replica);
         let seen = [seen(4, 4)];
-        assert_eq!(due(&metrics, &seen), None, "a fourth voter helps nobody");
+        assert_eq!(
+            due_change(&metrics, &seen),
+            None,
+            "a fourth voter helps nobody"
+        );
         let taken = next_change(&metrics, &seen, &leaving(&[3], &[]));
         assert_eq!(taken, Some(fewer(&[1, 2, 4])));
         // The learner is leaving too, so it cannot replace the voter.
@@ -526,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_that_join_three_vote_together() {
+    fn a_fourth_and_fifth_voter_are_promoted_together() {
         let mut metrics = leader_of(3);
         let replica = metrics.replicas[&NodeId(1)];
         for number in [4, 5] {
@@ -534,9 +541,9 @@ mod tests {
             metrics.observers.insert(node, disk(number));
             metrics.replicas.insert(node, replica);
         }
-        assert_eq!(due(&metrics, &[seen(5, 5)]), None);
+        assert_eq!(due_change(&metrics, &[seen(5, 5)]), None);
         let both = [seen(4, 4), seen(5, 5)];
-        assert_eq!(due(&metrics, &both), Some(voters(&[1, 2, 3, 4, 5])));
+        assert_eq!(due_change(&metrics, &both), Some(voters(&[1, 2, 3, 4, 5])));
     }
 
     #[test]
@@ -545,7 +552,7 @@ mod tests {
         let said = describe_next(&voters(&[1, 2]), &metrics);
         assert!(said.starts_with("node 3 has a new disk"), "{said}");
         metrics.voter_sets.push([NodeId(2), NodeId(3)].into());
-        let said = describe_next(&due(&metrics, &[]).unwrap(), &metrics);
+        let said = describe_next(&due_change(&metrics, &[]).unwrap(), &metrics);
         assert_eq!(said, "the voters are nodes 2, 3 from now on");
     }
 }

@@ -36,7 +36,7 @@ use line::{CallError, PeerClient};
 /// The backoff after a call that did not reach a voter.
 const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(20);
 /// The backoff for each KiB of a failed append, because a large request is expensive to build again.
-const KIB_BACKOFF: Duration = Duration::from_micros(30);
+const BACKOFF_PER_KIB: Duration = Duration::from_micros(30);
 /// The interval between heartbeats to an observer.
 const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
 /// The backoff after a call that did not reach an observer.
@@ -48,7 +48,7 @@ const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
 const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(3);
 /// A process that no member has ever called may run on a copy of a live node's disk. It therefore counts a granted pre-vote only if the
 /// voter grants it again after this delay.
-const UNREACHED_WAIT: Duration = Duration::from_secs(2);
+const POSSIBLE_CLONE_DELAY: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
 
 /// Makes connections to peers.
@@ -250,7 +250,7 @@ impl RaftNetworkV2<Types> for Connection {
             _ => 0,
         });
         let kib = u32::try_from(sizes.sum::<usize>() >> 10).unwrap_or(u32::MAX);
-        self.pause = KIB_BACKOFF * kib;
+        self.pause = BACKOFF_PER_KIB * kib;
         let call = Call::Append {
             vote: (&rpc.vote).into(),
             previous: rpc.prev_log_id.map(Into::into),
@@ -303,7 +303,7 @@ impl RaftNetworkV2<Types> for Connection {
         let may_be_clone = has_had_leader && !self.line.network.silence.is_reached();
         let mut is_granted = self.would_vote(&rpc).await?;
         if is_granted && may_be_clone {
-            sleep(UNREACHED_WAIT).await;
+            sleep(POSSIBLE_CLONE_DELAY).await;
             is_granted = self.would_vote(&rpc).await?;
         }
         // A pre-vote response carries neither a vote nor a log id. Pass the lowest values, which have no effect on openraft.
@@ -332,7 +332,7 @@ impl RaftNetworkV2<Types> for Connection {
         let last = last.map(Into::into);
         // A committed vote means that the peer follows a leader. It then refused because of that leader, not because of its log.
         if !is_granted && !vote.is_committed {
-            silence.refused(last.cmp(&rpc.last_log_id));
+            silence.note_vote_refused(last.cmp(&rpc.last_log_id));
         }
         Ok(VoteResponse::new(Vote::from(vote), last, is_granted))
     }

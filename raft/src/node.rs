@@ -150,7 +150,7 @@ impl Raft {
         let covered = machine.last_applied().map(|id| id.index);
         repair::check_coverage(&dir, log.purged(), covered)?;
         if let Some(snapshot) = machine.last_applied() {
-            let replaced = log.replace_if_older(snapshot).await;
+            let replaced = log.discard_if_superseded(snapshot).await;
             replaced.map_err(|source| StartError::Io {
                 action: "remove the entries that a snapshot replaces from",
                 path: dir.join(LOG),
@@ -197,7 +197,7 @@ impl Raft {
         let stood = elections.stand_if_alone(&engine).await;
         stood.map_err(|error| StartError::Engine(fatal(error)))?;
         tokio::spawn(elections.clone().run(engine.clone()));
-        tokio::spawn(log.look_for_space());
+        tokio::spawn(log.retry_preallocation());
         tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
         let (leadership, fatal) = watch_engine(&engine, &log, elections.silence.leader_lost());
         let progress = Progress::start(&engine);
@@ -366,7 +366,11 @@ impl Raft {
 
     /// The time since a leader last called this process, if one has.
     pub fn since_leader(&self) -> Option<Duration> {
-        self.inner.elections.silence.heard().map(|at| at.elapsed())
+        self.inner
+            .elections
+            .silence
+            .last_leader_call()
+            .map(|at| at.elapsed())
     }
 
     /// Records that a member has reached this process outside Raft, which shows that the process is not a clone of a running node.
@@ -448,7 +452,8 @@ impl Raft {
         member: Member,
     ) -> Result<LogIndex, MembershipError> {
         let added = BTreeMap::from([(node, member)]);
-        self.change(ChangeMembers::AddNodes(added), false).await
+        self.propose_membership(ChangeMembers::AddNodes(added), false)
+            .await
     }
 
     /// Changes a member's address. The member keeps its directory id, and therefore its identity.
@@ -470,7 +475,8 @@ impl Raft {
         };
         let member = Member { directory, address };
         let set = BTreeMap::from([(node, member)]);
-        self.change(ChangeMembers::SetNodes(set), false).await
+        self.propose_membership(ChangeMembers::SetNodes(set), false)
+            .await
     }
 
     /// Replaces the set of voters. Each of these nodes must already be a voter or a learner. Former voters that are not in the set leave
@@ -483,7 +489,7 @@ impl Raft {
         &self,
         voters: BTreeSet<NodeId>,
     ) -> Result<LogIndex, MembershipError> {
-        self.change(ChangeMembers::ReplaceAllVoters(voters), false)
+        self.propose_membership(ChangeMembers::ReplaceAllVoters(voters), false)
             .await
     }
 
@@ -494,7 +500,7 @@ impl Raft {
     /// See [`MembershipError`].
     pub async fn remove_learner(&self, node: NodeId) -> Result<LogIndex, MembershipError> {
         let removed = BTreeSet::from([node]);
-        self.change(ChangeMembers::RemoveNodes(removed), false)
+        self.propose_membership(ChangeMembers::RemoveNodes(removed), false)
             .await
     }
 
@@ -517,13 +523,13 @@ impl Raft {
             Change::Voters(voters) => self.change_voters(voters).await,
             Change::FewerVotes(voters) => {
                 let voters = ChangeMembers::ReplaceAllVoters(voters);
-                self.change(voters, true).await
+                self.propose_membership(voters, true).await
             }
         }
     }
 
     /// Proposes a membership change. With `keeps_learners`, removed voters become learners instead of leaving the quorum.
-    async fn change(
+    async fn propose_membership(
         &self,
         change: ChangeMembers<NodeId, Member>,
         keeps_learners: bool,

@@ -26,7 +26,7 @@ impl Progress {
             let mut acknowledged = Acknowledged::default();
             while metrics.changed().await.is_ok() {
                 let now = metrics.borrow_and_update();
-                noted.note(&now);
+                noted.note_caught_up_members(&now);
                 for node in acknowledged.lost_since_last(&now) {
                     tracing::warn!(
                         "the data directory of node {node} went back in time: it has lost metadata that it had acknowledged, \
@@ -38,7 +38,7 @@ impl Progress {
         progress
     }
 
-    fn note(&self, metrics: &EngineMetrics) {
+    fn note_caught_up_members(&self, metrics: &EngineMetrics) {
         let mut caught_up = self.0.lock();
         let Some(replication) = &metrics.replication else {
             // This node is not the leader. The recorded times would be meaningless in its next leadership.

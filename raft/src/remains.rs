@@ -62,7 +62,7 @@ impl Remains {
             }
         }
         let snapshots = dir.join(SNAPSHOTS);
-        let snapshot = restore(fs, &snapshots, machine)?;
+        let snapshot = restore_newest_snapshot(fs, &snapshots, machine)?;
         let base = snapshot.as_ref().and_then(|snapshot| snapshot.last);
         let mut membership = snapshot.map(|snapshot| snapshot.membership);
 
@@ -73,13 +73,13 @@ impl Remains {
         let mut history = Vec::new();
         for run in log.take_runs() {
             let entries = run.into_values();
-            let later = entries.filter(|entry| entry.id.index >= after(base));
+            let later = entries.filter(|entry| entry.id.index >= index_after(base));
             for (position, entry) in later.enumerate() {
                 end = end.max(entry.id.index + 1);
                 if let PayloadRecord::Membership(latest) = &entry.payload {
                     membership = Some(latest.clone());
                 }
-                extend(&mut history, base, entry, position == 0);
+                extend_history(&mut history, base, entry, position == 0);
             }
         }
         for entry in &history {
@@ -97,7 +97,7 @@ impl Remains {
             lost_count: if damage.is_empty() {
                 0
             } else {
-                end.saturating_sub(after(last))
+                end.saturating_sub(index_after(last))
             },
             members: members.collect(),
             voters: membership.voter_ids().collect(),
@@ -153,7 +153,7 @@ impl Remains {
 }
 
 /// Restores the newest snapshot, unless it is damaged.
-fn restore(
+fn restore_newest_snapshot(
     fs: &dyn Fs,
     dir: &Path,
     machine: &mut dyn StateMachine,
@@ -175,7 +175,7 @@ fn restore(
 
 /// Truncates `history` at the entry's index, and appends the entry if it continues the history. After lost frames, the entry must also have
 /// the same term as its predecessor, because nothing else proves that they belong together.
-fn extend(
+fn extend_history(
     history: &mut Vec<EntryRecord>,
     base: Option<LogIdRecord>,
     entry: EntryRecord,
@@ -185,13 +185,13 @@ fn extend(
     let held = history.last().map(|held| held.id);
     let before = held.or(base);
     let is_next =
-        entry.id.index == after(before) && before.is_none_or(|id| id.term <= entry.id.term);
+        entry.id.index == index_after(before) && before.is_none_or(|id| id.term <= entry.id.term);
     let is_in_doubt = is_after_loss && held.is_some_and(|id| id.term != entry.id.term);
     if is_next && !is_in_doubt {
         history.push(entry);
     }
 }
 
-fn after(id: Option<LogIdRecord>) -> u64 {
+fn index_after(id: Option<LogIdRecord>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }

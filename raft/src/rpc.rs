@@ -152,23 +152,23 @@ enum Kind {
 }
 
 pub(crate) fn encode_request(request: &Request) -> Vec<u8> {
-    seal(Kind::Request, &archive::to_bytes(request))
+    encode_frame(Kind::Request, &archive::to_bytes(request))
 }
 
 pub(crate) fn encode_response(response: &Response) -> Vec<u8> {
-    seal(Kind::Response, &archive::to_bytes(response))
+    encode_frame(Kind::Response, &archive::to_bytes(response))
 }
 
 /// Decodes a request. On failure, returns the refusal to send back.
 pub(crate) fn decode_request(bytes: &[u8]) -> Result<Request, Refusal> {
-    archive::from_bytes(open(Kind::Request, bytes)?).ok_or(Refusal::Malformed)
+    archive::from_bytes(decode_frame(Kind::Request, bytes)?).ok_or(Refusal::Malformed)
 }
 
 pub(crate) fn decode_response(bytes: &[u8]) -> Result<Response, Refusal> {
-    archive::from_bytes(open(Kind::Response, bytes)?).ok_or(Refusal::Malformed)
+    archive::from_bytes(decode_frame(Kind::Response, bytes)?).ok_or(Refusal::Malformed)
 }
 
-fn seal(kind: Kind, body: &[u8]) -> Vec<u8> {
+fn encode_frame(kind: Kind, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_SIZE + body.len());
     out.extend_from_slice(&MAGIC.to_le_bytes());
     out.extend_from_slice(&[VERSION, kind as u8, 0, 0]);
@@ -181,7 +181,7 @@ fn seal(kind: Kind, body: &[u8]) -> Vec<u8> {
     out
 }
 
-fn open(kind: Kind, bytes: &[u8]) -> Result<&[u8], Refusal> {
+fn decode_frame(kind: Kind, bytes: &[u8]) -> Result<&[u8], Refusal> {
     let mut cursor = Cursor::new(bytes);
     let mut fields = || {
         let magic = cursor.u32()?;

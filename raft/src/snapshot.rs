@@ -29,7 +29,7 @@ use crate::jitter;
 const SUFFIX: &str = ".snapshot";
 const UNFINISHED: &str = "snapshot.unfinished";
 /// The delay before a snapshot is retried on a full disk.
-const SPACE_DELAY: Duration = Duration::from_secs(1);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) use format::{DecodeError, decode, encode};
 
@@ -180,7 +180,7 @@ impl Snapshots {
             is_closing: watch::Sender::new(false),
         };
         let current = inner.load()?;
-        inner.cover(current.as_ref());
+        inner.publish_coverage(current.as_ref());
         *inner.current() = current;
         Ok(Self(Arc::new(inner)))
     }
@@ -236,7 +236,7 @@ impl Snapshots {
                 }
             }
             // Retry after the delay, or one last time when the shutdown begins.
-            drop(tokio::time::timeout(SPACE_DELAY, is_closing.changed()).await);
+            drop(tokio::time::timeout(DISK_FULL_RETRY_DELAY, is_closing.changed()).await);
         }
     }
 
@@ -298,7 +298,7 @@ impl Inner {
         }
         let path = store(&*self.fs, &self.dir, &SnapshotRecord::from(&meta), &state)?;
         let new = Current { meta, path, state };
-        self.cover(Some(&new));
+        self.publish_coverage(Some(&new));
         let path = new.path.clone();
         let old = self.current().replace(new);
         if let Some(old) = old.filter(|old| old.path != path) {
@@ -308,7 +308,7 @@ impl Inner {
         Ok(())
     }
 
-    fn cover(&self, current: Option<&Current>) {
+    fn publish_coverage(&self, current: Option<&Current>) {
         let last = current
             .and_then(|current| current.meta.last_log_id)
             .map(|id| id.index);

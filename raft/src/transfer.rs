@@ -70,7 +70,7 @@ impl Raft {
 
 impl Inner {
     /// Starts an election at the request of the leader with `vote`. Returns `false` if this node declines.
-    pub(crate) fn stand_for(&self, vote: VoteRecord) -> bool {
+    pub(crate) fn stand_on_request(&self, vote: VoteRecord) -> bool {
         let is_current = self.engine.server_metrics().borrow_watched().vote == vote.into();
         if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
             return false;

@@ -273,7 +273,7 @@ pub struct Node {
     systemd: Systemd,
 }
 
-fn store_refusal(config: &NodeConfig, error: &dyn std::fmt::Display) -> StartError {
+fn remote_store_error(config: &NodeConfig, error: &dyn std::fmt::Display) -> StartError {
     let advice = if config
         .remote
         .url
@@ -302,7 +302,7 @@ impl Node {
         (ending, endings): (StopRequests, Receiver<Ending>),
     ) -> Result<Self, StartError> {
         clock::distrust();
-        let config = identity::complete(config, &*disks.storage, &ending)?;
+        let config = identity::complete_config(config, &*disks.storage, &ending)?;
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
         let security = Security::start_reporting(&config, &publisher, &counters.problems)?;
         let monitor = Arc::new(Monitor::new(
@@ -314,7 +314,7 @@ impl Node {
             Systemd::start(monitor.clone(), ending.owns_process).map_err(StartError::Thread)?;
         let mut listeners = bind(&config, &ending)?;
         let mut quorum_listener = identity::bind_quorum(&config, &*disks.storage, &ending)?;
-        let descriptors = descriptors::share(
+        let descriptors = descriptors::create_budget(
             &config,
             &mut listeners,
             quorum_listener.as_mut().map(|it| &mut it.listener),
@@ -324,7 +324,7 @@ impl Node {
             .iter()
             .chain(quorum_listener.iter().map(|it| &it.listener))
             .next();
-        let address = first.map_or_else(unspecified, Listener::local_address);
+        let address = first.map_or_else(unspecified_address, Listener::local_address);
         let console = Arc::new(Console::new(&config, monitor.clone(), &security.to_quorum));
         let serve = |http: &Option<_>| {
             http::start(
@@ -336,7 +336,7 @@ impl Node {
             )
         };
         let http = [serve(&config.http)?, serve(&config.registry.listener)?];
-        let endpoints = advertised(&config, &listeners);
+        let endpoints = advertised_endpoints(&config, &listeners);
         let work = worker::start().map_err(StartError::Thread)?;
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
@@ -349,7 +349,7 @@ impl Node {
         );
         let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
         if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage, is_replaced) {
-            return Err(directories.abort_start(store_refusal(&config, &error)));
+            return Err(directories.abort_start(remote_store_error(&config, &error)));
         }
         monitor.opened(
             directories
@@ -403,14 +403,15 @@ impl Node {
         monitor.joined(broker.clone());
         let checkups = quorum.start_checkups(broker.clone(), registration.command.incarnation);
         quorum.serve(BrokerCallService::new(side.service, broker.clone()).with_checkups(checkups));
-        let lifecycle = take_role(&broker, &quorum, (registration, proposed), ending);
+        let lifecycle =
+            start_controller_clients(&broker, &quorum, (registration, proposed), ending);
         let session = config.controller.session_timeout;
         let replaced = quorum
             .old_brokers()
-            .replaced(broker.metadata.clone(), session);
+            .wait_until_replaced(broker.metadata.clone(), session);
         let registered = match lifecycle {
-            Some(_) => quorum.wait_for(registered(broker.clone())),
-            None => quorum.wait_for(controller_role::admitted(
+            Some(_) => quorum.wait_for(wait_until_registered(broker.clone())),
+            None => quorum.wait_for(controller_role::wait_until_admitted(
                 broker.metadata.clone(),
                 quorum.admission(),
             )),
@@ -461,7 +462,7 @@ impl Node {
         };
         let live = lifecycle.as_ref().map(|lifecycle| {
             lifecycle.ready();
-            live(broker.clone(), lifecycle.state())
+            wait_until_unfenced(broker.clone(), lifecycle.state())
         });
         let mut node = Self {
             config,
@@ -529,7 +530,7 @@ impl Node {
     pub fn stop(self) {
         self.monitor.stopping();
         self.systemd.notify(systemd::STOPPING);
-        self.leave();
+        self.request_controlled_shutdown();
         self.quorum.hand_over(HANDOVER_TIMEOUT);
         self.close();
     }
@@ -550,7 +551,7 @@ impl Node {
     }
 
     /// Asks the controller for a controlled shutdown. Waits for the leaderships to move only if another broker is active.
-    fn leave(&self) {
+    fn request_controlled_shutdown(&self) {
         let Some(lifecycle) = &self.lifecycle else {
             return;
         };
@@ -566,7 +567,7 @@ impl Node {
             Duration::ZERO
         };
         lifecycle.stop(patience);
-        let left = reached(lifecycle.state(), State::ShuttingDown);
+        let left = wait_for_state(lifecycle.state(), State::ShuttingDown);
         self.quorum.wait_at_most(HANDOVER_TIMEOUT, left);
     }
 }
@@ -582,7 +583,7 @@ fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError
 }
 
 /// Starts the tasks that call the controller. Returns the broker's lifecycle, or `None` on a controller-only node.
-fn take_role(
+fn start_controller_clients(
     broker: &Arc<Broker>,
     quorum: &QuorumThread,
     (registration, proposed): (
@@ -594,7 +595,7 @@ fn take_role(
     let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
     task::spawn_on(
         runtime,
-        controller_role::keep_contact(broker.clone(), quorum.admission(), ending.clone()),
+        controller_role::follow_admission(broker.clone(), quorum.admission(), ending.clone()),
     );
     if !broker.config.roles.is_broker {
         broker
@@ -659,7 +660,7 @@ fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, clust
 }
 
 /// Waits until this node's image contains its own registration, and therefore all earlier metadata too.
-async fn registered(broker: Arc<Broker>) {
+async fn wait_until_registered(broker: Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     let mut registration = broker.registration.subscribe();
     loop {
@@ -678,7 +679,7 @@ async fn registered(broker: Arc<Broker>) {
 }
 
 /// Waits until the broker's own image shows it as unfenced, or until the broker is stopping.
-async fn live(broker: Arc<Broker>, mut state: watch::Receiver<State>) {
+async fn wait_until_unfenced(broker: Arc<Broker>, mut state: watch::Receiver<State>) {
     let mut versions = broker.metadata.versions();
     loop {
         versions.mark_unchanged();
@@ -701,7 +702,7 @@ async fn live(broker: Arc<Broker>, mut state: watch::Receiver<State>) {
 }
 
 /// Returns once the broker is in `wanted` or a later state.
-async fn reached(mut state: watch::Receiver<State>, wanted: State) {
+async fn wait_for_state(mut state: watch::Receiver<State>, wanted: State) {
     // An error means that the broker has stopped, so its state will not change again.
     let _ = state.wait_for(|state| *state >= wanted).await;
 }
@@ -713,7 +714,7 @@ fn hostname() -> String {
         .into_owned()
 }
 
-fn unspecified() -> SocketAddr {
+fn unspecified_address() -> SocketAddr {
     SocketAddr::from(([0, 0, 0, 0], 0))
 }
 
@@ -747,7 +748,7 @@ fn bind_one(
 }
 
 /// Returns the advertised endpoints, using the ports to which the listeners were actually bound.
-fn advertised(config: &NodeConfig, listeners: &[Listener]) -> Vec<Endpoint> {
+fn advertised_endpoints(config: &NodeConfig, listeners: &[Listener]) -> Vec<Endpoint> {
     config.advertised_endpoints(&hostname(), |wanted| {
         let position = config
             .listeners

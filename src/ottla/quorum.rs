@@ -63,13 +63,13 @@ pub use transport::Carriers;
 pub(crate) use transport::host_port;
 
 /// The interval at which a starting node polls its peers.
-const ASK_EVERY: Duration = Duration::from_millis(50);
+const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an empty node waits before it creates a cluster. The members of an existing cluster call it at least twice in this time.
 const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(600);
 /// How often a waiting node repeats its warning.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long calls may take to finish once the node stops.
-const GRACE: Duration = Duration::from_secs(1);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 /// The maximum size of a call. It fits a forwarded client request of the default maximum size, plus its envelope. Appends and pieces of
 /// snapshots are smaller.
 const FRAME_BYTES: u32 = (100 << 20) + (1 << 20);
@@ -347,7 +347,7 @@ impl QuorumMember {
         let has_registry = registry.is_some();
         let keeper =
             MembershipManager::new(raft.clone(), search.asking, search.config.leaving, registry);
-        search.doors.admit_through(&keeper);
+        search.doors.set_membership_manager(&keeper);
         let (admitted, admission) = watch::channel(Admission::Pending);
         task::spawn(keeper::log_leader_changes(raft.clone()));
         let mut tasks = vec![task::spawn(majority::watch(raft.clone()))];
@@ -366,7 +366,7 @@ impl QuorumMember {
             )));
             tasks.extend(has_registry.then(|| task::spawn(joining.run(keeper.clone(), admitted))));
         } else {
-            tasks.push(task::spawn(following::say_if_cut_off(raft.clone())));
+            tasks.push(task::spawn(following::warn_if_cut_off(raft.clone())));
         }
         Ok(Self {
             raft,
@@ -480,10 +480,10 @@ impl QuorumStartup {
                 !self.asking.peers.is_empty() && started.elapsed() < LISTEN_BEFORE_FOUNDING;
             let (asked, step) = self.next_step().await;
             match step {
-                Step::Initialize { .. } if is_early => tokio::time::sleep(ASK_EVERY).await,
+                Step::Initialize { .. } if is_early => tokio::time::sleep(PEER_POLL_INTERVAL).await,
                 Step::Wait(waiting) => {
-                    said.say(waiting.to_string());
-                    tokio::time::sleep(ASK_EVERY).await;
+                    said.warn(waiting.to_string());
+                    tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
                 // The cluster was recovered, restored or imported. Ask a leader for its current incarnation id, because a peer that
                 // answered may still have an older one.
@@ -640,17 +640,17 @@ async fn has_several_addresses(peer: &Peer) -> bool {
     four.len().max(six.len()) > 1
 }
 
-/// Logs why a node is waiting. An unchanged message is repeated only after `SAY_EVERY`.
+/// Logs why a node is waiting. An unchanged message is repeated only after `WARNING_INTERVAL`.
 #[derive(Default)]
 struct ThrottledWarning {
     last: Option<(String, tokio::time::Instant)>,
 }
 
 impl ThrottledWarning {
-    fn say(&mut self, waiting: String) {
+    fn warn(&mut self, waiting: String) {
         let now = tokio::time::Instant::now();
         let is_said = |(last, at): &(String, tokio::time::Instant)| {
-            *last == waiting && now.duration_since(*at) < SAY_EVERY
+            *last == waiting && now.duration_since(*at) < WARNING_INTERVAL
         };
         if !self.last.as_ref().is_some_and(is_said) {
             tracing::warn!("{waiting}");
@@ -700,6 +700,6 @@ fn listener_config(policy: Arc<Policy>) -> ListenerConfig {
             in_flight_bytes: IN_FLIGHT_BYTES,
             idle: Duration::MAX,
         },
-        grace: GRACE,
+        grace: SHUTDOWN_GRACE,
     }
 }

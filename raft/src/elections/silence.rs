@@ -19,8 +19,8 @@ use crate::log::SYNC_MAX;
 const DOUBLINGS_MAX: u32 = 3;
 
 /// Split votes can explain this many failed elections in a row. Beyond that a voter is probably slow, so all timeouts grow.
-const ORDINARY_ELECTIONS: u32 = 3;
-const SLACK_MAX: Duration = Duration::from_secs(10);
+const SPLIT_VOTES_MAX: u32 = 3;
+const EXTRA_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// The event that last restarted the election timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,12 +46,12 @@ struct TimerState {
 impl TimerState {
     /// Whether this node has yet to stand for election. A node that is leaving or has a full disk delays only its first attempt. If it
     /// delayed every attempt, the other voters' terms would stay ahead of its own, even when it is the only node that can win.
-    fn is_before_elections(self) -> bool {
+    fn is_before_first_candidacy(self) -> bool {
         !matches!(self.last, LastEvent::Candidacy(_) | LastEvent::ShorterLog)
     }
 
     /// Returns the election timeout. `draw` is a random number between 0 and 1.
-    fn limit(self, timing: &Timing, draw: f64) -> Duration {
+    fn base_timeout(self, timing: &Timing, draw: f64) -> Duration {
         // The delay has a minimum, because other voters may have heard the leader slightly later, and their leases then expire later.
         let beyond = timing.spread.mul_f64(0.2 + 0.8 * draw);
         match self.last {
@@ -68,15 +68,15 @@ impl TimerState {
 impl LastEvent {
     /// Returns the extra timeout that allows for slow disks. `write` is the duration of this node's last write, and `elections` is the
     /// number of failed elections.
-    fn slack(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
+    fn extra_timeout(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
         let for_disks = match self {
             // A leader keeps sending heartbeats during the first `SYNC_MAX` of a write.
             Self::Leader => (write * 2).saturating_sub(SYNC_MAX),
             _ => write * WRITES_PER_ELECTION,
         };
-        let doublings = elections.checked_sub(ORDINARY_ELECTIONS + 1);
+        let doublings = elections.checked_sub(SPLIT_VOTES_MAX + 1);
         let grown = doublings.map_or(Duration::ZERO, |it| timing.spread * (1 << it.min(8)));
-        (for_disks + grown).min(SLACK_MAX)
+        (for_disks + grown).min(EXTRA_TIMEOUT_MAX)
     }
 }
 
@@ -130,7 +130,7 @@ impl ElectionTimer {
     pub(crate) fn hear_leader(&self) -> LeaderCallGuard {
         self.0.calls.fetch_add(1, Relaxed);
         self.note_leader();
-        *self.heard() = Some(Instant::now());
+        *self.last_leader_call() = Some(Instant::now());
         LeaderCallGuard(self.clone())
     }
 
@@ -147,7 +147,7 @@ impl ElectionTimer {
     }
 
     /// When a leader last called this process.
-    pub(crate) fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
+    pub(crate) fn last_leader_call(&self) -> MutexGuard<'_, Option<Instant>> {
         self.0.heard.lock()
     }
 
@@ -161,20 +161,20 @@ impl ElectionTimer {
 
     /// Restarts the timer, as if a leader had just called.
     pub(crate) fn restart(&self) {
-        self.note(LastEvent::Leader);
+        self.restart_after(LastEvent::Leader);
     }
 
     /// Records that this node has voted for another candidate, or will do so once its lease has expired.
-    pub(crate) fn voted(&self) {
+    pub(crate) fn note_vote_granted(&self) {
         self.0.elections.fetch_add(1, Relaxed);
-        self.note(LastEvent::Vote);
+        self.restart_after(LastEvent::Vote);
     }
 
     /// Records that a voter has rejected this node. `log` is `Greater` if the voter's log is ahead of this node's.
-    pub(crate) fn refused(&self, log: Ordering) {
+    pub(crate) fn note_vote_refused(&self, log: Ordering) {
         match log {
-            Ordering::Greater => self.note(LastEvent::LongerLog),
-            Ordering::Less => self.note(LastEvent::ShorterLog),
+            Ordering::Greater => self.restart_after(LastEvent::LongerLog),
+            Ordering::Less => self.restart_after(LastEvent::ShorterLog),
             Ordering::Equal => {}
         }
     }
@@ -183,31 +183,31 @@ impl ElectionTimer {
     pub(crate) fn note_candidacy(&self, term: u64) {
         if self.0.stood_in.fetch_max(term, Relaxed) < term {
             self.0.elections.fetch_add(1, Relaxed);
-            self.lasting().since = Instant::now();
+            self.lock_state().since = Instant::now();
         }
     }
 
     /// Records that this node is starting a pre-vote.
     pub(super) fn note_pre_vote(&self) {
         self.0.is_leader_lost.send_replace(true);
-        let count = match self.lasting().last {
+        let count = match self.lock_state().last {
             LastEvent::Candidacy(count) => count,
             LastEvent::Leader | LastEvent::Vote | LastEvent::LongerLog | LastEvent::ShorterLog => 0,
         };
-        self.note(LastEvent::Candidacy(count.saturating_add(1)));
+        self.restart_after(LastEvent::Candidacy(count.saturating_add(1)));
     }
 
     /// Whether the timer was restarted after `moment`, or a call from a leader is in progress.
     pub(super) fn was_restarted_since(&self, moment: Instant) -> bool {
-        self.lasting().since > moment || self.0.calls.load(Relaxed) > 0
+        self.lock_state().since > moment || self.0.calls.load(Relaxed) > 0
     }
 
-    fn note(&self, last: LastEvent) {
+    fn restart_after(&self, last: LastEvent) {
         let since = Instant::now();
-        *self.lasting() = TimerState { since, last };
+        *self.lock_state() = TimerState { since, last };
     }
 
-    fn lasting(&self) -> MutexGuard<'_, TimerState> {
+    fn lock_state(&self) -> MutexGuard<'_, TimerState> {
         let lasting = &self.0.lasting;
         lasting.lock()
     }
@@ -222,25 +222,26 @@ impl ElectionTimer {
     ) {
         let mut was_late = false;
         loop {
-            let lasting = *self.lasting();
-            let limit = lasting.limit(timing, jitter::fraction());
+            let lasting = *self.lock_state();
+            let limit = lasting.base_timeout(timing, jitter::fraction());
             // If the timer was restarted while this task slept, the new deadline may already have passed. That must not count as a late
             // wake-up.
             let mut due = (lasting.since + limit).max(Instant::now());
             sleep_until(due).await;
-            let mut longer = lasting
-                .last
-                .slack(timing, write(), self.0.elections.load(Relaxed));
-            if lasting.is_before_elections() {
+            let mut longer =
+                lasting
+                    .last
+                    .extra_timeout(timing, write(), self.0.elections.load(Relaxed));
+            if lasting.is_before_first_candidacy() {
                 longer += more();
             }
             let end = due + longer;
             // Sleep in steps, so that a restart of the timer cuts a long wait short.
-            while due < end && self.lasting().since == lasting.since {
+            while due < end && self.lock_state().since == lasting.since {
                 due = end.min(due + timing.lease);
                 sleep_until(due).await;
             }
-            if self.lasting().since != lasting.since {
+            if self.lock_state().since != lasting.since {
                 was_late = false;
             } else if self.0.calls.load(Relaxed) > 0 {
                 self.restart();
@@ -264,7 +265,7 @@ mod tests {
     fn the_timeout_exceeds_the_lease_and_backs_off_after_failed_elections() {
         let timing = Timing::default();
         let since = Instant::now();
-        let limit = |last, draw| TimerState { since, last }.limit(&timing, draw);
+        let limit = |last, draw| TimerState { since, last }.base_timeout(&timing, draw);
         assert!(limit(LastEvent::Leader, 0.0) > timing.lease);
         assert!(limit(LastEvent::Leader, 1.0) > limit(LastEvent::Leader, 0.0));
         assert!(limit(LastEvent::Vote, 0.0) > limit(LastEvent::Leader, 1.0));
@@ -291,7 +292,7 @@ mod tests {
         assert!(wait().await > more);
         silence.note_pre_vote();
         assert!(wait().await < more);
-        silence.refused(Ordering::Less);
+        silence.note_vote_refused(Ordering::Less);
         assert!(wait().await < timing.lease);
         drop(silence.hear_leader());
         assert!(wait().await > more);

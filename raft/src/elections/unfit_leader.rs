@@ -6,8 +6,8 @@ use tokio::time::Instant;
 
 /// How long a leader that is leaving or has a full disk waits before it pauses its heartbeats. The wait doubles after each pause in which
 /// no other voter was elected, because pauses are useless while no other voter can lead.
-const WAIT: Duration = Duration::from_secs(1);
-const WAIT_MAX: Duration = Duration::from_hours(1);
+const STEP_ASIDE_DELAY: Duration = Duration::from_secs(1);
+const STEP_ASIDE_DELAY_MAX: Duration = Duration::from_hours(1);
 /// How long the leader pauses its heartbeats so that the other voters can hold an election.
 pub(super) const HEARTBEAT_PAUSE: Duration = Duration::from_secs(2);
 
@@ -22,7 +22,7 @@ impl Default for UnfitLeader {
     fn default() -> Self {
         Self {
             since: None,
-            wait: WAIT,
+            wait: STEP_ASIDE_DELAY,
         }
     }
 }
@@ -38,7 +38,7 @@ impl UnfitLeader {
         let is_over = lasted >= self.wait + HEARTBEAT_PAUSE;
         if is_over {
             self.since = Some(now);
-            self.wait = (self.wait * 2).min(WAIT_MAX);
+            self.wait = (self.wait * 2).min(STEP_ASIDE_DELAY_MAX);
         }
         lasted >= self.wait && !is_over
     }

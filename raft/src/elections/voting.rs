@@ -59,7 +59,7 @@ impl Inner {
         vote: Vote,
         last: Option<LogId>,
     ) -> Result<VoteResponse<Types>, EngineFatal> {
-        let own = self.position().await?;
+        let own = self.voter_state().await?;
         let refusal = VoteResponse::new(own.vote, own.last, false);
         if !self.is_open_to_candidates() {
             return Ok(refusal);
@@ -68,7 +68,7 @@ impl Inner {
             // If the lease is the only reason for the rejection, as in a leadership transfer, the candidate will ask again. Delay this
             // node's own candidacy, which would split the vote.
             if own.vote.leader_id.term < vote.leader_id.term && own.last <= last {
-                self.elections.silence.voted();
+                self.elections.silence.note_vote_granted();
             }
             return Ok(refusal);
         }
@@ -80,21 +80,21 @@ impl Inner {
         let answer = self.engine.vote(request).await;
         let answer = answer.map_err(|RaftError::Fatal(error)| error)?;
         if answer.vote_granted {
-            self.elections.silence.voted();
+            self.elections.silence.note_vote_granted();
         }
         Ok(answer)
     }
 
     /// Whether this node would vote for a candidate whose log ends with `last`.
     pub(crate) async fn would_vote(&self, last: Option<LogId>) -> Result<bool, EngineFatal> {
-        let own = self.position().await?;
+        let own = self.voter_state().await?;
         // Do not let a new election interrupt one that is still waiting for slow disks.
         let awaits_election = own.is_younger_than(self.log.writes().last() * WRITES_PER_ELECTION);
         let is_free = !awaits_election && !self.is_within_lease(&own);
         Ok(is_free && self.is_open_to_candidates() && last >= own.last)
     }
 
-    async fn position(&self) -> Result<VoterState, EngineFatal> {
+    async fn voter_state(&self) -> Result<VoterState, EngineFatal> {
         let state = self
             .engine
             .with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()));

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_follow_densely_in_terms_that_never_fall() {
+    fn consecutive_entries_with_nondecreasing_terms_are_accepted() {
         assert!(is_accepted(None, &[]));
         assert!(is_accepted(Some(id(5, 7)), &[]));
         assert!(is_accepted(None, &[id(0, 0), id(1, 1), id(5, 2)]));

@@ -40,8 +40,12 @@ impl Fork {
     ) -> Result<Self, StartError> {
         let marker = Marker::open(fs, dir, config)?;
         let is_found = watch::Sender::new(marker.exists());
-        tokio::spawn(marker.follow(is_found.subscribe()));
-        tokio::spawn(end_when_leading(is_found.clone(), config.node, leadership));
+        tokio::spawn(marker.persist_changes(is_found.subscribe()));
+        tokio::spawn(clear_fork_when_leading(
+            is_found.clone(),
+            config.node,
+            leadership,
+        ));
         Ok(Self {
             is_found,
             reported: Mutex::default(),
@@ -57,7 +61,7 @@ impl Fork {
         self.is_found.send_if_modified(std::mem::take);
     }
 
-    fn refuse(&self, leader: u64) {
+    fn record_and_report(&self, leader: u64) {
         let is_new = self
             .is_found
             .send_if_modified(|it| !std::mem::replace(it, true));
@@ -76,7 +80,7 @@ impl Fork {
 }
 
 /// Clears the fork whenever this node becomes the leader, because its history is then the quorum's history.
-async fn end_when_leading(
+async fn clear_fork_when_leading(
     is_found: watch::Sender<bool>,
     node: NodeId,
     mut leadership: watch::Receiver<Leadership>,
@@ -95,7 +99,7 @@ impl Inner {
     /// Refuses a call that would replace this node's committed entries with a different history.
     pub(super) fn check_history(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
         if self.is_of_another_history(call) {
-            self.fork.refuse(caller);
+            self.fork.record_and_report(caller);
             return Err(Refusal::UnknownSender);
         }
         Ok(())

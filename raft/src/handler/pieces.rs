@@ -31,7 +31,7 @@ impl Pieces {
     ) -> Result<(), Misplaced> {
         let is_same = self.snapshot == snapshot;
         let received = if is_same { self.state.len() } else { 0 };
-        let start = place(received, offset, data.len())?;
+        let start = check_piece_position(received, offset, data.len())?;
         snapshot.clone_into(&mut self.snapshot);
         self.state.truncate(start);
         self.state.extend_from_slice(data);
@@ -45,7 +45,7 @@ impl Pieces {
 }
 
 /// Checks that a piece of `size` bytes at `offset` leaves no gap and stays within the size limit. Returns its position in the buffer.
-fn place(received: usize, offset: u64, size: usize) -> Result<usize, Misplaced> {
+fn check_piece_position(received: usize, offset: u64, size: usize) -> Result<usize, Misplaced> {
     let start = usize::try_from(offset).ok();
     let Some(start) = start.filter(|start| *start <= received) else {
         let received = received as u64;
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_placed_up_to_what_was_received() {
+    fn a_piece_is_accepted_unless_it_leaves_a_gap() {
         let gap = |received| Err(Misplaced::Gap { received });
         let mut pieces = Pieces::default();
         assert_eq!(pieces.add("a", 1, b"bc"), gap(0));
@@ -85,9 +85,15 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_has_a_largest_size() {
+    fn a_snapshot_above_the_size_limit_is_refused() {
         let end = SNAPSHOT_SIZE_MAX as u64;
-        assert_eq!(place(SNAPSHOT_SIZE_MAX, end, 0), Ok(SNAPSHOT_SIZE_MAX));
-        assert_eq!(place(SNAPSHOT_SIZE_MAX, end, 1), Err(Misplaced::TooLarge));
+        assert_eq!(
+            check_piece_position(SNAPSHOT_SIZE_MAX, end, 0),
+            Ok(SNAPSHOT_SIZE_MAX)
+        );
+        assert_eq!(
+            check_piece_position(SNAPSHOT_SIZE_MAX, end, 1),
+            Err(Misplaced::TooLarge)
+        );
     }
 }

@@ -12,7 +12,7 @@ use crate::rpc::{Answer, Refusal};
 
 impl Inner {
     /// Accepts a piece if it continues the bytes received so far, and installs the snapshot after the last piece.
-    pub(super) async fn take_piece(
+    pub(super) async fn receive_snapshot_piece(
         &self,
         vote: Vote,
         meta: SnapshotRecord,

@@ -18,9 +18,9 @@ use crate::fs::memory::Memory;
 use crate::ports::{CallClass, CallFuture, StateMachine, Transport, TransportError};
 use crate::types::{ClusterId, DirectoryId, LogIndex, NodeId, Peer};
 
-struct Nothing;
+struct NoopMachine;
 
-impl StateMachine for Nothing {
+impl StateMachine for NoopMachine {
     fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
         Vec::new()
     }
@@ -34,9 +34,9 @@ impl StateMachine for Nothing {
     }
 }
 
-struct Nobody;
+struct NoNetwork;
 
-impl Transport for Nobody {
+impl Transport for NoNetwork {
     fn call<'a>(&'a self, _: &'a Peer, _: CallClass, _: Vec<u8>, _: Duration) -> CallFuture<'a> {
         Box::pin(async { Err(TransportError::Unreachable("there is nobody else".into())) })
     }
@@ -55,7 +55,7 @@ async fn start() -> Raft {
 async fn start_on(fs: &Memory) -> Raft {
     let config = RaftConfig::new(ClusterId([7; 16]), NodeId(1), DirectoryId([1; 16]));
     let (fs, dir) = (Arc::new(fs.clone()), PathBuf::from("/q"));
-    let started = Raft::start(config, fs, dir, Arc::new(Nobody), Nothing).await;
+    let started = Raft::start(config, fs, dir, Arc::new(NoNetwork), NoopMachine).await;
     started.unwrap()
 }
 
@@ -105,7 +105,7 @@ async fn an_append_with_a_hole_or_a_falling_term_is_refused_and_changes_nothing(
     assert_eq!(raft.metrics().log_end, LogIndex(2));
 }
 
-async fn piece(raft: &Raft, offset: u64, is_last: bool) -> Answer {
+async fn send_piece(raft: &Raft, offset: u64, is_last: bool) -> Answer {
     call(raft, snapshot(LEADER, (4, 9), offset, is_last)).await
 }
 
@@ -143,13 +143,16 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     // Make the leader's vote known to the node first, so that its responses carry that vote.
     append(&raft, &[]).await;
     let taken = Answer::Snapshot { vote: LEADER };
-    assert_eq!(piece(&raft, 0, false).await, taken);
-    assert_eq!(piece(&raft, 1 << 40, false).await, mismatch(10, 1 << 40));
-    assert_eq!(piece(&raft, 11, true).await, mismatch(10, 11));
-    assert_eq!(piece(&raft, 10, true).await, taken);
+    assert_eq!(send_piece(&raft, 0, false).await, taken);
+    assert_eq!(
+        send_piece(&raft, 1 << 40, false).await,
+        mismatch(10, 1 << 40)
+    );
+    assert_eq!(send_piece(&raft, 11, true).await, mismatch(10, 11));
+    assert_eq!(send_piece(&raft, 10, true).await, taken);
     assert_eq!(*raft.applied().borrow(), Some(LogIndex(9)));
     // The transfer is over.
-    assert_eq!(piece(&raft, 20, false).await, mismatch(0, 20));
+    assert_eq!(send_piece(&raft, 20, false).await, mismatch(0, 20));
 }
 
 /// Regression (W1): openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in one term.
@@ -197,7 +200,7 @@ async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
 }
 
 const FORKED: Answer = Answer::Refused(Refusal::UnknownSender);
-const TAKEN: Answer = Answer::Append(AppendAnswer::Success);
+const ACCEPTED: Answer = Answer::Append(AppendAnswer::Success);
 
 /// Returns the vote of the leader of `term`. Each term has a different leader.
 fn leader_of(term: u64) -> VoteRecord {
@@ -227,7 +230,7 @@ fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
 /// A node that has committed entries of the terms 1, 5 and 5.
 async fn start_with_history() -> Raft {
     let raft = start().await;
-    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, TAKEN);
+    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, ACCEPTED);
     let mut applied = raft.applied();
     let all = applied.wait_for(|applied| *applied == Some(LogIndex(2)));
     all.await.unwrap();
@@ -241,14 +244,14 @@ async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_h
     assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
     for term in [6, 7] {
         // Both histories begin with this entry, so it does not show that the fork has ended.
-        assert_eq!(call(&raft, whole_log(term, &[1], 1)).await, TAKEN);
+        assert_eq!(call(&raft, whole_log(term, &[1], 1)).await, ACCEPTED);
         let other = snapshot(leader_of(term), (6, 9), 0, true);
         assert_eq!(call(&raft, other).await, FORKED);
     }
     assert!(raft.is_forked());
     assert_eq!(*raft.applied().borrow(), Some(LogIndex(2)));
 
-    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, TAKEN);
+    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, ACCEPTED);
     assert!(!raft.is_forked());
     let vote = leader_of(8);
     let answer = call(&raft, snapshot(vote, (8, 9), 0, true)).await;
@@ -266,7 +269,7 @@ async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
     };
     let patience = Duration::from_secs(30);
     let raft = start_on(&fs).await;
-    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, TAKEN);
+    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, ACCEPTED);
     let mut applied = raft.applied();
     applied.wait_for(Option::is_some).await.unwrap();
     assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
@@ -276,7 +279,7 @@ async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
     let raft = start_on(&fs).await;
     let other = snapshot(leader_of(7), (6, 9), 0, true);
     assert_eq!(call(&raft, other).await, FORKED);
-    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, TAKEN);
+    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, ACCEPTED);
     timeout(patience, until_marked(false)).await.unwrap();
 }
 

@@ -129,7 +129,7 @@ impl Entries {
     }
 
     /// Returns whether the entry at `index` has been purged, is held, or has not been appended yet.
-    pub(super) fn standing(&self, index: u64) -> IndexState {
+    pub(super) fn index_state(&self, index: u64) -> IndexState {
         if self.purged.is_some_and(|purged| index <= purged.index) {
             IndexState::Purged
         } else if !self.slots.is_empty() && index < self.end() {
@@ -140,15 +140,15 @@ impl Entries {
     }
 
     /// Whether the log holds an entry with this index and term, or has purged this index.
-    pub(super) fn has_passed(&self, id: LogIdRecord) -> bool {
+    pub(super) fn holds_or_has_purged(&self, id: LogIdRecord) -> bool {
         let mut held = self.range(id.index..id.index + 1);
-        self.standing(id.index) == IndexState::Purged || held.any(|slot| slot.term == id.term)
+        self.index_state(id.index) == IndexState::Purged || held.any(|slot| slot.term == id.term)
     }
 
     /// The highest index in `range` at which an entry is held.
     pub(super) fn last_held_in(&self, range: Range<u64>) -> Option<u64> {
         let last = range.end.min(self.end()).checked_sub(1)?;
-        let is_held = last >= range.start && self.standing(last) == IndexState::Held;
+        let is_held = last >= range.start && self.index_state(last) == IndexState::Held;
         is_held.then_some(last)
     }
 

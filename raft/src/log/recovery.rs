@@ -43,9 +43,9 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
     // A killed process may have left directory entries that are not durable yet.
     fs.sync_dir(dir).map_err(io_error("sync directory", dir))?;
     let names = fs.list(dir).map_err(io_error("list", dir))?;
-    let (leftover, numbers) = split_at_hole(&names);
+    let (leftover, numbers) = split_at_last_gap(&names);
     let has_spare = names.iter().any(|name| name == segment::SPARE);
-    let (replay, tail) = read(fs, dir, &numbers)?;
+    let (replay, tail) = replay_segments(fs, dir, &numbers)?;
     let active = if let Some(tail) = tail {
         tail.repair(fs, dir)?
     } else {
@@ -65,7 +65,7 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
 /// Checks the log in `dir` as [`open`] does, without changing it. Returns the index of the last purged entry.
 pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError> {
     let names = fs::list_if_there(fs, dir).map_err(io_error("list", dir))?;
-    let (replay, _) = read(fs, dir, &split_at_hole(&names).1)?;
+    let (replay, _) = replay_segments(fs, dir, &split_at_last_gap(&names).1)?;
     Ok(replay.entries.purged().map(|id| id.index))
 }
 
@@ -81,7 +81,11 @@ pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
 }
 
 /// Replays these segments. Returns the resulting state and a description of the last segment.
-fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail>), StartError> {
+fn replay_segments(
+    fs: &dyn Fs,
+    dir: &Path,
+    numbers: &[u64],
+) -> Result<(Replay, Option<Tail>), StartError> {
     let (mut replay, mut tail) = (Replay::new(), None);
     // Read this file before the segments, because a running node may extend the log in between.
     let durable = Durable::read(fs, dir);
@@ -90,7 +94,7 @@ fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail
             replay_sealed(fs, dir, *number, &mut replay)?;
         }
         tail = Some(replay_active(fs, dir, *last, &mut replay)?);
-        replay.check_front(&dir.join(segment::name(*last)))?;
+        replay.check_no_missing_prefix(&dir.join(segment::name(*last)))?;
     }
     if durable.is_some_and(|durable| durable.sequence > replay.link.sequence) {
         return Err(match tail {
@@ -110,7 +114,7 @@ fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail
 }
 
 /// Splits the segment numbers at their last gap. Returns the obsolete segments before the gap, and the segments in use after it.
-fn split_at_hole(names: &[String]) -> (Vec<u64>, Vec<u64>) {
+fn split_at_last_gap(names: &[String]) -> (Vec<u64>, Vec<u64>) {
     let mut numbers = segment::numbers(names);
     let mut pairs = numbers.iter().zip(numbers.iter().skip(1));
     let hole = pairs.rposition(|(a, b)| a + 1 != *b);
@@ -132,7 +136,7 @@ fn replay_sealed(
     let mut segment = SegmentReplay::new(number, &path, &content);
     match segment.run(replay)? {
         FrameError::Empty => {}
-        FrameError::Newer(found) => return Err(newer(&path, found)),
+        FrameError::Newer(found) => return Err(newer_format_error(&path, found)),
         FrameError::Invalid(reason) => return Err(segment.corrupt(reason)),
     }
     if segment.position == 0 {
@@ -161,7 +165,7 @@ fn replay_active(
     })?;
     let mut segment = SegmentReplay::new(number, &path, &content);
     match segment.run(replay)? {
-        FrameError::Newer(found) => return Err(newer(&path, found)),
+        FrameError::Newer(found) => return Err(newer_format_error(&path, found)),
         FrameError::Invalid(reason) if segment.was_durable(replay.link) => {
             return Err(segment.corrupt(reason));
         }
@@ -252,7 +256,7 @@ impl Replay {
         }
     }
 
-    fn begin(&mut self, header: &SegmentRecord) {
+    fn apply_first_header(&mut self, header: &SegmentRecord) {
         if std::mem::replace(&mut self.has_begun, true) {
             return;
         }
@@ -265,7 +269,7 @@ impl Replay {
 
     fn apply(&mut self, content: &Content, archive: Bytes) -> Result<(), &'static str> {
         match content {
-            Content::Segment(header) => self.begin(header),
+            Content::Segment(header) => self.apply_first_header(header),
             Content::Entry(id) => {
                 self.entries
                     .append(*id, archive)
@@ -283,7 +287,7 @@ impl Replay {
     }
 
     /// Checks that all entries before the first segment were purged. Otherwise segments are missing.
-    fn check_front(&self, path: &Path) -> Result<(), StartError> {
+    fn check_no_missing_prefix(&self, path: &Path) -> Result<(), StartError> {
         let front = self.front.map(|id| id.index);
         if front <= self.purged.map(|id| id.index) {
             return Ok(());
@@ -418,7 +422,7 @@ impl<'a> SegmentReplay<'a> {
     }
 }
 
-fn newer(path: &Path, found: u8) -> StartError {
+fn newer_format_error(path: &Path, found: u8) -> StartError {
     StartError::NewerFormat {
         path: path.to_owned(),
         found,

@@ -78,19 +78,19 @@ impl Room {
     }
 
     /// Whether `size` more bytes fit into the active segment.
-    pub(super) fn has_in_active(&self, size: usize) -> bool {
+    pub(super) fn fits_in_active(&self, size: usize) -> bool {
         let left = usize::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         size.saturating_add(self.claimed()).saturating_add(RESERVE) <= left
     }
 
     /// Whether `size` more bytes fit, provided that the next segment is large enough for them.
-    pub(super) fn has(&self, size: usize) -> bool {
-        let is_there = self.has_in_active(size) || *self.next.borrow() == SpareState::Ready;
+    pub(super) fn fits(&self, size: usize) -> bool {
+        let is_there = self.fits_in_active(size) || *self.next.borrow() == SpareState::Ready;
         is_there && !*self.is_blocked.borrow()
     }
 
     /// Waits until the preallocation of the next segment has succeeded or failed, or a write is blocked.
-    pub(super) async fn known(&self) {
+    pub(super) async fn wait_for_preallocation(&self) {
         let (mut next, mut blocked) = (self.next.subscribe(), self.is_blocked.subscribe());
         // Neither wait can fail, because `self` owns the senders.
         tokio::select! {

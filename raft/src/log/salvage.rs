@@ -17,7 +17,7 @@ use crate::fs::{self, Fs};
 use crate::types::NodeId;
 
 /// The free space after the frames of the new segment, in bytes.
-const ROOM: usize = 256 << 10;
+const FREE_TAIL_SIZE: usize = 256 << 10;
 
 /// The state collected from the intact frames of a log that may be damaged.
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl Intact {
         intact.numbers = numbers;
         intact.durable = Durable::read(fs, dir);
         if let Some(durable) = intact.durable {
-            intact.lose_before(durable.sequence);
+            intact.note_lost_frames_before(durable.sequence);
         }
         Ok(intact)
     }
@@ -84,7 +84,8 @@ impl Intact {
         // Skip a number. Recovery ignores the segments before a gap, so the new segment replaces the old ones atomically.
         let number = self.numbers.last().map_or(1, |last| last + 2);
         let frames = self.encode(number, base, node);
-        let size = u32::try_from(frames.len() + ROOM).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        let size = u32::try_from(frames.len() + FREE_TAIL_SIZE)
+            .map_err(|_| io::ErrorKind::FileTooLarge)?;
         segment::create(fs, dir, &segment::name(number), size, &frames)?;
         fs::set_aside(fs, dir, self.numbers.iter().copied().map(segment::name))
     }
@@ -119,7 +120,7 @@ impl Intact {
             if frame.sequence - self.last_frame > 2 {
                 self.earlier.push(std::mem::take(&mut self.entries));
             }
-            self.lose_before(frame.sequence);
+            self.note_lost_frames_before(frame.sequence);
             self.last_frame = frame.sequence;
             match frame.content {
                 Content::Entry(id) => {
@@ -139,7 +140,7 @@ impl Intact {
     }
 
     /// If frames are missing between the last intact frame and `sequence`, records the last of them in `last_lost`.
-    fn lose_before(&mut self, sequence: u64) {
+    fn note_lost_frames_before(&mut self, sequence: u64) {
         if sequence > self.last_frame + 1 {
             self.last_lost = sequence - 1;
         }

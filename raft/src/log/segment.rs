@@ -12,7 +12,7 @@ use crate::fs::{File, Fs};
 /// The file name of the *spare*, a preallocated segment that becomes the next active segment.
 pub(crate) const SPARE: &str = "spare.log";
 const UNFINISHED: &str = "unfinished.log";
-const CHUNK: usize = 256 << 10;
+const ZERO_FILL_SIZE: usize = 256 << 10;
 
 pub(super) fn name(number: u64) -> String {
     format!("{number:020}.log")
@@ -63,11 +63,11 @@ pub(super) fn create(
 }
 
 fn fill(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
-    let zeros = vec![0; CHUNK];
+    let zeros = vec![0; ZERO_FILL_SIZE];
     let mut position = 0;
     while position < u64::from(size) {
-        let left = usize::try_from(u64::from(size) - position).unwrap_or(CHUNK);
-        let chunk = zeros.get(..left.min(CHUNK)).unwrap_or(&zeros);
+        let left = usize::try_from(u64::from(size) - position).unwrap_or(ZERO_FILL_SIZE);
+        let chunk = zeros.get(..left.min(ZERO_FILL_SIZE)).unwrap_or(&zeros);
         file.write_at(position, chunk)?;
         position += u64::try_from(chunk.len()).unwrap_or(0);
     }

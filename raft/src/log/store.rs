@@ -125,7 +125,10 @@ impl Shared {
     /// Records that these entries have been synced, ignoring any that were truncated in the meantime.
     pub(super) fn note_durable(&self, ids: &[LogIdRecord]) {
         self.with_state(|state| {
-            if let Some(last) = ids.iter().rfind(|id| state.entries.has_passed(**id)) {
+            if let Some(last) = ids
+                .iter()
+                .rfind(|id| state.entries.holds_or_has_purged(**id))
+            {
                 self.durable_end.send_replace(last.index + 1);
             }
         });
@@ -143,7 +146,7 @@ impl Shared {
 
     fn append(&self, id: LogIdRecord, archive: Bytes, ops: &mut Vec<Op>) -> Result<(), Gap> {
         self.with_state(|state| {
-            match state.entries.standing(id.index) {
+            match state.entries.index_state(id.index) {
                 // A snapshot already covers this entry, so it is committed and will never be read from the log.
                 IndexState::Purged => return Ok(()),
                 // openraft truncates before it replaces entries, but the log does not rely on that.
@@ -157,7 +160,7 @@ impl Shared {
     }
 
     /// Records the result of preallocating the next segment.
-    pub(super) fn note_next(&self, made: &io::Result<()>) {
+    pub(super) fn note_preallocation(&self, made: &io::Result<()>) {
         match made {
             Ok(()) => {
                 if self.room.set_next(SpareState::Ready) == SpareState::Full {
@@ -287,15 +290,15 @@ impl LogStore {
 
     async fn has_ordinary_room(&self, size: usize) -> bool {
         let room = &self.shared.room;
-        if !room.has(size) {
+        if !room.fits(size) {
             let mut failure = self.failure();
             tokio::select! {
-                () = room.known() => {}
+                () = room.wait_for_preallocation() => {}
                 // The log has failed, and the next write will report the error.
                 _ = failure.wait_for(Option::is_some) => return true,
             }
         }
-        let has_room = room.has(size);
+        let has_room = room.fits(size);
         if !has_room {
             self.wake_writer();
         }
@@ -305,7 +308,7 @@ impl LogStore {
     /// Ensures that `size` bytes fit beside the space that proposals have reserved, if need be by enlarging the preallocated next segment.
     /// Returns whether the disk had space.
     async fn make_room(&self, size: usize) -> bool {
-        if self.shared.room.has_in_active(size) {
+        if self.shared.room.fits_in_active(size) {
             return true;
         }
         let size = size.saturating_add(self.shared.room.claimed());
@@ -352,7 +355,7 @@ impl LogStore {
 
     /// Periodically retries the preallocation while the disk is full, so that an idle quorum recovers too. The future completes when the
     /// log is dropped.
-    pub(crate) fn look_for_space(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn retry_preallocation(&self) -> impl Future<Output = ()> + use<> {
         let (mut next, queue) = (self.shared.room.next(), self.queue.downgrade());
         async move {
             while next
@@ -421,10 +424,10 @@ impl LogStore {
     /// This happens after a power failure between saving a received snapshot and updating the log. openraft would also discard the entries,
     /// but only after it has read the membership from them. It could then use a membership beyond the snapshot's index that conflicts with
     /// the snapshot and was never committed.
-    pub(crate) async fn replace_if_older(&self, snapshot: LogId) -> io::Result<()> {
+    pub(crate) async fn discard_if_superseded(&self, snapshot: LogId) -> io::Result<()> {
         let truncated = self.shared.with_state(|state| {
             let last = state.entries.last().map(LogId::from);
-            if state.entries.has_passed(snapshot.into()) {
+            if state.entries.holds_or_has_purged(snapshot.into()) {
                 return None;
             }
             let front = state.entries.purged().map_or(0, |purged| purged.index + 1);
@@ -559,7 +562,7 @@ impl LogStore {
         });
         let entries = slots.iter().map(|slot| {
             let is_intact = crc32fast::hash(&slot.archive) == slot.checksum;
-            let entry = convert::entry_in_place(&slot.archive).filter(|_| is_intact);
+            let entry = convert::decode_entry_in_place(&slot.archive).filter(|_| is_intact);
             let damaged = "a segment of the quorum's log was damaged while the node ran: restart the node, which then repairs it";
             entry.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, damaged))
         });

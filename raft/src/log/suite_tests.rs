@@ -18,9 +18,9 @@ use crate::snapshot::Snapshots;
 use crate::types::{ClusterId, DirectoryId, LogIndex, NodeId};
 
 #[derive(Default)]
-struct Nothing;
+struct NoopMachine;
 
-impl StateMachine for Nothing {
+impl StateMachine for NoopMachine {
     fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
         Vec::new()
     }
@@ -49,7 +49,7 @@ impl StoreBuilder<Types, LogStore, Machine> for InMemory {
         let log = LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap();
         let path = PathBuf::from("/snapshots");
         let snapshots = Snapshots::open(fs, path, IoMode::Thread).unwrap();
-        let machine = Machine::open(Box::new(Nothing), snapshots, &config).unwrap();
+        let machine = Machine::open(Box::new(NoopMachine), snapshots, &config).unwrap();
         Ok(((), log, machine))
     }
 }

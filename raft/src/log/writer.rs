@@ -118,7 +118,7 @@ enum Spare {
 }
 
 /// The delay before a write is retried on a full disk.
-const SPACE_DELAY: Duration = Duration::from_secs(1);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Writer {
     fs: Arc<dyn Fs>,
@@ -214,7 +214,7 @@ impl Writer {
                     clippy::disallowed_methods,
                     reason = "nothing tells that a disk has space again"
                 )]
-                std::thread::sleep(SPACE_DELAY);
+                std::thread::sleep(DISK_FULL_RETRY_DELAY);
             }
             self.maintain_segments();
         }
@@ -227,7 +227,7 @@ impl Writer {
             let delay = Duration::from_micros(jitter::up_to(delay_us_max));
             tokio::time::sleep(delay).await;
             while !self.run_group(&mut group) {
-                tokio::time::sleep(SPACE_DELAY).await;
+                tokio::time::sleep(DISK_FULL_RETRY_DELAY).await;
             }
             self.maintain_segments();
         }
@@ -262,7 +262,7 @@ impl Writer {
             Err(error) => self.shared.fail(error),
         }
         for done in group.waiting.drain(..) {
-            let result = result.as_ref().copied().map_err(copy_of);
+            let result = result.as_ref().copied().map_err(clone_error);
             match done {
                 Done::Nobody => {}
                 Done::Append(callback) => callback.io_completed(result),
@@ -278,7 +278,7 @@ impl Writer {
                     let made = shared.writes.track_other_work(size, enlarge);
                     let is_refused = made.as_ref().is_err_and(is_full);
                     if !is_refused {
-                        self.shared.note_next(&made);
+                        self.shared.note_preallocation(&made);
                     }
                     let _ = sender.send(!is_refused);
                 }
@@ -340,7 +340,7 @@ impl Writer {
                     self.flush()?;
                     self.roll(0)?;
                 }
-                self.begin_if_blank();
+                self.push_header_if_blank();
             }
             Op::Purge(upto) => {
                 self.push(Kind::Purge, &archive::to_bytes(&upto), None)?;
@@ -355,11 +355,11 @@ impl Writer {
 
     fn push(&mut self, kind: Kind, body: &[u8], entry: Option<LogIdRecord>) -> io::Result<()> {
         let size = frame::size_of(body.len());
-        self.begin_if_blank();
-        if self.end() + size > usize32(self.active.size) {
+        self.push_header_if_blank();
+        if self.end() + size > to_usize(self.active.size) {
             self.flush()?;
             self.roll(size)?;
-            self.begin_if_blank();
+            self.push_header_if_blank();
         }
         let start = self.end() + frame::HEADER_SIZE;
         let durable = self.active.position;
@@ -371,7 +371,7 @@ impl Writer {
         Ok(())
     }
 
-    fn begin_if_blank(&mut self) {
+    fn push_header_if_blank(&mut self) {
         if self.end() == 0 {
             let header = SegmentRecord {
                 number: self.active.number,
@@ -383,7 +383,7 @@ impl Writer {
     }
 
     fn end(&self) -> usize {
-        usize32(self.active.position) + self.buffer.len()
+        to_usize(self.active.position) + self.buffer.len()
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -396,7 +396,7 @@ impl Writer {
         self.active.file.sync().map_err(failed_sync)?;
         self.active.position = u32::try_from(self.end()).map_err(|_| too_large())?;
         self.buffer.clear();
-        self.buffer.shrink_to(usize32(self.segment_size));
+        self.buffer.shrink_to(to_usize(self.segment_size));
         self.durable
             .write(Durable::new(self.link.sequence, self.state.last));
         let left = self.active.size.saturating_sub(self.active.position);
@@ -436,7 +436,7 @@ impl Writer {
 
     /// Makes the preallocated next segment `extra` bytes larger than an ordinary one. If the disk lacks the space, the existing file stays.
     fn enlarge_spare(&mut self, extra: usize) -> io::Result<()> {
-        let size = extra.saturating_add(usize32(self.segment_size));
+        let size = extra.saturating_add(to_usize(self.segment_size));
         let size = u32::try_from(size).map_err(|_| too_large())?;
         if !self.has_spare_of(size)? {
             segment::create_blank(&*self.fs, &self.dir, segment::SPARE, size)?;
@@ -507,7 +507,7 @@ impl Writer {
         let create = move || {
             let made = segment::create_blank(&*fs, &dir, segment::SPARE, size).map(|_file| ());
             // Publish the result from here. The writer checks this thread only after its next write, which may be waiting for the result.
-            shared.note_next(&made);
+            shared.note_preallocation(&made);
             made
         };
         if self.mode == IoMode::Thread {
@@ -559,11 +559,11 @@ fn too_large() -> io::Error {
     io::ErrorKind::FileTooLarge.into()
 }
 
-fn usize32(n: u32) -> usize {
+fn to_usize(n: u32) -> usize {
     usize::try_from(n).unwrap_or(usize::MAX)
 }
 
 /// `io::Error` cannot be cloned; kind and text are what the waiters need.
-fn copy_of(error: &io::Error) -> io::Error {
+fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

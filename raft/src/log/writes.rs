@@ -7,7 +7,7 @@ use ottla_platform::sync::Mutex;
 use tokio::time::Instant;
 
 /// How long the measurements stay valid after the last write. An idle log makes no new ones, and old ones say little about the disk.
-const COUNTS_FOR: Duration = Duration::from_secs(30);
+const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(30);
 /// How long a write may take before a leader stops sending heartbeats. A hung disk should cause an election, but a slow sync should not.
 pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
 /// The additional time allowed for each KiB of a write. It tolerates a disk as slow as 4 MiB per second.
@@ -73,7 +73,7 @@ impl WriteTimer {
 
     fn recent(&self) -> [Duration; 3] {
         let times = self.times();
-        let ended = times.ended.filter(|at| at.elapsed() < COUNTS_FOR);
+        let ended = times.ended.filter(|at| at.elapsed() < MEASUREMENT_LIFETIME);
         ended.map(|_| times.durations).unwrap_or_default()
     }
 

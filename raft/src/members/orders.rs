@@ -1,7 +1,7 @@
 //! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure.
 
 use super::seats::voters;
-use super::{Seating, is_caught_up, is_healthy, is_possible};
+use super::{Seating, has_both_majorities, is_caught_up, is_healthy};
 use crate::metrics::Metrics;
 use crate::types::{DirectoryId, NodeId};
 
@@ -132,7 +132,10 @@ impl Order {
                 refuse_if(is_behind, OrderError::Behind(node))?;
             }
         }
-        refuse_if(!is_possible(metrics, &after), OrderError::CostsMajority)?;
+        refuse_if(
+            !has_both_majorities(metrics, &after),
+            OrderError::CostsMajority,
+        )?;
         let needs_successor = !after.contains(&metrics.node);
         refuse_if(
             needs_successor && seating.successor(metrics).is_none(),

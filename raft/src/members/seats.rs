@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Change, Leaving, Seen, is_caught_up, is_healthy, is_possible, next_change};
+use super::{Change, Leaving, Seen, has_both_majorities, is_caught_up, is_healthy, next_change};
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
@@ -58,10 +58,10 @@ impl Seating {
     /// Returns the leader's next action, if one is due. `metrics` are the leader's, and `seen` lists the nodes that currently answer it.
     pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let own = || {
-            self.promise(metrics, seen)
-                .or_else(|| self.withdrawal(metrics))
-                .or_else(|| self.promotion(metrics))
-                .or_else(|| self.replacement(metrics))
+            self.next_promise_step(metrics, seen)
+                .or_else(|| self.next_removal_step(metrics))
+                .or_else(|| self.next_promotion_step(metrics))
+                .or_else(|| self.next_replacement_step(metrics))
         };
         let own = (metrics.voter_sets.len() == 1).then(own).flatten();
         own.or_else(|| {
@@ -100,7 +100,7 @@ impl Seating {
     }
 
     /// Chooses an observer to add to `voters`, preferring the rack that has the fewest voters.
-    fn candidate(&self, metrics: &Metrics, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+    fn best_observer(&self, metrics: &Metrics, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
         let observers = metrics.observers.keys().copied();
         let fit =
             observers.filter(|node| self.is_fit(metrics, *node) && !self.promised.contains(node));
@@ -113,7 +113,7 @@ impl Seating {
 
     /// Reserves (promises) a place among the voters for a voter whose disk was replaced. Ends a promise once its node votes. If the node
     /// is dead or may not vote, passes the promise to a suitable observer, if there is one.
-    fn promise(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
+    fn next_promise_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
             let mut seen = seen.iter().filter(|seen| seen.node == node);
@@ -126,7 +126,7 @@ impl Seating {
                     return Some(Step::Promise { from, to: None });
                 }
             } else if self.dead.contains(&node) || !self.may_vote(node) {
-                let to = self.candidate(metrics, &voters(metrics));
+                let to = self.best_observer(metrics, &voters(metrics));
                 return Some(Step::Promise { from, to });
             }
         }
@@ -144,28 +144,28 @@ impl Seating {
         to.map(|_| Step::Promise { from: None, to })
     }
 
-    fn withdrawal(&self, metrics: &Metrics) -> Option<Step> {
+    fn next_removal_step(&self, metrics: &Metrics) -> Option<Step> {
         self.withdrawn.iter().find_map(|node| {
             let mut after = voters(metrics);
             after.remove(node).then(|| self.change_to(metrics, after))?
         })
     }
 
-    fn promotion(&self, metrics: &Metrics) -> Option<Step> {
+    fn next_promotion_step(&self, metrics: &Metrics) -> Option<Step> {
         let mut after = voters(metrics);
         let mut waiting = self.promised.difference(&after).copied();
         let promised = waiting.find(|node| self.is_fit(metrics, *node));
         let is_short = after.union(&self.promised).count() < VOTERS_MIN;
         let joined = || {
-            self.candidate(metrics, &after)
+            self.best_observer(metrics, &after)
                 .filter(|node| is_short && self.joined.contains(node))
         };
         let node = promised.or_else(joined)?;
         after.insert(node);
-        is_possible(metrics, &after).then_some(Step::Change(Change::Voters(after)))
+        has_both_majorities(metrics, &after).then_some(Step::Change(Change::Voters(after)))
     }
 
-    fn replacement(&self, metrics: &Metrics) -> Option<Step> {
+    fn next_replacement_step(&self, metrics: &Metrics) -> Option<Step> {
         // A decommissioned voter needs no replacement if an odd number of voters remains.
         let is_odd = metrics.voters.len() % 2 == 1;
         let is_unfit = |node: &&NodeId| {
@@ -184,13 +184,13 @@ impl Seating {
             }
             let mut after = voters(metrics);
             after.remove(node);
-            after.insert(self.candidate(metrics, &after)?);
+            after.insert(self.best_observer(metrics, &after)?);
             self.change_to(metrics, after)
         })
     }
 
     fn change_to(&self, metrics: &Metrics, after: BTreeSet<NodeId>) -> Option<Step> {
-        if !is_possible(metrics, &after) {
+        if !has_both_majorities(metrics, &after) {
             None
         } else if after.contains(&metrics.node) {
             Some(Step::Change(Change::FewerVotes(after)))

@@ -23,7 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for a piece of a snapshot. It is long, because the peer installs the whole snapshot before it answers the last piece.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The additional timeout for each KiB of a request. It tolerates a network as slow as 1 MiB per second.
-const KIB_TIMEOUT: Duration = Duration::from_millis(1);
+const TIMEOUT_PER_KIB: Duration = Duration::from_millis(1);
 /// The maximum number of additional heartbeats in flight to one peer. It is below the transport's limit of calls per connection.
 const HEARTBEATS_MAX: usize = 12;
 
@@ -76,12 +76,12 @@ impl PeerClient {
         let address = self.address();
         let request = rpc::encode_request(&Request { address, call });
         let kib = u32::try_from(request.len() >> 10).unwrap_or(u32::MAX);
-        let limit = answer_within + KIB_TIMEOUT * kib;
+        let limit = answer_within + TIMEOUT_PER_KIB * kib;
         let transport = &self.network.transport;
         let called = timeout(limit, transport.call(&self.peer, class, request, limit)).await;
         let called = called.map_err(|_| TransportError::Broken("the request timed out".into()));
         let answer = match called.flatten() {
-            Ok(bytes) => self.check(&bytes, sent),
+            Ok(bytes) => self.validate_response(&bytes, sent),
             Err(error) => Err(error.into()),
         };
         self.network
@@ -130,7 +130,7 @@ impl PeerClient {
         }
     }
 
-    fn check(&self, bytes: &[u8], sent: VoteRecord) -> Result<Answer, CallError> {
+    fn validate_response(&self, bytes: &[u8], sent: VoteRecord) -> Result<Answer, CallError> {
         let response = rpc::decode_response(bytes).map_err(|_| CallError::Unreadable)?;
         if let Answer::Refused(refusal) = response.answer {
             return Err(CallError::Refused(refusal));

@@ -60,7 +60,7 @@ async fn is_answered(connection: &mut Connection) -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_leader_calls_for_longer_during_a_large_write_but_not_for_ever() {
     for (size, seconds) in [(100, 1), (8 << 20, 3)] {
-        let peer = Arc::new(Always(Answer::Append(AppendAnswer::Success)));
+        let peer = Arc::new(FixedAnswerPeer(Answer::Append(AppendAnswer::Success)));
         let (mut connection, mut log) = connect(peer).await;
         let entry = Entry {
             log_id: LogIdRecord { term: 5, index: 0 }.into(),
@@ -75,9 +75,9 @@ async fn a_leader_calls_for_longer_during_a_large_write_but_not_for_ever() {
 }
 
 /// A peer that gives the same answer to every call.
-struct Always(Answer);
+struct FixedAnswerPeer(Answer);
 
-impl Transport for Always {
+impl Transport for FixedAnswerPeer {
     fn call<'a>(&'a self, _: &'a Peer, _: CallClass, call: Vec<u8>, _: Duration) -> CallFuture<'a> {
         let mut address = crate::rpc::decode_request(&call).unwrap().address;
         std::mem::swap(&mut address.from, &mut address.to);
@@ -106,7 +106,7 @@ async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
         (AppendAnswer::Conflict, false),
         (AppendAnswer::PartialSuccess(Some(unsent)), false),
     ] {
-        let peer = Arc::new(Always(Answer::Append(answer.clone())));
+        let peer = Arc::new(FixedAnswerPeer(Answer::Append(answer.clone())));
         let (mut connection, _) = connect(peer).await;
         assert_eq!(
             is_answered(&mut connection).await,

@@ -13,9 +13,9 @@ use crate::fs::memory::Memory;
 use crate::ports::{CallClass, CallFuture, TransportError};
 use crate::types::{ClusterId, DirectoryId, Peer};
 
-struct Nothing;
+struct NoopMachine;
 
-impl StateMachine for Nothing {
+impl StateMachine for NoopMachine {
     fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
         Vec::new()
     }
@@ -29,9 +29,9 @@ impl StateMachine for Nothing {
     }
 }
 
-struct Nobody;
+struct NoNetwork;
 
-impl Transport for Nobody {
+impl Transport for NoNetwork {
     fn call<'a>(&'a self, _: &'a Peer, _: CallClass, _: Vec<u8>, _: Duration) -> CallFuture<'a> {
         Box::pin(async { Err(TransportError::Unreachable("there is nobody else".into())) })
     }
@@ -98,7 +98,7 @@ async fn start_with_a_replaced_log(term: u64) {
     snapshots.unwrap().save(meta, Arc::default()).await.unwrap();
 
     let (files, dir) = (Arc::clone(&fs), PathBuf::from("/q"));
-    let started = Raft::start(config(), files, dir, Arc::new(Nobody), Nothing).await;
+    let started = Raft::start(config(), files, dir, Arc::new(NoNetwork), NoopMachine).await;
     let raft = started.unwrap();
     let metrics = raft.metrics();
     let voters: Vec<u64> = metrics.voters.keys().map(|node| node.0).collect();
@@ -112,9 +112,9 @@ async fn start_with_a_replaced_log(term: u64) {
     assert_eq!(state.last_log_id, Some(id(3, 5)));
 }
 
-struct Failing;
+struct PanickingMachine;
 
-impl StateMachine for Failing {
+impl StateMachine for PanickingMachine {
     fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
         panic!("the state machine fails");
     }
@@ -130,9 +130,9 @@ impl StateMachine for Failing {
 
 /// Regression: openraft reported the failure as a normal stop, so the node neither served nor exited.
 #[tokio::test]
-async fn the_end_of_the_state_machine_is_fatal() {
+async fn a_panic_of_the_state_machine_is_fatal() {
     let (fs, dir) = (Arc::new(Memory::default()), PathBuf::from("/q"));
-    let started = Raft::start(config(), fs, dir, Arc::new(Nobody), Failing).await;
+    let started = Raft::start(config(), fs, dir, Arc::new(NoNetwork), PanickingMachine).await;
     let raft = started.unwrap();
     let member = Member {
         directory: DirectoryId::default(),

@@ -44,7 +44,7 @@ const GROWN_WITH_A_LONG_LOG: [u64; 23] = [
 const SPARE_SEEDS: Range<u64> = 100..300;
 
 fn run(seed: u64) -> Counts {
-    play(seed, live)
+    simulate(seed, live)
 }
 
 fn on_virtual_clock<T>(story: impl Future<Output = T>) -> T {
@@ -58,7 +58,7 @@ fn on_virtual_clock<T>(story: impl Future<Output = T>) -> T {
 }
 
 /// Runs one simulation and returns its event counts.
-fn play<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> Counts {
+fn simulate<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> Counts {
     let world = World::new(seed);
     on_virtual_clock(async {
         story(Rc::clone(&world)).await;
@@ -77,7 +77,7 @@ async fn live(world: Rc<World>) {
     for _ in 0..40 {
         let pause = world.rng(|rng| rng.below(600));
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        world.disturb().await;
+        world.inject_or_heal_fault().await;
     }
     world.settle().await;
     for task in tasks {
@@ -88,10 +88,10 @@ async fn live(world: Rc<World>) {
 
 #[test]
 fn a_full_disk_and_a_dead_node_leave_a_leader() {
-    let wanted = if named_seeds().is_some() { 10 } else { 4 };
+    let wanted = if seeds_from_env().is_some() { 10 } else { 4 };
     let count = Cell::new(0);
     for seed in (0..20).take_while(|_| count.get() < wanted) {
-        play(seed, async |world| {
+        simulate(seed, async |world| {
             world.begin().await;
             let was_tried = world.check_election_with_full_and_lagging_voters().await;
             count.set(count.get() + u32::from(was_tried));
@@ -100,21 +100,21 @@ fn a_full_disk_and_a_dead_node_leave_a_leader() {
     assert_eq!(count.get(), wanted, "too few histories came to it");
 }
 
-fn number(name: &str) -> Option<u64> {
+fn number_from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap())
 }
 
 /// The seeds that the environment asks for.
-fn named_seeds() -> Option<Range<u64>> {
-    if let Some(seed) = number("OTTLA_SEED") {
+fn seeds_from_env() -> Option<Range<u64>> {
+    if let Some(seed) = number_from_env("OTTLA_SEED") {
         return Some(seed..seed + 1);
     }
-    number("OTTLA_SEEDS").map(|count| 0..count)
+    number_from_env("OTTLA_SEEDS").map(|count| 0..count)
 }
 
 /// Runs the first `count` seeds, unless the environment asks for others.
 fn each_seed<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
-    in_parallel(named_seeds().unwrap_or(0..count), run)
+    in_parallel(seeds_from_env().unwrap_or(0..count), run)
 }
 
 /// Runs the seeds on all processors, and returns the result of each.
@@ -151,7 +151,7 @@ fn cover_all_events<T: Send + 'static>(
     run: fn(u64) -> T,
     sum: fn(&[T]) -> Vec<(&'static str, u64)>,
 ) {
-    if let Some(named) = named_seeds() {
+    if let Some(named) = seeds_from_env() {
         let all = in_parallel(named, run);
         return report(all.len(), &sum(&all));
     }
@@ -192,7 +192,7 @@ fn an_operated_quorum_has_one_history_in_each_incarnation() {
 fn one_faulty_node_neither_stops_nor_disturbs_the_quorum() {
     let all = each_seed(36, |seed| {
         let fault = usize::try_from(seed).unwrap() % faulty::FAULTS.len();
-        play(seed, |world| faulty::live(world, fault));
+        simulate(seed, |world| faulty::live(world, fault));
         faulty::FAULTS[fault]
     });
     report(

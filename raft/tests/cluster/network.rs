@@ -12,9 +12,9 @@ use crate::history::History;
 
 /// Shared by all nodes of one seed.
 #[derive(Clone)]
-pub(crate) struct Network(Arc<Mutex<Wires>>);
+pub(crate) struct Network(Arc<Mutex<NetworkState>>);
 
-struct Wires {
+struct NetworkState {
     rng: Rng,
     history: History,
     /// The current process of each node, with its incarnation number.
@@ -39,7 +39,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 impl Network {
     pub(crate) fn new(rng: Rng, history: History) -> Self {
-        Self(Arc::new(Mutex::new(Wires {
+        Self(Arc::new(Mutex::new(NetworkState {
             rng,
             history,
             nodes: BTreeMap::new(),
@@ -63,7 +63,7 @@ impl Network {
         !wires.cut.contains(&(one, other)) && !wires.cut.contains(&(other, one))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Wires> {
+    fn lock(&self) -> MutexGuard<'_, NetworkState> {
         self.0.lock().unwrap()
     }
 
@@ -80,7 +80,7 @@ impl Network {
         self.lock().nodes.clear();
     }
 
-    pub(crate) fn let_namesake_speak(&self, incarnation: u64) {
+    pub(crate) fn allow_calls_from_stale_process(&self, incarnation: u64) {
         self.lock().namesakes.insert(incarnation);
     }
 
@@ -120,7 +120,7 @@ impl Network {
     }
 
     /// How long a message takes from one node to another; `None` if it is lost.
-    fn pass(&self, from: NodeId, to: NodeId) -> Option<Duration> {
+    fn message_delay(&self, from: NodeId, to: NodeId) -> Option<Duration> {
         let mut wires = self.lock();
         let percent = wires.drop_percent;
         let is_lost = wires.cut.contains(&(from, to)) || wires.rng.chance(percent);
@@ -139,7 +139,7 @@ impl Network {
         Some(stopped + wires.distance + Duration::from_micros(wires.rng.below(delay_us_max)))
     }
 
-    fn reach(&self, node: NodeId) -> Option<(u64, Raft)> {
+    fn process_of(&self, node: NodeId) -> Option<(u64, Raft)> {
         self.lock().nodes.get(&node).cloned()
     }
 }
@@ -156,15 +156,18 @@ impl Endpoint {
         if self.network.firewall(self.node, to).is_some() {
             return None;
         }
-        tokio::time::sleep(self.network.pass(self.node, to)?).await;
-        let (incarnation, raft) = self.network.reach(to)?;
+        tokio::time::sleep(self.network.message_delay(self.node, to)?).await;
+        let (incarnation, raft) = self.network.process_of(to)?;
         let answer = raft.handle(&request).await;
         // Drop the response if either process has died during the call.
-        let still = self.network.reach(to).map(|(incarnation, _)| incarnation);
+        let still = self
+            .network
+            .process_of(to)
+            .map(|(incarnation, _)| incarnation);
         if still != Some(incarnation) || !self.is_alive() {
             return None;
         }
-        tokio::time::sleep(self.network.pass(to, self.node)?).await;
+        tokio::time::sleep(self.network.message_delay(to, self.node)?).await;
         Some(answer)
     }
 
@@ -174,7 +177,7 @@ impl Endpoint {
         }
         let own = self
             .network
-            .reach(self.node)
+            .process_of(self.node)
             .map(|(incarnation, _)| incarnation);
         // A process that is not attached yet is still starting, and counts as alive.
         own.is_none_or(|own| own == self.incarnation)
@@ -191,7 +194,7 @@ impl Transport for Endpoint {
     ) -> CallFuture<'a> {
         Box::pin(async move {
             if !self.is_alive()
-                || self.network.reach(peer.id).is_none()
+                || self.network.process_of(peer.id).is_none()
                 || self.network.firewall(self.node, peer.id) == Some(true)
             {
                 return Err(TransportError::Unreachable("nobody is there".into()));

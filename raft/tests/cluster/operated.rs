@@ -121,7 +121,7 @@ impl Operated {
             .spawn_local(world.clone().propose_forever());
         for _ in 0..30 {
             sleep(Duration::from_millis(world.below(600))).await;
-            world.act().await;
+            world.take_random_action().await;
         }
         world.settle().await;
         let mut tasks = world.tasks.take();
@@ -223,8 +223,8 @@ impl Operated {
         host.process = Some(process.clone());
         self.hosts.borrow_mut().insert(node, host);
         let mut tasks = self.tasks.borrow_mut();
-        tasks.spawn_local(self.clone().watch(process.clone()));
-        tasks.spawn_local(self.clone().keep(process));
+        tasks.spawn_local(self.clone().check_leadership_and_health(process.clone()));
+        tasks.spawn_local(self.clone().maintain_membership(process));
     }
 
     /// Cuts the power of a node.
@@ -246,7 +246,7 @@ impl Operated {
     }
 
     /// Checks that each term has only one leader (Q2), and that the process has no fatal error.
-    async fn watch(self: Rc<Self>, process: Process) {
+    async fn check_leadership_and_health(self: Rc<Self>, process: Process) {
         let (node, mut leadership) = (process.raft.node(), process.raft.leadership());
         while self.is_running(&process) {
             let now = *leadership.borrow_and_update();

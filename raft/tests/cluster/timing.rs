@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::faulty::commit;
 use crate::world::{NODES, World};
-use crate::{each_seed, on_virtual_clock, play};
+use crate::{each_seed, on_virtual_clock, simulate};
 
 const WITHIN: Duration = Duration::from_secs(15);
 
@@ -15,7 +15,7 @@ const WITHIN: Duration = Duration::from_secs(15);
 #[test]
 fn nodes_300_ms_apart_keep_their_leader_and_commit() {
     for seed in 0..3 {
-        play(seed, async |world| {
+        simulate(seed, async |world| {
             world.begin_as(false).await;
             world.network.set_distance(Duration::from_millis(300));
             sleep(Duration::from_secs(5)).await;

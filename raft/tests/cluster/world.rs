@@ -164,7 +164,7 @@ impl World {
             incarnation,
             network: self.network.clone(),
         });
-        self.network.let_namesake_speak(incarnation);
+        self.network.allow_calls_from_stale_process(incarnation);
         let raft = Raft::start(
             config,
             Arc::new(disk.fork().mount()),
@@ -238,7 +238,7 @@ impl World {
             crashes,
         };
         self.running.borrow_mut().insert(node, running);
-        self.spawn(Rc::clone(self).watch(node, incarnation, raft.clone()));
+        self.spawn(Rc::clone(self).check_leadership_and_health(node, incarnation, raft.clone()));
         let member = self.member(node);
         self.spawn(Rc::clone(self).keep_members(node, member, raft));
     }
@@ -259,7 +259,12 @@ impl World {
     }
 
     /// Records each term in which the node leads, and checks that the node never fails while its disk is healthy.
-    async fn watch(self: Rc<Self>, node: NodeId, incarnation: u64, raft: Raft) {
+    async fn check_leadership_and_health(
+        self: Rc<Self>,
+        node: NodeId,
+        incarnation: u64,
+        raft: Raft,
+    ) {
         let mut leadership = raft.leadership();
         loop {
             let now = *leadership.borrow_and_update();
@@ -336,7 +341,7 @@ impl World {
     }
 
     /// Injects or heals one random fault.
-    pub(crate) async fn disturb(self: &Rc<Self>) {
+    pub(crate) async fn inject_or_heal_fault(self: &Rc<Self>) {
         match self.rng(|rng| rng.below(18)) {
             0..=2 => {
                 let node = NODES[self.rng(|rng| rng.index(NODES.len()))];
@@ -402,7 +407,7 @@ impl World {
     /// Returns `false` if this situation could not be set up.
     pub(crate) async fn check_election_with_full_and_lagging_voters(self: &Rc<Self>) -> bool {
         self.read_from_a_leader().await.expect("all is well");
-        while !self.is_whole() {
+        while !self.are_all_nodes_voters() {
             sleep(Duration::from_millis(50)).await;
         }
         let leading = NODES.into_iter().find(|node| {
@@ -454,7 +459,7 @@ impl World {
     /// Restarts a random node with an empty disk. Like a careful operator, this acts only while all nodes are voters.
     fn replace_a_disk(self: &Rc<Self>) {
         let node = NODES[self.rng(|rng| rng.index(NODES.len()))];
-        if !self.is_whole() || !self.bouncing.borrow_mut().insert(node) {
+        if !self.are_all_nodes_voters() || !self.bouncing.borrow_mut().insert(node) {
             return;
         }
         if self.rng(|rng| rng.chance(30)) {
@@ -491,13 +496,13 @@ impl World {
         let silent = Duration::from_millis(self.rng(|rng| rng.below(8000)));
         self.spawn(async move {
             sleep(silent).await;
-            network.let_namesake_speak(incarnation);
+            network.allow_calls_from_stale_process(incarnation);
         });
         self.stale_processes.borrow_mut().push(running);
     }
 
     /// Whether a committed membership lists every node as a voter with its current disk.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn are_all_nodes_voters(&self) -> bool {
         let metrics = NODES
             .into_iter()
             .filter_map(|node| Some(self.node(node)?.raft.metrics()));
@@ -586,7 +591,7 @@ impl World {
             took < 10_000,
             "liveness: no leader for {took} ms without faults"
         );
-        while !self.is_whole() {
+        while !self.are_all_nodes_voters() {
             let lasted = healed.elapsed();
             assert!(
                 lasted < Duration::from_mins(1),

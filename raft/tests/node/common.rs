@@ -70,9 +70,9 @@ impl StateMachine for Journal {
     }
 }
 
-pub(crate) struct Nobody;
+pub(crate) struct NoNetwork;
 
-impl Transport for Nobody {
+impl Transport for NoNetwork {
     fn call<'a>(&'a self, _: &'a Peer, _: CallClass, _: Vec<u8>, _: Duration) -> CallFuture<'a> {
         Box::pin(async { Err(TransportError::Unreachable("there is nobody else".into())) })
     }
@@ -104,7 +104,7 @@ pub(crate) async fn try_start(
     config: RaftConfig,
 ) -> Result<(Raft, Journal), StartError> {
     let journal = Journal::default();
-    let raft = Raft::start(config, fs, dir, Arc::new(Nobody), journal.clone()).await?;
+    let raft = Raft::start(config, fs, dir, Arc::new(NoNetwork), journal.clone()).await?;
     Ok((raft, journal))
 }
 

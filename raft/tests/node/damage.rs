@@ -13,7 +13,7 @@ const DIR: &str = "/q";
 const COMMAND_COUNT: u8 = 6;
 
 /// A killed node's disk. With `is_purged`, a snapshot has replaced the first half of the commands.
-async fn written(is_purged: bool) -> SimDisk {
+async fn disk_with_commands(is_purged: bool) -> SimDisk {
     let disk = SimDisk::new();
     let (raft, _) = begin(&disk, config()).await;
     for n in 0..COMMAND_COUNT {
@@ -65,7 +65,7 @@ fn with_segment(disk: &SimDisk, content: Vec<u8>) -> SimDisk {
 fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
     runtime().block_on(async {
         for is_purged in [false, true] {
-            let disk = written(is_purged).await;
+            let disk = disk_with_commands(is_purged).await;
             assert!(!is_damaged(&disk));
             let whole = segment(&disk);
             let frames: Vec<_> = inspect::segment(&whole).map(Result::unwrap).collect();
@@ -90,7 +90,7 @@ fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
 #[test]
 fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     runtime().block_on(async {
-        let disk = written(true).await;
+        let disk = disk_with_commands(true).await;
         let whole = segment(&disk);
         let frames: Vec<_> = inspect::segment(&whole).map(Result::unwrap).collect();
         let is_entry = |item: &Item| matches!(item, Item::Entry { .. });
@@ -114,7 +114,7 @@ fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
 #[test]
 fn a_lost_snapshot_is_rebuilt_while_the_segments_hold_its_entries() {
     runtime().block_on(async {
-        let disk = written(true).await;
+        let disk = disk_with_commands(true).await;
         let dir = Path::new("/q/snapshots");
         let path = dir.join(disk.mount().list(dir).unwrap().pop().unwrap());
         let cut = disk.fork();
@@ -132,7 +132,7 @@ fn a_lost_snapshot_is_rebuilt_while_the_segments_hold_its_entries() {
 #[test]
 fn a_node_whose_files_are_set_aside_starts_empty() {
     runtime().block_on(async {
-        let disk = written(true).await;
+        let disk = disk_with_commands(true).await;
         let before = segment(&disk);
         Raft::set_aside(&disk.mount(), Path::new(DIR)).unwrap();
         disk.crash(1);
@@ -162,7 +162,7 @@ fn begin_anew(disk: &SimDisk) -> std::io::Result<Remains> {
 fn a_recovered_quorum_has_the_entries_before_the_damage_wherever_the_power_fails() {
     runtime().block_on(async {
         for is_purged in [false, true] {
-            let disk = written(is_purged).await;
+            let disk = disk_with_commands(is_purged).await;
             let mut content = segment(&disk);
             let fifth = content.windows(100).position(|bytes| bytes == [4; 100]);
             content[fifth.unwrap()] ^= 1;

@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 
 /// Routes calls by node id alone, so the nodes themselves must detect a wrong directory id.
 #[derive(Clone, Default)]
-struct Wire(Arc<Mutex<BTreeMap<NodeId, Raft>>>);
+struct LocalNetwork(Arc<Mutex<BTreeMap<NodeId, Raft>>>);
 
-impl Transport for Wire {
+impl Transport for LocalNetwork {
     fn call<'a>(
         &'a self,
         peer: &'a Peer,
@@ -53,11 +53,17 @@ fn member(node: u64, directory: u8) -> (NodeId, Member) {
     )
 }
 
-async fn start_in(wire: &Wire, cluster: u8, node: u64, directory: u8) -> Node {
+async fn start_in(wire: &LocalNetwork, cluster: u8, node: u64, directory: u8) -> Node {
     start_on(SimDisk::new(), wire, cluster, node, directory).await
 }
 
-async fn start_on(disk: SimDisk, wire: &Wire, cluster: u8, node: u64, directory: u8) -> Node {
+async fn start_on(
+    disk: SimDisk,
+    wire: &LocalNetwork,
+    cluster: u8,
+    node: u64,
+    directory: u8,
+) -> Node {
     let mut config = config();
     config.cluster = ClusterId([cluster; 16]);
     config.node = NodeId(node);
@@ -76,12 +82,12 @@ async fn start_on(disk: SimDisk, wire: &Wire, cluster: u8, node: u64, directory:
     }
 }
 
-async fn start(wire: &Wire, node: u64, directory: u8) -> Node {
+async fn start(wire: &LocalNetwork, node: u64, directory: u8) -> Node {
     start_in(wire, 7, node, directory).await
 }
 
 /// Three voters, of which one leads.
-async fn three(wire: &Wire) -> Vec<Node> {
+async fn start_three_voters(wire: &LocalNetwork) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 1..=3 {
         nodes.push(start(wire, id, u8::try_from(id).unwrap()).await);
@@ -119,8 +125,8 @@ async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 #[test]
 fn only_the_leader_takes_commands_and_every_node_applies_them() {
     runtime().block_on(async {
-        let wire = Wire::default();
-        let nodes = three(&wire).await;
+        let wire = LocalNetwork::default();
+        let nodes = start_three_voters(&wire).await;
         let leading = leader(&nodes).await;
         let id = nodes[leading].raft.metrics().node;
         for (position, node) in nodes.iter().enumerate() {
@@ -144,8 +150,8 @@ fn only_the_leader_takes_commands_and_every_node_applies_them() {
 #[test]
 fn a_learner_catches_up_becomes_a_voter_and_leaves() {
     runtime().block_on(async {
-        let wire = Wire::default();
-        let nodes = three(&wire).await;
+        let wire = LocalNetwork::default();
+        let nodes = start_three_voters(&wire).await;
         let leading = &nodes[leader(&nodes).await].raft;
         for n in 0..200_u8 {
             leading.propose(vec![n]).await.unwrap();
@@ -197,8 +203,8 @@ fn a_learner_catches_up_becomes_a_voter_and_leaves() {
 #[test]
 fn a_wiped_node_does_not_count_until_it_is_added_again() {
     runtime().block_on(async {
-        let wire = Wire::default();
-        let mut nodes = three(&wire).await;
+        let wire = LocalNetwork::default();
+        let mut nodes = start_three_voters(&wire).await;
         let leading = leader(&nodes).await;
         nodes[leading]
             .raft
@@ -247,8 +253,8 @@ fn a_wiped_node_does_not_count_until_it_is_added_again() {
 #[test]
 fn a_node_of_another_cluster_is_refused() {
     runtime().block_on(async {
-        let wire = Wire::default();
-        let nodes = three(&wire).await;
+        let wire = LocalNetwork::default();
+        let nodes = start_three_voters(&wire).await;
         let leading = leader(&nodes).await;
         let term = nodes[leading].raft.leadership().borrow().term;
         let stranger = start_in(&wire, 8, 4, 4).await;
@@ -269,8 +275,8 @@ fn a_node_of_another_cluster_is_refused() {
 #[test]
 fn malformed_requests_are_answered_and_change_nothing() {
     runtime().block_on(async {
-        let wire = Wire::default();
-        let nodes = three(&wire).await;
+        let wire = LocalNetwork::default();
+        let nodes = start_three_voters(&wire).await;
         let before = nodes[0].raft.metrics().log_end;
         let calls: [&[u8]; 4] = [b"", b"OTRP", &[0; 64], &[0xff; 1000]];
         for call in calls {
@@ -289,8 +295,8 @@ fn malformed_requests_are_answered_and_change_nothing() {
 fn a_voter_that_went_back_in_time_gets_its_entries_again() {
     for is_purged in [false, true] {
         runtime().block_on(async {
-            let wire = Wire::default();
-            let mut nodes = three(&wire).await;
+            let wire = LocalNetwork::default();
+            let mut nodes = start_three_voters(&wire).await;
             let leading = nodes.remove(leader(&nodes).await);
             leading.raft.propose(vec![0]).await.unwrap();
             let yesterday = nodes[0].disk.fork();
@@ -319,7 +325,7 @@ fn a_voter_that_went_back_in_time_gets_its_entries_again() {
 fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
     runtime().block_on(async {
         let dir = tempfile::tempdir().unwrap();
-        let wire = Wire::default();
+        let wire = LocalNetwork::default();
         let (fs, transport) = (Arc::new(ottla_raft::fs::StdFs), Arc::new(wire.clone()));
         let started = Raft::start(
             config(),

@@ -12,7 +12,7 @@ use ottla_sim_disk::SimDisk;
 use ottla_sim_disk::rng::Rng;
 
 /// A disk with a log of some commands, and the log's only segment.
-struct Written {
+struct WrittenLog {
     disk: SimDisk,
     segment: Vec<u8>,
     commands: Vec<Vec<u8>>,
@@ -22,7 +22,7 @@ struct Written {
     end: usize,
 }
 
-async fn write(count: usize) -> Written {
+async fn write_log(count: usize) -> WrittenLog {
     let disk = SimDisk::new();
     let (raft, journal) = begin(&disk, config()).await;
     for n in 0..count {
@@ -50,7 +50,7 @@ async fn write(count: usize) -> Written {
         }
     }
     assert_eq!(ends.len(), count);
-    Written {
+    WrittenLog {
         disk,
         segment,
         commands: journal.commands(),
@@ -59,7 +59,7 @@ async fn write(count: usize) -> Written {
     }
 }
 
-impl Written {
+impl WrittenLog {
     /// Starts a node on a copy of the disk whose segment has been replaced with `content`.
     async fn open_with(&self, content: Vec<u8>) -> Result<(SimDisk, Raft, Journal), StartError> {
         let disk = self.disk.fork();
@@ -69,7 +69,7 @@ impl Written {
     }
 
     /// Counts the commands that end before the first byte at which `content` differs from the original segment.
-    fn whole_in(&self, content: &[u8]) -> usize {
+    fn intact_command_count(&self, content: &[u8]) -> usize {
         let same = content
             .iter()
             .zip(&self.segment)
@@ -84,7 +84,7 @@ impl Written {
 #[test]
 fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     runtime().block_on(async {
-        let written = write(16).await;
+        let written = write_log(16).await;
         let from = written.ends[8];
         let mut rng = Rng::new(1);
         for cut in from..=written.end {
@@ -95,7 +95,7 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
                 let garbage = cut..(cut + 40).min(content.len());
                 content[garbage].fill_with(|| u8::try_from(rng.below(256)).unwrap());
             }
-            let whole = written.whole_in(&content);
+            let whole = written.intact_command_count(&content);
             let (disk, raft, journal) = written.open_with(content).await.unwrap();
             lead(&raft).await;
             assert_eq!(
@@ -123,7 +123,7 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
 #[test]
 fn damage_before_the_last_frames_is_refused_at_every_byte() {
     runtime().block_on(async {
-        let written = write(12).await;
+        let written = write_log(12).await;
         // The last write holds only the committed index.
         let frames: Vec<_> = inspect::segment(&written.segment)
             .map(Result::unwrap)
@@ -210,7 +210,7 @@ fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
 #[test]
 fn a_newer_format_is_refused_and_left_alone() {
     runtime().block_on(async {
-        let written = write(2).await;
+        let written = write_log(2).await;
         let mut content = written.segment.clone();
         let header: Vec<u8> = content[..32].to_vec();
         let body = usize::from(header[8]);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, DIRECTORY, NODE, Nobody, begin, config, lead, members, open, runtime, try_start,
+    CLUSTER, DIRECTORY, NODE, NoNetwork, begin, config, lead, members, open, runtime, try_start,
 };
 use ottla_raft::fs::StdFs;
 use ottla_raft::{
@@ -100,7 +100,7 @@ fn a_command_that_can_never_fit_is_refused() {
 }
 
 #[test]
-fn members_that_leave_this_directory_out_are_refused() {
+fn initial_members_without_this_directory_are_refused() {
     runtime().block_on(async {
         let fs = Arc::new(SimDisk::new().mount());
         let (raft, _) = try_start(fs, PathBuf::from("/q"), config()).await.unwrap();
@@ -263,7 +263,7 @@ fn a_state_machine_that_refuses_its_snapshot_stops_the_start() {
         raft.shutdown().await;
         let fs = Arc::new(disk.mount());
         let dir = PathBuf::from("/q");
-        let transport = Arc::new(Nobody);
+        let transport = Arc::new(NoNetwork);
         let started = Raft::start(
             config(),
             fs,
@@ -342,9 +342,9 @@ fn a_large_command_without_space_is_refused_and_small_ones_go_on() {
 }
 
 /// A state machine that responds with the thread on which it applied the command.
-struct Threads;
+struct ThreadReporter;
 
-impl StateMachine for Threads {
+impl StateMachine for ThreadReporter {
     fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
         this_thread()
     }
@@ -366,8 +366,8 @@ fn this_thread() -> Vec<u8> {
 async fn a_large_command_is_not_applied_on_the_thread_that_sends_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let config = RaftConfig::new(CLUSTER, NODE, DIRECTORY);
-    let (fs, dir, transport) = (Arc::new(StdFs), dir.path().to_owned(), Arc::new(Nobody));
-    let raft = Raft::start(config, fs, dir, transport, Threads)
+    let (fs, dir, transport) = (Arc::new(StdFs), dir.path().to_owned(), Arc::new(NoNetwork));
+    let raft = Raft::start(config, fs, dir, transport, ThreadReporter)
         .await
         .unwrap();
     raft.initialize(members()).await.unwrap();

@@ -12,7 +12,7 @@ use crate::clock;
 use crate::config::LiveConfig;
 
 /// The cleaner's key map may use at most the usable memory divided by this number, unless the operator has set its size.
-const MEMORY_PART: u64 = 8;
+const MEMORY_DIVISOR: u64 = 8;
 
 #[derive(Debug)]
 pub(super) struct Cleaner {
@@ -58,7 +58,7 @@ impl Cleaner {
             return Ok(());
         };
         if !live.is_cleaner_memory_given {
-            config.map_bytes = config.map_bytes.min(usable_bytes() / MEMORY_PART);
+            config.map_bytes = config.map_bytes.min(usable_bytes() / MEMORY_DIVISOR);
         }
         let dirs = self.broker.replicas.directories().to_vec();
         let clock = Arc::new(clock::SystemClock);

@@ -21,7 +21,10 @@ use crate::wire::relay::RelayCall;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Waits until the leader has admitted this node, and the local metadata has reached the version that the leader had at that time.
-pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver<Admission>) {
+pub(super) async fn wait_until_admitted(
+    metadata: Publisher,
+    mut admission: watch::Receiver<Admission>,
+) {
     let mut versions = metadata.versions();
     let granted = admission
         .wait_for(|it| matches!(it, Admission::Granted(..)))
@@ -34,7 +37,7 @@ pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver
 
 /// Stops the node if the leader reports it as decommissioned or as a duplicate. A controller-only node sends no broker heartbeats, so each
 /// request for membership that the leader grants also counts as the node's contact with the controller.
-pub(super) async fn keep_contact(
+pub(super) async fn follow_admission(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,
     endings: StopRequests,

@@ -37,12 +37,12 @@ use crate::task;
 use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
-const GRACE: Duration = Duration::from_secs(10);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 /// The maximum number of requests in flight on one connection. librdkafka sends a request for each partition, so this also limits how
 /// many of its batches can share one sync.
 const IN_FLIGHT_COUNT_MAX: usize = 512;
 /// By default, requests in flight may use the usable memory divided by this number.
-const MEMORY_PART: u64 = 8;
+const MEMORY_DIVISOR: u64 = 8;
 
 /// The running data plane.
 #[derive(Debug)]
@@ -216,7 +216,7 @@ fn listener_config(
             in_flight_bytes,
             idle: network.idle_max.unwrap_or(Duration::MAX),
         },
-        grace: GRACE,
+        grace: SHUTDOWN_GRACE,
     }
 }
 
@@ -230,7 +230,7 @@ pub(super) fn core_count(network: &NetworkConfig) -> usize {
 /// each other, but that minimum is lower in a small container.
 fn in_flight_bytes(usable: u64) -> u64 {
     let least = (usable / 4).min(64 << 20);
-    (usable / MEMORY_PART).clamp(least, 1 << 30)
+    (usable / MEMORY_DIVISOR).clamp(least, 1 << 30)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::net::{Descriptors, Listener, Process};
 use crate::telemetry::holdings::Holdings;
 
 /// Creates the budget from the current limit on open files, and applies it to these listeners.
-pub(super) fn share(
+pub(super) fn create_budget(
     config: &NodeConfig,
     for_clients: &mut [Listener],
     for_quorum: Option<&mut Listener>,

@@ -240,7 +240,7 @@ mod tests {
     }
 
     /// Builds a client's request as broker 2 would forward it.
-    fn passed_on(api: ApiKey, body: &[u8]) -> BytesMut {
+    fn forwarded_request(api: ApiKey, body: &[u8]) -> BytesMut {
         let header = RequestHeader {
             api,
             version: api.served().max,
@@ -279,9 +279,9 @@ mod tests {
             let caller = caller();
             for unanswerable in [
                 // The request announces one topic, but ends before that topic.
-                passed_on(ApiKey::CreateTopics, &[2]),
+                forwarded_request(ApiKey::CreateTopics, &[2]),
                 // Brokers never forward this API.
-                passed_on(ApiKey::Metadata, &[0, 0, 0, 0]),
+                forwarded_request(ApiKey::Metadata, &[0, 0, 0, 0]),
                 BytesMut::from(&b"\x01"[..]),
             ] {
                 let answer = caller.forward(unanswerable).await;

@@ -106,7 +106,7 @@ impl Directories {
                 Err(error) => {
                     let error = explain_lock_error(error, &dirs);
                     for dir in &dirs {
-                        end_unused(dir);
+                        restore_clean_marker(dir);
                     }
                     return Err(error);
                 }
@@ -117,7 +117,7 @@ impl Directories {
             .find(|dir| dir.note(Unfinished::Recovery.key()).is_some())
         {
             for dir in &dirs {
-                end_unused(dir);
+                restore_clean_marker(dir);
             }
             let dir = marked.path().to_owned();
             return Err(StartError::RecoveryUnfinished { dir });
@@ -189,7 +189,7 @@ impl Directories {
 
     /// Closes the directories after a failed startup, preserving their clean-shutdown markers, and returns `error`.
     pub(super) fn abort_start(self, error: StartError) -> StartError {
-        self.dirs.iter().for_each(|dir| end_unused(dir));
+        self.dirs.iter().for_each(|dir| restore_clean_marker(dir));
         error
     }
 
@@ -254,7 +254,7 @@ fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> St
 }
 
 /// Restores the clean-shutdown marker of a directory that was opened but not used, if it had one.
-fn end_unused(dir: &LogDir) {
+fn restore_clean_marker(dir: &LogDir) {
     if let Some(epoch) = dir.clean_broker_epoch() {
         stop(dir, epoch);
     }

@@ -28,13 +28,13 @@ use crate::wire::messages::alter_user_scram_credentials::{
 };
 
 /// The interval at which the metadata is polled.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long startup waits for the users to be created.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Users that the cluster is to create.
-struct Wanted {
+struct PendingUsers {
     /// The principal that sends the request. It tells the controller whether the request is for the administrator or for Bitnami's users.
     principal: &'static str,
     request: AlterUserScramCredentialsRequest<'static>,
@@ -45,7 +45,7 @@ struct Wanted {
 /// background thread creates them after the upgrade.
 pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), StartError> {
     let image = broker.metadata.image();
-    let wanted = wanted(&broker.config.security, &image)?;
+    let wanted = pending_users(&broker.config.security, &image)?;
     if wanted.is_empty() {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
                     let _ = created.send(());
                     return;
                 };
-                let mut pause = PAUSE;
+                let mut pause = POLL_INTERVAL;
                 if image.supports(Feature::Security) {
                     let connection = ConnectionContext::of_node(next.principal);
                     Dispatcher::new(broker.clone(), core.clone(), connection)
@@ -88,13 +88,16 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
     let thread = std::thread::Builder::new().name("first-users".to_owned());
     thread.spawn(run).map_err(StartError::Thread)?;
     if image.supports(Feature::Security) {
-        quorum.wait_at_most(PATIENCE, async { drop(is_created.await) });
+        quorum.wait_at_most(CREATION_TIMEOUT, async { drop(is_created.await) });
     }
     Ok(())
 }
 
 /// Lists the users that still have to be created. The administrator comes first, so that no other user takes its name.
-fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>, StartError> {
+fn pending_users(
+    config: &SecurityConfig,
+    image: &MetadataImage,
+) -> Result<Vec<PendingUsers>, StartError> {
     let mut wanted = Vec::new();
     if let Some(administrator) = &config.administrator
         && image.users().administrator() != Some(administrator.user.as_str())
@@ -117,8 +120,8 @@ fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>,
                     "the first administrator's password has leading or trailing spaces, or a second line, which count as part of it"
                 );
             }
-            let request = request(&[(administrator.user.clone(), password)]);
-            wanted.push(Wanted {
+            let request = scram_upsert_request(&[(administrator.user.clone(), password)]);
+            wanted.push(PendingUsers {
                 principal: principal::FIRST_START,
                 request,
                 is_settled: Box::new(move |image: &MetadataImage| {
@@ -129,8 +132,8 @@ fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>,
     }
     let is_settled = |image: &MetadataImage| image.has_mark(HAD_FIRST_USERS);
     if !config.first_users.is_empty() && !is_settled(image) {
-        let request = request(&config.first_users);
-        wanted.push(Wanted {
+        let request = scram_upsert_request(&config.first_users);
+        wanted.push(PendingUsers {
             principal: principal::FIRST_USERS,
             request,
             is_settled: Box::new(is_settled),
@@ -139,7 +142,7 @@ fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>,
     Ok(wanted)
 }
 
-fn request(users: &[(String, Secret)]) -> AlterUserScramCredentialsRequest<'static> {
+fn scram_upsert_request(users: &[(String, Secret)]) -> AlterUserScramCredentialsRequest<'static> {
     let upsertion = |(user, password): &(String, Secret), hash: ScramHash| {
         let (salt, iterations) = (nonce().into_bytes(), *ITERATIONS.start());
         let salted = SaltedPassword::derive(hash, password.expose().as_bytes(), &salt, iterations);

@@ -32,7 +32,7 @@ pub(super) struct QuorumListener {
 }
 
 /// Fills in a missing node id from the data directories or the cluster, or a missing quorum address from the data directories.
-pub(super) fn complete(
+pub(super) fn complete_config(
     config: NodeConfig,
     fs: &dyn Fs,
     endings: &StopRequests,
@@ -45,7 +45,7 @@ pub(super) fn complete(
                 Security::start(&config, &Publisher::default())?,
                 Joining::new(&config, None),
             );
-            let id = names::unless_ended(endings, joining.ask_for_id(&security.to_quorum))?;
+            let id = names::run_unless_stopped(endings, joining.ask_for_id(&security.to_quorum))?;
             tracing::info!("the cluster has given this node the id {id}");
             id
         };
@@ -71,7 +71,7 @@ pub(super) fn has_replaced_disk(
     endings: &StopRequests,
 ) -> bool {
     directories.metadata().cluster_id().is_none()
-        && names::unless_ended(endings, Joining::is_member(config, &security.to_quorum))
+        && names::run_unless_stopped(endings, Joining::is_member(config, &security.to_quorum))
             .unwrap_or(false)
 }
 

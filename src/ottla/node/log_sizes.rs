@@ -25,7 +25,7 @@ use crate::wire::reader::{DecodeError, Reader};
 const API: ApiKey = ApiKey::DescribeLogDirs;
 const MEASURE_EVERY: Duration = Duration::from_secs(30);
 /// How often the node checks whether it needs to measure the sizes.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum MeasureError {
@@ -60,7 +60,12 @@ pub(super) async fn run(
         };
         drop(image);
         sizes.send_replace(measured);
-        task::sleep_aligned(if is_needed { MEASURE_EVERY } else { LOOK_EVERY }).await;
+        task::sleep_aligned(if is_needed {
+            MEASURE_EVERY
+        } else {
+            CHECK_INTERVAL
+        })
+        .await;
     }
 }
 
@@ -73,15 +78,17 @@ async fn measure(
     let mut sizes = LogSizes::default();
     let active = image.brokers().iter().filter(|broker| broker.is_active());
     for endpoint in active.filter_map(|broker| broker.endpoint(listener)) {
-        let frame = ask(endpoint, peers).await.map_err(MeasureError::Peer)?;
+        let frame = describe_log_dirs(endpoint, peers)
+            .await
+            .map_err(MeasureError::Peer)?;
         let image = image.clone();
         // Decode on another thread, because the response lists every log of a broker, and this thread sends the quorum's heartbeats.
-        sizes = spawn_blocking(move || with_answer(sizes, &image, &frame)).await??;
+        sizes = spawn_blocking(move || add_reported_sizes(sizes, &image, &frame)).await??;
     }
     Ok(sizes)
 }
 
-fn with_answer(
+fn add_reported_sizes(
     mut sizes: LogSizes,
     image: &MetadataImage,
     frame: &[u8],
@@ -103,7 +110,7 @@ fn with_answer(
     Ok(sizes)
 }
 
-async fn ask(endpoint: &EndpointRecord, peers: &dyn Peers) -> Result<Bytes, String> {
+async fn describe_log_dirs(endpoint: &EndpointRecord, peers: &dyn Peers) -> Result<Bytes, String> {
     let (request, version) = (DescribeLogDirsRequest { topics: None }, API.served().max);
     let encode = move |correlation_id| {
         let header = RequestHeader {

@@ -24,11 +24,11 @@ pub(super) fn check(config: &NodeConfig, fs: &dyn Fs) -> Result<(), Box<ConfigEr
         let missing: Vec<_> = dir.ancestors().take_while(is_missing).collect();
         let odd = missing
             .iter()
-            .find_map(|path| oddity(path.file_name()?.to_str()?));
+            .find_map(|path| suspicious_characters(path.file_name()?.to_str()?));
         let reason = odd
             .map(|what| format!("its name contains {what}"))
             .or_else(|| {
-                let meant = similar(config, fs, dir, missing.last()?)?;
+                let meant = find_similar_data_dir(config, fs, dir, missing.last()?)?;
                 Some(format!(
                     "{} has a similar name and holds this node's data",
                     meant.display()
@@ -50,7 +50,7 @@ pub(super) fn check(config: &NodeConfig, fs: &dyn Fs) -> Result<(), Box<ConfigEr
 }
 
 /// Describes the suspicious characters in a directory name, if there are any.
-fn oddity(name: &str) -> Option<&'static str> {
+fn suspicious_characters(name: &str) -> Option<&'static str> {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["#", " ;", "; ", " !", " -- "]) {
         Some("a comment, which needs a line of its own")
@@ -71,7 +71,12 @@ fn oddity(name: &str) -> Option<&'static str> {
 }
 
 /// Finds a data directory of this node whose path differs from `dir` only by a typo in the last component of `first_missing`.
-fn similar(config: &NodeConfig, fs: &dyn Fs, dir: &Path, first_missing: &Path) -> Option<PathBuf> {
+fn find_similar_data_dir(
+    config: &NodeConfig,
+    fs: &dyn Fs,
+    dir: &Path,
+    first_missing: &Path,
+) -> Option<PathBuf> {
     let (name, rest) = (
         first_missing.file_name()?.to_str()?,
         dir.strip_prefix(first_missing).ok()?,
@@ -160,7 +165,7 @@ mod tests {
             "2026-01-01T10:00",
             "test[1]",
         ] {
-            assert_eq!(oddity(name), None, "{name}");
+            assert_eq!(suspicious_characters(name), None, "{name}");
         }
     }
 }

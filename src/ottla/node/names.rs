@@ -20,9 +20,9 @@ use super::{StartError, StopRequests};
 /// Nothing is logged if a name resolves within this time.
 const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The interval at which the warning is repeated.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay between DNS lookups.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Resolves `host`, retrying until that succeeds. `setting` names the source of the host for log messages.
 ///
@@ -51,7 +51,7 @@ pub(super) fn resolve(
 ///
 /// # Errors
 /// The node was asked to stop before `work` finished.
-pub(super) fn unless_ended<T>(
+pub(super) fn run_unless_stopped<T>(
     endings: &StopRequests,
     work: impl Future<Output = T>,
 ) -> Result<T, StartError> {
@@ -80,7 +80,7 @@ async fn wait_for(
                 Ok(address) => return address,
                 Err(error) => tracing::debug!(host, %error, "a name does not resolve"),
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     });
     if let Ok(address) = timeout(WARN_AFTER, &mut found).await {
@@ -98,7 +98,7 @@ async fn wait_for(
                 tracing::info!("{host} resolves to {}", address.ip());
                 return Ok(address);
             }
-            () = sleep(SAY_EVERY) => {}
+            () = sleep(WARNING_INTERVAL) => {}
         }
     }
 }

@@ -34,7 +34,7 @@ impl OldBrokers {
 
     /// Waits until no registration that may belong to the original cluster is active. A registration that outlasts the session timeout is
     /// trusted, because only heartbeats to this cluster's controller can have kept it active.
-    pub(super) async fn replaced(mut self, metadata: Publisher, session: Duration) {
+    pub(super) async fn wait_until_replaced(mut self, metadata: Publisher, session: Duration) {
         let nodes = self.left_behind.nodes().await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));
         let is_any_active = || {

@@ -82,7 +82,7 @@ impl OldSecrets {
         let file = self.disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(0, &mut bytes)?;
-        let places = replaced(&bytes, &self.metadata.image());
+        let places = obsolete_secret_ranges(&bytes, &self.metadata.image());
         if places.is_empty() || !is_aside(path) {
             return Ok(!places.is_empty());
         }
@@ -100,7 +100,7 @@ fn is_aside(path: &Path) -> bool {
 
 /// Returns the byte ranges of the credentials that no mirror uses. A range ends at the next control character, because the credentials'
 /// JSON contains none.
-fn replaced(bytes: &[u8], image: &MetadataImage) -> Vec<Range<usize>> {
+fn obsolete_secret_ranges(bytes: &[u8], image: &MetadataImage) -> Vec<Range<usize>> {
     let secrets = image.mirrors().iter().map(|(_, it)| it.secret.0.as_bytes());
     let current: Vec<_> = secrets.filter(|it| !it.is_empty()).collect();
     let starts = BEGINNINGS

@@ -16,7 +16,7 @@ use crate::net::dial;
 
 /// The timeout for a whole probe, including all its connection attempts.
 const TIMEOUT: Duration = Duration::from_millis(200);
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// A connection that stays open for this long shows that the process is alive.
 const OPEN_AFTER: Duration = Duration::from_millis(50);
 
@@ -36,7 +36,7 @@ impl Prober for TcpProber {
                         PortState::Shut if refusals == 1 => return true,
                         PortState::Shut => refusals += 1,
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             };
             tokio::time::timeout(TIMEOUT, tries).await.unwrap_or(false)

@@ -54,7 +54,7 @@ use crate::telemetry::steps;
 pub(crate) const DIRECTORY: &str = "raft";
 
 /// The polling interval while waiting for a snapshot, or for the removal of a write-ahead log.
-const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
+const DOWNGRADE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The handles through which the rest of the node uses the quorum and the controller.
 #[derive(Clone, Debug)]
@@ -125,7 +125,7 @@ impl QuorumThread {
             identity: Arc::new(identity),
             leaving: {
                 let publisher = publisher.clone();
-                Box::new(move || leaving(&publisher.image()))
+                Box::new(move || leaving_nodes(&publisher.image()))
             },
         };
         let setup = Setup {
@@ -295,7 +295,7 @@ pub(super) struct ControllerSide {
 }
 
 /// Returns the nodes that are being decommissioned. A node stays an observer while its broker is registered, because it needs the metadata.
-fn leaving(image: &MetadataImage) -> Leaving {
+fn leaving_nodes(image: &MetadataImage) -> Leaving {
     let mut leaving = Leaving::default();
     for broker in image.leaving() {
         let node = NodeId(u64::from(broker.get().unsigned_abs()));
@@ -520,7 +520,7 @@ async fn purge_after_downgrade(
     loop {
         let at = *lowered.borrow_and_update();
         if let Some(at) = at {
-            wait_for_drains(&publisher, &dirs).await;
+            wait_for_wal_removal(&publisher, &dirs).await;
             while raft.metrics().purged < Some(at) {
                 // Keep asking, because a snapshot that was already in progress does not cover the downgrade, and blocks a new snapshot.
                 let asked = if raft.metrics().snapshot < Some(at) {
@@ -531,7 +531,7 @@ async fn purge_after_downgrade(
                 if asked.is_err() {
                     return;
                 }
-                tokio::time::sleep(SNAPSHOT_PAUSE).await;
+                tokio::time::sleep(DOWNGRADE_POLL_INTERVAL).await;
             }
             tracing::info!(
                 "the metadata are written in the form of the lower feature level: an older release opens them"
@@ -544,7 +544,7 @@ async fn purge_after_downgrade(
 }
 
 /// Waits until the directories have removed their write-ahead logs, if the feature level does not support them.
-async fn wait_for_drains(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
+async fn wait_for_wal_removal(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
     for dir in dirs {
         while dir.uses_write_ahead_log() && !publisher.load().supports(Feature::WriteAheadLog) {
             if dir.failure().is_some() {
@@ -553,7 +553,7 @@ async fn wait_for_drains(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
                     disk and start this release once more before you roll back");
                 break;
             }
-            tokio::time::sleep(SNAPSHOT_PAUSE).await;
+            tokio::time::sleep(DOWNGRADE_POLL_INTERVAL).await;
         }
     }
 }

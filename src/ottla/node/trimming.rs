@@ -10,41 +10,41 @@ use ottla_platform::process::cpu_time;
 use self::rule::{Heap, Trimming};
 use crate::clock;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(2);
 /// Measuring and trimming lock the allocator, so the next pause is this many times as long as they took.
 const PAUSE_FACTOR: u32 = 1000;
 /// A node counts as busy if its CPU time exceeds the elapsed time divided by this number.
-const BUSY_PART: u32 = 4;
+const BUSY_CPU_DIVISOR: u32 = 4;
 
 /// Runs until the node stops.
 pub(super) async fn run() {
     let mut trimming = Trimming::default();
-    let mut pause = LOOK_EVERY;
+    let mut pause = CHECK_INTERVAL;
     loop {
         let cpu_before = cpu_time();
         tokio::time::sleep(pause).await;
         let cpu = cpu_time().zip(cpu_before);
         let is_busy =
-            cpu.is_some_and(|(now, before)| now.saturating_sub(before) > pause / BUSY_PART);
+            cpu.is_some_and(|(now, before)| now.saturating_sub(before) > pause / BUSY_CPU_DIVISOR);
         let began = clock::uptime();
-        look(&mut trimming, is_busy);
+        trim_if_worthwhile(&mut trimming, is_busy);
         let spent = clock::uptime().saturating_sub(began);
-        pause = (spent * PAUSE_FACTOR).clamp(LOOK_EVERY, PAUSE_MAX);
+        pause = (spent * PAUSE_FACTOR).clamp(CHECK_INTERVAL, PAUSE_MAX);
     }
 }
 
-fn look(trimming: &mut Trimming, is_busy: bool) {
+fn trim_if_worthwhile(trimming: &mut Trimming, is_busy: bool) {
     let Some(resident) = heap::resident_bytes() else {
         return;
     };
-    if !trimming.measures(resident, is_busy) {
+    if !trimming.should_measure(resident, is_busy) {
         return;
     }
     let Some(allocated) = heap::allocated_bytes() else {
         return;
     };
-    if trimming.trims(
+    if trimming.should_trim(
         Heap {
             resident,
             allocated,
@@ -58,7 +58,7 @@ fn look(trimming: &mut Trimming, is_busy: bool) {
                 after = left,
                 "returned free memory to the system"
             );
-            trimming.trimmed(Heap {
+            trimming.note_trimmed(Heap {
                 resident: left,
                 allocated,
             });

@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_begins_at_once() {
+    fn a_standalone_node_creates_its_cluster_at_once() {
         let mut members = founders(&[1]);
         members.get_mut(&id(1)).unwrap().address.clear();
         let begin = Step::Initialize {
@@ -435,7 +435,7 @@ mod tests {
     }
 
     /// Returns the step of node `me` when the peers are listed without ids, and all nodes have received the same answers.
-    fn unnamed(me: i32, answers: &[(i32, Option<Hello>)]) -> Step {
+    fn step_without_ids(me: i32, answers: &[(i32, Option<Hello>)]) -> Step {
         let mut asked: Vec<PeerResponse> = answers
             .iter()
             .map(|(node, hello)| asked(*node, false, *hello))
@@ -460,15 +460,18 @@ mod tests {
             cluster: None,
             members: founders(&[1, 2, 3]),
         };
-        assert_eq!(unnamed(1, &all), begin);
-        assert_eq!(unnamed(3, &all), Step::Wait(Waiting::Lowest(id(1))));
-        let Step::Wait(waiting) = unnamed(1, &[all[0], all[1], (3, None)]) else {
+        assert_eq!(step_without_ids(1, &all), begin);
+        assert_eq!(
+            step_without_ids(3, &all),
+            Step::Wait(Waiting::Lowest(id(1)))
+        );
+        let Step::Wait(waiting) = step_without_ids(1, &[all[0], all[1], (3, None)]) else {
             panic!("must wait");
         };
         assert!(waiting.to_string().starts_with("waiting for h3:9093: "));
         let join = Step::Join { cluster: CLUSTER };
         let one_is_down = [all[0], (2, Some(member(2))), (3, None)];
-        assert_eq!(unnamed(1, &one_is_down), join);
+        assert_eq!(step_without_ids(1, &one_is_down), join);
     }
 
     #[test]
@@ -478,9 +481,9 @@ mod tests {
             Step::Wait(waiting) => waiting.to_string(),
             step => panic!("{step:?}"),
         };
-        assert!(wait(unnamed(3, &all)).starts_with("none of "));
+        assert!(wait(step_without_ids(3, &all)).starts_with("none of "));
         let twin = (3, Some(empty(1)));
-        let said = wait(unnamed(2, &[all[0], all[1], twin]));
+        let said = wait(step_without_ids(2, &[all[0], all[1], twin]));
         assert!(said.contains("node 1 answers at h1:9093 and at h3:9093"));
         // Node 2 has not heard from all peers yet, or has found different nodes at the same addresses.
         let asked = [1, 2].map(|node| asked(node, false, Some(empty(node))));

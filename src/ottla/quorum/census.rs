@@ -50,7 +50,7 @@ async fn ask(peers: &Peers, address: &str) -> Presence {
     if !matches!(connecting.await, Ok(Ok(_))) {
         return Presence::Nobody;
     }
-    match peers.ask_where(address.to_owned()).await {
+    match peers.ask_hello_and_addresses(address.to_owned()).await {
         Ok((hello, _)) => Presence::Node {
             node: hello.node,
             directory: hello.directory,

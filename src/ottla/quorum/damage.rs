@@ -8,7 +8,7 @@
 
 use ottla_raft::{Raft, StartError, inspect};
 
-use super::{ASK_EVERY, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
+use super::{PEER_POLL_INTERVAL, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
 
 /// The smallest number of other nodes that can be a majority without this one.
 const OTHERS_MIN: usize = 2;
@@ -90,11 +90,11 @@ impl QuorumStartup {
             if others.count() >= OTHERS_MIN {
                 return;
             }
-            said.say(format!(
+            said.warn(format!(
                 "{problem}. Waiting for {OTHERS_MIN} other nodes with intact metadata, from which this node copies it: start \
                  them. If a majority of the voters has lost its metadata, see `ottla quorum recover --help`"
             ));
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(PEER_POLL_INTERVAL).await;
         }
     }
 }

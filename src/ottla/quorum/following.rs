@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_raft::Raft;
 
 use super::keeper::MembershipManager;
-use super::{ClusterIdentity, SAY_EVERY};
+use super::{ClusterIdentity, WARNING_INTERVAL};
 
 /// Follows the membership until the node stops. `would_found` is true if the node's settings would create a cluster on an empty disk.
 pub(super) async fn run(
@@ -17,7 +17,7 @@ pub(super) async fn run(
     loop {
         let metrics = keeper.raft.metrics();
         connections.roster().follow(&metrics);
-        connections.keep_only(&metrics);
+        connections.close_unneeded_links(&metrics);
         let is_alone = metrics.voters.len() == 1 && metrics.observers.is_empty();
         if metrics.voters.len() > 1 && std::mem::take(&mut would_found) {
             tracing::warn!(
@@ -59,7 +59,7 @@ pub(super) async fn greet_if_absent(keeper: Arc<MembershipManager>, address: Str
 }
 
 /// For a node without a quorum listener, warns periodically if its membership lists other nodes.
-pub(super) async fn say_if_cut_off(raft: Raft) {
+pub(super) async fn warn_if_cut_off(raft: Raft) {
     let metrics = raft.metrics();
     let members = metrics.voters.iter().chain(&metrics.observers);
     let others = members.filter(|(node, _)| **node != metrics.node).take(5);
@@ -76,6 +76,6 @@ pub(super) async fn say_if_cut_off(raft: Raft) {
              --peers nor --join, and is not known to be at its former address, so it could be a restored copy. Start it with \
              --peers or --join. If the other voters are lost for good, see `ottla quorum recover --help`"
         );
-        tokio::time::sleep(SAY_EVERY).await;
+        tokio::time::sleep(WARNING_INTERVAL).await;
     }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use ottla_raft::{Raft, Remains};
 
 use super::bootstrap::{Founder, Step, Waiting};
-use super::{ASK_EVERY, QuorumError, QuorumStartup, ThrottledWarning, member, node_id};
+use super::{PEER_POLL_INTERVAL, QuorumError, QuorumStartup, ThrottledWarning, member, node_id};
 use crate::controller::MetadataMachine;
 use crate::metadata::{Publisher, snapshot};
 
@@ -31,7 +31,7 @@ impl QuorumStartup {
             file => file.map_err(failed)?,
         };
         self.doors.set_newly_imported();
-        if let Some(founder) = self.await_turn().await {
+        if let Some(founder) = self.wait_for_founder().await {
             self.create_quorum(&*file, founder).map_err(failed)?;
             tracing::info!("starting the cluster with the imported or restored metadata");
         } else if self.has_log()? {
@@ -44,7 +44,7 @@ impl QuorumStartup {
 
     /// Waits until this node must create the quorum, and returns its own directory id and address. Returns `None` if another node has
     /// created the quorum.
-    async fn await_turn(&self) -> Option<Founder> {
+    async fn wait_for_founder(&self) -> Option<Founder> {
         if !self.seeds.is_empty() {
             self.await_leader_at_seeds().await;
             return None;
@@ -67,8 +67,8 @@ impl QuorumStartup {
                     Waiting::OtherImport(begun.map(|it| it.node).collect())
                 }
             };
-            said.say(waiting.to_string());
-            tokio::time::sleep(ASK_EVERY).await;
+            said.warn(waiting.to_string());
+            tokio::time::sleep(PEER_POLL_INTERVAL).await;
         }
     }
 

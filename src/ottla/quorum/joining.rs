@@ -28,11 +28,11 @@ use crate::metadata::{BrokerId, ImageVersion};
 use crate::security::ClientSecurity;
 use crate::task;
 
-/// The initial delay between applications of a node that is not admitted yet. The delay grows up to `LOOK_EVERY`.
+/// The initial delay between applications of a node that is not admitted yet. The delay grows up to `CHECK_INTERVAL`.
 const RETRY_MIN: Duration = Duration::from_millis(50);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A member searches for the leader after this long without a call from it. Failures are logged only once they have lasted this long.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How many observers are asked for the leader in one attempt, when no voter answers.
 const OBSERVERS_ASKED: usize = 3;
 
@@ -91,7 +91,7 @@ impl Joining {
             {
                 return id;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -126,7 +126,7 @@ impl Joining {
                     .raft
                     .since_leader()
                     .unwrap_or_else(|| started.elapsed())
-                    < PATIENCE;
+                    < LEADER_SILENCE_MAX;
             let is_known = is_called && is_known(&keeper, &metrics, &applicant);
             let is_listed = !applicant.record.has_joined && applicant.record.is_broker;
             let mut failure = None;
@@ -134,9 +134,9 @@ impl Joining {
                 let me = keeper.asking.doors.hello();
                 let application = Application::Membership(applicant);
                 let ruling = if is_leader {
-                    decided(keeper.rule(application).await)
+                    require_decision(keeper.answer_application(application).await)
                 } else {
-                    apply(
+                    apply_to_targets(
                         connections,
                         self.targets(&keeper, &metrics),
                         Some(&me),
@@ -187,7 +187,7 @@ impl Joining {
                 failure.map(|it| (matches!(it, Failure::Refused(_)) || !is_listed).then_some(it));
             if is_known && failure.is_none() {
                 retry = Retry::default();
-                task::sleep_aligned(LOOK_EVERY).await;
+                task::sleep_aligned(CHECK_INTERVAL).await;
             } else {
                 retry.wait(failure.flatten()).await;
             }
@@ -200,7 +200,7 @@ impl Joining {
             keeper.asking.doors.hello(),
             keeper.asking.connections.roster(),
         );
-        let is_unlisted = roster.address().is_none_or(|own| !roster.has(&own));
+        let is_unlisted = roster.address().is_none_or(|own| !roster.is_in_peers(&own));
         if roster.address().is_none() || (is_unlisted && own_member(metrics).is_none()) {
             // Peers may be listed without ids. Asking them reveals whether one of them is this node.
             keeper.asking.ask_all().await;
@@ -209,7 +209,7 @@ impl Joining {
             let stored = own_member(metrics).map(|own| own.address.clone());
             roster.set_address(
                 stored
-                    .filter(|it| roster.has(it))
+                    .filter(|it| roster.is_in_peers(it))
                     .or_else(|| self.address.clone())?,
             );
         }
@@ -217,7 +217,7 @@ impl Joining {
         let has_joined = if roster.peers.is_empty() && self.seeds.is_empty() {
             keeper.record(me.node).has_joined
         } else {
-            !roster.has(&address)
+            !roster.is_in_peers(&address)
         };
         Some(Applicant {
             node: me.node,
@@ -248,7 +248,7 @@ impl Joining {
             })
         });
         let roster = keeper.asking.connections.roster();
-        let is_listed = roster.address().is_some_and(|own| roster.has(&own));
+        let is_listed = roster.address().is_some_and(|own| roster.is_in_peers(&own));
         let peers = roster
             .peers
             .iter()
@@ -299,13 +299,13 @@ impl Retry {
     async fn wait(&mut self, failure: Option<Failure>) {
         let waited = self.since.get_or_insert_with(Instant::now).elapsed();
         if let Some(Failure::Unanswered(reason) | Failure::Refused(reason)) =
-            failure.filter(|_| waited >= PATIENCE)
+            failure.filter(|_| waited >= LEADER_SILENCE_MAX)
         {
-            self.said.say(format!(
+            self.said.warn(format!(
                 "waiting for the quorum's leader to admit this node: {reason}"
             ));
         }
-        sleep((waited / 4).clamp(RETRY_MIN, LOOK_EVERY)).await;
+        sleep((waited / 4).clamp(RETRY_MIN, CHECK_INTERVAL)).await;
     }
 }
 
@@ -320,7 +320,7 @@ pub(super) async fn apply_until_granted(
     let mut retry = Retry::default();
     loop {
         let targets = seeds.iter().map(|seed| Target::Address(seed.address()));
-        match apply(connections, targets.collect(), me, application).await {
+        match apply_to_targets(connections, targets.collect(), me, application).await {
             Ok(ruling) => return ruling,
             Err(failure) => retry.wait(Some(failure)).await,
         }
@@ -328,7 +328,7 @@ pub(super) async fn apply_until_granted(
 }
 
 /// Sends the application to each target in turn until a leader decides on it. Follows one redirect for each target.
-async fn apply(
+async fn apply_to_targets(
     connections: &Peers,
     targets: Vec<Target>,
     me: Option<&Hello>,
@@ -336,7 +336,7 @@ async fn apply(
 ) -> Result<ApplicationResponse, Failure> {
     let (bytes, mut failures) = (application.encode(), Vec::new());
     for target in targets {
-        let mut ruling = ask(connections, &target, me, &bytes).await;
+        let mut ruling = send_application(connections, &target, me, &bytes).await;
         if let Ok(ApplicationResponse {
             outcome: Outcome::Elsewhere(leader),
             voters,
@@ -346,12 +346,14 @@ async fn apply(
             // Remember the voters even if there is no leader, so that a candidate among them can request this node's vote.
             connections.roster().set_reported_voters(voters.clone());
             if !leader.is_empty() {
-                ruling = ask(connections, &Target::Address(leader.clone()), me, &bytes).await;
+                ruling =
+                    send_application(connections, &Target::Address(leader.clone()), me, &bytes)
+                        .await;
             }
         }
         match ruling {
             Ok(ruling) if !matches!(ruling.outcome, Outcome::Elsewhere(_)) => {
-                return decided(ruling);
+                return require_decision(ruling);
             }
             Ok(_) => failures.insert(0, no_leader()),
             Err(failure) => failures.push(failure),
@@ -371,7 +373,7 @@ fn no_leader() -> Failure {
     )
 }
 
-fn decided(ruling: ApplicationResponse) -> Result<ApplicationResponse, Failure> {
+fn require_decision(ruling: ApplicationResponse) -> Result<ApplicationResponse, Failure> {
     match ruling.outcome {
         Outcome::Wait(reason) => Err(Failure::Refused(reason)),
         Outcome::Elsewhere(_) => Err(no_leader()),
@@ -379,7 +381,7 @@ fn decided(ruling: ApplicationResponse) -> Result<ApplicationResponse, Failure> 
     }
 }
 
-async fn ask(
+async fn send_application(
     connections: &Peers,
     target: &Target,
     me: Option<&Hello>,

@@ -31,9 +31,9 @@ pub(crate) use orders::QuorumHandle;
 pub(crate) use registry::Registry;
 
 /// How often the task checks the leader and the membership.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// After this many checks without a leader, the node logs the reason. A normal election takes far less time.
-const LOOK_COUNT_LEADERLESS: u32 = 6;
+const LEADERLESS_CHECKS_BEFORE_WARNING: u32 = 6;
 /// The warning is repeated after this many further checks.
 const CHECKS_PER_WARNING: u32 = 20;
 /// How long the leader remembers an application. A node that has not been admitted yet applies again within this time.
@@ -91,7 +91,7 @@ impl MembershipManager {
         })
     }
 
-    fn noted(&self) -> MutexGuard<'_, AdmissionState> {
+    fn admission_state(&self) -> MutexGuard<'_, AdmissionState> {
         self.noted.lock()
     }
 
@@ -103,7 +103,7 @@ impl MembershipManager {
         loop {
             // A new leader checks at once, because an operator may be waiting for a change of the voters that the previous leader started.
             tokio::select! {
-                () = task::sleep_aligned(LOOK_EVERY) => {}
+                () = task::sleep_aligned(CHECK_INTERVAL) => {}
                 () = self.wake.notified() => {}
                 Ok(now) = leadership.wait_for(move |now| now.leader == Some(me) && Some(now.term) != greeted) => greeted = Some(now.term),
             }
@@ -113,18 +113,18 @@ impl MembershipManager {
             } else {
                 leaderless.saturating_add(1)
             };
-            if leaderless % CHECKS_PER_WARNING == LOOK_COUNT_LEADERLESS {
+            if leaderless % CHECKS_PER_WARNING == LEADERLESS_CHECKS_BEFORE_WARNING {
                 self.log_missing_voters().await;
             }
             self.raft.set_leaving((self.leaving)().votes.contains(&me));
             if leader == Some(me) {
-                self.lead(&mut reign).await;
+                self.reconcile_membership(&mut reign).await;
             }
         }
     }
 
     /// On the leader, takes the next step towards the desired membership, if one is due.
-    async fn lead(&self, reign: &mut LeaderState) {
+    async fn reconcile_membership(&self, reign: &mut LeaderState) {
         let seen = self.reachable_nodes().await;
         let metrics = self.raft.metrics();
         if reign.term != Some(metrics.term) {
@@ -139,17 +139,17 @@ impl MembershipManager {
         }
         let mut seating = self.seating();
         if let Some(registry) = &self.registry {
-            seating.dead = reign.dead(&metrics, &seen, registry);
+            seating.dead = reign.dead_nodes(&metrics, &seen, registry);
             if let Some(node) = registry.dismiss_absent(&metrics, &mut seating) {
                 // If this fails, the next check retries it.
-                drop(self.alter(AlterNodes::Forget(node)).await);
+                drop(self.alter_nodes(AlterNodes::Forget(node)).await);
                 return;
             }
         }
         let Some(step) = seating.next_step(&metrics, &seen) else {
             return;
         };
-        match self.take(step, &metrics, &seating).await {
+        match self.execute_step(step, &metrics, &seating).await {
             Ok(()) => self.wake.notify_one(),
             Err(error) => tracing::warn!(
                 "a change of the quorum's members failed, and will be retried: {error}"
@@ -157,7 +157,12 @@ impl MembershipManager {
         }
     }
 
-    async fn take(&self, step: Step, metrics: &Metrics, seating: &Seating) -> Result<(), String> {
+    async fn execute_step(
+        &self,
+        step: Step,
+        metrics: &Metrics,
+        seating: &Seating,
+    ) -> Result<(), String> {
         match step {
             Step::Change(change) => {
                 let text = members::describe_next(&change, metrics);
@@ -181,7 +186,7 @@ impl MembershipManager {
                 };
                 let seats = [(from, Seat::Automatic), (to, Seat::Promised)].into_iter();
                 let seats = seats.filter_map(|(node, seat)| Some((broker_id(node?)?, seat)));
-                self.alter(AlterNodes::Seats(seats.collect()))
+                self.alter_nodes(AlterNodes::Seats(seats.collect()))
                     .await
                     .map_err(|error| error.to_string())?;
             }
@@ -203,7 +208,7 @@ impl MembershipManager {
     /// Returns this node, the recent applicants, and the peers of this cluster that answer, each with its current directory id and address.
     async fn reachable_nodes(&self) -> Vec<Seen> {
         let (asked, me) = (self.asking.ask_all().await, self.asking.doors.hello());
-        let mut noted = self.noted();
+        let mut noted = self.admission_state();
         let is_stranger = |asked: &&PeerResponse| {
             asked
                 .hello
@@ -216,9 +221,9 @@ impl MembershipManager {
         if let Some(stranger) = asked.iter().find(is_stranger) {
             noted
                 .strangers
-                .say(other_incarnation(&stranger.peer.address()));
+                .warn(other_incarnation(&stranger.peer.address()));
         } else if let Some(stranger) = asked.iter().find(is_of_other_cluster) {
-            noted.strangers.say(format!(
+            noted.strangers.warn(format!(
                 "the node at {} belongs to another cluster than this one, although --peers names it. A node that starts once with \
                  an empty directory and without --peers creates a cluster of its own. If that happened, move its data directory \
                  away and start it again. Otherwise correct --peers",
@@ -269,7 +274,7 @@ impl MembershipManager {
         for (node, voter) in metrics
             .voters
             .iter()
-            .filter(|(_, voter)| !roster.has(&voter.address))
+            .filter(|(_, voter)| !roster.is_in_peers(&voter.address))
         {
             let hello = self
                 .asking
@@ -294,7 +299,12 @@ impl MembershipManager {
 
 impl LeaderState {
     /// Returns the nodes that have been silent for too long. This includes nodes that have a metadata record but are not members.
-    fn dead(&mut self, metrics: &Metrics, seen: &[Seen], registry: &Registry) -> BTreeSet<NodeId> {
+    fn dead_nodes(
+        &mut self,
+        metrics: &Metrics,
+        seen: &[Seen],
+        registry: &Registry,
+    ) -> BTreeSet<NodeId> {
         let (before, now) = (std::mem::take(&mut self.known_since), Instant::now());
         let nodes = metrics.replicas.keys().copied().chain(registry.nodes());
         self.known_since = nodes

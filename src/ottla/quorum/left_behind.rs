@@ -27,7 +27,7 @@ impl MovedMembers {
     pub(super) fn find(raft: &Raft, asking: &PeerPoller, address: Option<&str>) -> Self {
         let metrics = raft.metrics();
         let roster = asking.connections.roster();
-        let is_listed = |address: &str| roster.has(address);
+        let is_listed = |address: &str| roster.is_in_peers(address);
         let members = metrics.voters.into_iter().chain(metrics.observers);
         let mut stored: BTreeMap<_, _> = members
             .map(|(node, member)| (node, member.address))

@@ -178,7 +178,7 @@ impl ListenerState {
     }
 
     /// Starts accepting other nodes' requests to join, which `keeper` decides.
-    pub(super) fn admit_through(&self, keeper: &Arc<MembershipManager>) {
+    pub(super) fn set_membership_manager(&self, keeper: &Arc<MembershipManager>) {
         let _ = self.0.keeper.set(Arc::downgrade(keeper));
     }
 
@@ -200,7 +200,7 @@ impl ListenerState {
     }
 
     /// Returns this node's current `Hello`, or `None` if it cannot tell yet whether it has a quorum.
-    async fn introduce(&self) -> Option<Hello> {
+    async fn current_hello(&self) -> Option<Hello> {
         let hello = self.hello();
         let is_initialized = match self.0.raft.get() {
             _ if hello.is_initialized => true,
@@ -308,7 +308,7 @@ impl Service for QuorumConnection {
                 }
                 let expected = doors.0.roster.expected(asker);
                 Reply::held(async move {
-                    let hello = doors.introduce().await;
+                    let hello = doors.current_hello().await;
                     let hello = hello.map(|hello| hello.encode_with(&expected));
                     answer(correlation_id, &hello.unwrap_or_default())
                 })
@@ -388,7 +388,7 @@ mod tests {
     use super::super::hello::PeersDigest;
     use super::*;
 
-    fn introduced(cluster: Option<Uuid>) -> Option<Hello> {
+    fn hello_before_log_opens(cluster: Option<Uuid>) -> Option<Hello> {
         let hello = Hello {
             node: BrokerId::from_wire(1).unwrap(),
             directory: Uuid::from_u128(1),
@@ -399,12 +399,12 @@ mod tests {
         };
         let doors = ListenerState::new(hello, Roster::default());
         let runtime = tokio::runtime::Builder::new_current_thread().build();
-        runtime.unwrap().block_on(doors.introduce())
+        runtime.unwrap().block_on(doors.current_hello())
     }
 
     #[test]
     fn a_disk_with_a_cluster_is_silent_until_its_log_is_open() {
-        assert!(introduced(None).is_some_and(|hello| !hello.is_initialized));
-        assert_eq!(introduced(Some(Uuid::from_u128(2))), None);
+        assert!(hello_before_log_opens(None).is_some_and(|hello| !hello.is_initialized));
+        assert_eq!(hello_before_log_opens(Some(Uuid::from_u128(2))), None);
     }
 }

@@ -6,7 +6,7 @@ use ottla_raft::{Raft, majority};
 
 use crate::task;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The warning is repeated after this many checks.
 const CHECKS_PER_WARNING: u32 = 20;
 
@@ -21,7 +21,7 @@ pub(super) async fn watch(raft: Raft) {
         if looks == 0 && before.leader != Some(before.node) && leadership.changed().await.is_err() {
             return;
         }
-        task::sleep_aligned(LOOK_EVERY).await;
+        task::sleep_aligned(CHECK_INTERVAL).await;
         let metrics = raft.metrics();
         let Some(silent) = metrics.lost_majority() else {
             if std::mem::take(&mut looks) > 1 && metrics.leader == Some(metrics.node) {

@@ -129,7 +129,7 @@ impl Roster {
     }
 
     /// Whether `--peers` contains this address.
-    pub(super) fn has(&self, address: &str) -> bool {
+    pub(super) fn is_in_peers(&self, address: &str) -> bool {
         self.peers.iter().any(|peer| peer.address() == address)
     }
 
@@ -139,14 +139,14 @@ impl Roster {
         let expected = theirs.and_then(|theirs| self.own_address_in(theirs));
         let own = self.own_address_in(&self.peers);
         let is_expected_here = match (own.zip(expected), theirs) {
-            (Some((own, expected)), _) if own != expected && self.has(address) => {
+            (Some((own, expected)), _) if own != expected && self.is_in_peers(address) => {
                 return Verdict::OursUnlessTwinAt(expected);
             }
             (Some((own, expected)), _) => own == expected,
-            (None, Some(theirs)) => theirs.iter().any(|peer| self.has(&peer.address())),
+            (None, Some(theirs)) => theirs.iter().any(|peer| self.is_in_peers(&peer.address())),
             (None, None) => hello.peers == PeersDigest::of(&self.peers),
         };
-        if is_expected_here || self.has(address) {
+        if is_expected_here || self.is_in_peers(address) {
             Verdict::Ours
         } else {
             Verdict::Foreign

@@ -42,7 +42,7 @@ const FORWARD_LIMITS: PeerLimits = PeerLimits {
     ..LIMITS
 };
 /// The timeout for a `Hello` call.
-const ASK_WITHIN: Duration = Duration::from_secs(1);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for a request to join. It allows for the `Hello` calls with which the leader checks the joining node.
 const ADMIT_WITHIN: Duration = Duration::from_secs(6);
@@ -145,13 +145,16 @@ impl Peers {
     }
 
     /// Closes the connections to nodes that are no longer members, and to plain addresses that are not in `--peers`.
-    pub(super) fn keep_only(&self, metrics: &Metrics) {
+    pub(super) fn close_unneeded_links(&self, metrics: &Metrics) {
         let mut links = self.0.links.lock();
         links.retain(|(whom, _), _| match whom.addressee {
             Some(Identity { node, .. }) => {
                 metrics.voters.contains_key(&node) || metrics.observers.contains_key(&node)
             }
-            None => whom.addresses.iter().any(|it| self.0.roster.has(it)),
+            None => whom
+                .addresses
+                .iter()
+                .any(|it| self.0.roster.is_in_peers(it)),
         });
     }
 
@@ -166,7 +169,7 @@ impl Peers {
             Target::Address(address) => Destination::at(address.clone()),
         };
         let hello = self
-            .call(whom.clone(), PrivateApi::Hello, b"", ASK_WITHIN)
+            .call(whom.clone(), PrivateApi::Hello, b"", HELLO_TIMEOUT)
             .await?;
         if Hello::decode_answer(&hello)?.1.members.is_none() {
             return Ok(None);
@@ -234,8 +237,16 @@ impl Peers {
     }
 
     /// Returns the `Hello` of the node at `address`, and the addresses that it has for itself and the voters.
-    pub(super) async fn ask_where(&self, address: String) -> Result<(Hello, Addresses), AskError> {
-        let answer = self.call(Destination::at(address), PrivateApi::Hello, b"", ASK_WITHIN);
+    pub(super) async fn ask_hello_and_addresses(
+        &self,
+        address: String,
+    ) -> Result<(Hello, Addresses), AskError> {
+        let answer = self.call(
+            Destination::at(address),
+            PrivateApi::Hello,
+            b"",
+            HELLO_TIMEOUT,
+        );
         let (hello, expected) = Hello::decode_answer(&answer.await?)?;
         Ok((hello, expected.members.unwrap_or_default()))
     }
@@ -243,7 +254,12 @@ impl Peers {
     /// Sends `me` to the node at `address`, and returns that node's `Hello`.
     pub(super) async fn ask(&self, address: String, me: &Hello) -> Result<Hello, AskError> {
         let me = me.encode();
-        let answer = self.call(Destination::at(address), PrivateApi::Hello, &me, ASK_WITHIN);
+        let answer = self.call(
+            Destination::at(address),
+            PrivateApi::Hello,
+            &me,
+            HELLO_TIMEOUT,
+        );
         Ok(Hello::decode(&answer.await?)?)
     }
 
@@ -254,7 +270,7 @@ impl Peers {
                 Destination::at(address.to_owned()),
                 PrivateApi::Hello,
                 question,
-                ASK_WITHIN,
+                HELLO_TIMEOUT,
             );
             Hello::decode_answer(&answer.await.ok()?).ok()
         };

@@ -46,7 +46,7 @@ impl Marker {
     }
 
     /// Creates and removes the file as `is_found` changes, until the node has stopped.
-    pub(super) async fn follow(self, mut is_found: watch::Receiver<bool>) {
+    pub(super) async fn persist_changes(self, mut is_found: watch::Receiver<bool>) {
         // `None` after a failure, which may or may not have changed the directory.
         let mut recorded = Some(self.exists);
         while is_found.changed().await.is_ok() {
@@ -102,7 +102,7 @@ mod tests {
         let config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
         let open = || Marker::open(Arc::new(memory.clone()), Path::new("/log"), &config).unwrap();
         let (found, is_found) = watch::channel(false);
-        let following = tokio::spawn(open().follow(is_found));
+        let following = tokio::spawn(open().persist_changes(is_found));
         memory.fails_next_sync.store(true, Ordering::SeqCst);
         found.send(true).unwrap();
         while !open().exists() {

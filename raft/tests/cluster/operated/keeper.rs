@@ -42,7 +42,7 @@ impl Process {
 }
 
 impl Operated {
-    pub(super) async fn keep(self: Rc<Self>, process: Process) {
+    pub(super) async fn maintain_membership(self: Rc<Self>, process: Process) {
         let (raft, mut confirmed) = (&process.raft, None);
         loop {
             sleep(Duration::from_millis(150)).await;

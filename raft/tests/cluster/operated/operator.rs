@@ -11,7 +11,7 @@ use crate::history::Digest;
 
 impl Operated {
     /// Performs one random action or injects one random fault.
-    pub(super) async fn act(self: &Rc<Self>) {
+    pub(super) async fn take_random_action(self: &Rc<Self>) {
         let (node, directory) = (self.pick(&NODES), None);
         match self.below(40) {
             0..=7 => self.start(node).await,

@@ -4,9 +4,9 @@
 
 const SURPLUS_MIN: u64 = 8 << 20;
 /// A trim is worthwhile only if the memory that it could return is at least the resident memory divided by this number.
-const SURPLUS_PART: u64 = 8;
+const SURPLUS_DIVISOR: u64 = 8;
 /// A busy node is measured only once in this many checks.
-const BUSY_LOOKS: u32 = 12;
+const BUSY_CHECKS_PER_MEASUREMENT: u32 = 12;
 
 /// A measurement of the heap, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +33,9 @@ pub(super) struct Trimming {
 
 impl Trimming {
     /// Whether to ask the allocator how much is allocated.
-    pub(super) fn measures(&mut self, resident: u64, is_busy: bool) -> bool {
+    pub(super) fn should_measure(&mut self, resident: u64, is_busy: bool) -> bool {
         self.skipped_looks = self.skipped_looks.saturating_add(1);
-        let is_due = !is_busy || self.skipped_looks >= BUSY_LOOKS;
+        let is_due = !is_busy || self.skipped_looks >= BUSY_CHECKS_PER_MEASUREMENT;
         if !is_due || resident < SURPLUS_MIN {
             return false;
         }
@@ -43,15 +43,15 @@ impl Trimming {
         true
     }
 
-    pub(super) fn trims(&mut self, heap: Heap, is_busy: bool) -> bool {
+    pub(super) fn should_trim(&mut self, heap: Heap, is_busy: bool) -> bool {
         self.floor = self.floor.min(heap.unused());
-        let worthwhile = SURPLUS_MIN.max(heap.resident / SURPLUS_PART);
+        let worthwhile = SURPLUS_MIN.max(heap.resident / SURPLUS_DIVISOR);
         let has_surplus = heap.unused() - self.floor >= i128::from(worthwhile);
         let had_surplus = std::mem::replace(&mut self.had_surplus, has_surplus);
         has_surplus && (had_surplus || !is_busy)
     }
 
-    pub(super) fn trimmed(&mut self, heap: Heap) {
+    pub(super) fn note_trimmed(&mut self, heap: Heap) {
         self.floor = heap.unused();
         self.had_surplus = false;
     }
@@ -71,20 +71,24 @@ mod tests {
     #[test]
     fn a_burst_is_trimmed_once_after_it_has_ended() {
         let mut trimming = Trimming::default();
-        assert!(!trimming.trims(mib(400, 390), false), "it is in use");
-        assert!(trimming.trims(mib(400, 40), false));
-        trimming.trimmed(mib(70, 40));
-        assert!(!trimming.trims(mib(70, 40), false), "nothing more returns");
-        assert!(trimming.trims(mib(70, 20), false));
+        assert!(!trimming.should_trim(mib(400, 390), false), "it is in use");
+        assert!(trimming.should_trim(mib(400, 40), false));
+        trimming.note_trimmed(mib(70, 40));
+        assert!(
+            !trimming.should_trim(mib(70, 40), false),
+            "nothing more returns"
+        );
+        assert!(trimming.should_trim(mib(70, 20), false));
     }
 
     #[test]
     fn a_busy_node_is_measured_seldom_and_trimmed_for_a_lasting_surplus() {
         let mut trimming = Trimming::default();
-        let measured = (0..2 * BUSY_LOOKS).filter(|_| trimming.measures(400 << 20, true));
+        let measured = (0..2 * BUSY_CHECKS_PER_MEASUREMENT)
+            .filter(|_| trimming.should_measure(400 << 20, true));
         assert_eq!(measured.count(), 2);
         let heaps = [mib(400, 40), mib(400, 390), mib(400, 40), mib(400, 40)];
-        let trims = heaps.map(|heap| trimming.trims(heap, true));
+        let trims = heaps.map(|heap| trimming.should_trim(heap, true));
         assert_eq!(trims, [false, false, false, true]);
     }
 }

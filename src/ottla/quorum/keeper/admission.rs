@@ -26,11 +26,15 @@ impl MembershipManager {
             return Vec::new();
         };
         let runtime = self.runtime.clone();
-        let ruled = runtime.spawn(async move { self.rule(application).await.encode() });
+        let ruled =
+            runtime.spawn(async move { self.answer_application(application).await.encode() });
         ruled.await.unwrap_or_default()
     }
 
-    pub(in crate::quorum) async fn rule(&self, application: Application) -> ApplicationResponse {
+    pub(in crate::quorum) async fn answer_application(
+        &self,
+        application: Application,
+    ) -> ApplicationResponse {
         let (Ok(outcome) | Err(outcome)) = self.decide(application).await;
         let me = self.asking.doors.hello();
         ApplicationResponse {
@@ -58,7 +62,9 @@ impl MembershipManager {
                     .into_keys()
                     .filter_map(broker_id);
                 let highest = members.fold(self.asking.doors.hello().node, Ord::max);
-                let reserved = self.alter(AlterNodes::Reserve(highest, record)).await?;
+                let reserved = self
+                    .alter_nodes(AlterNodes::Reserve(highest, record))
+                    .await?;
                 return Ok(Outcome::Id(
                     reserved.ok_or(AlterError::Refused(NodeError::NoIdLeft))?,
                 ));
@@ -89,36 +95,47 @@ impl MembershipManager {
         let is_member = known.as_ref() == Some(&wanted);
         let answered = metrics.replicas.get(&node).and_then(|it| it.since_answer);
         if !is_member || answered.is_none_or(|since| since > super::APPLICATION_COUNTS_FOR) {
-            let pending = self.noted().applicants.get(&node).map(|(it, _)| it.clone());
+            let pending = self
+                .admission_state()
+                .applicants
+                .get(&node)
+                .map(|(it, _)| it.clone());
             let others = known.into_iter().chain(pending).map(|it| it.address);
-            match self.check(&applicant, others.collect()).await {
+            match self
+                .check_applicant_address(&applicant, others.collect())
+                .await
+            {
                 // The applicant is the real member, and a copy of it applied while it was down. Tell it to wait instead of exiting.
                 Err(Outcome::Duplicate(reason)) if is_member => return Err(Outcome::Wait(reason)),
                 checked => checked?,
             }
         }
         // The leader admits the nodes of its own --peers at any feature level.
-        let is_listed = self.asking.connections.roster().has(&applicant.address);
+        let is_listed = self
+            .asking
+            .connections
+            .roster()
+            .is_in_peers(&applicant.address);
         if !self.has_record_of(&applicant) || !(is_member || is_listed) {
             let described = self
-                .alter(AlterNodes::Describe(id, applicant.record.clone()))
+                .alter_nodes(AlterNodes::Describe(id, applicant.record.clone()))
                 .await;
             if matches!(described, Err(AlterError::Refused(NodeError::NotBegun)))
                 && !applicant.record.is_broker
                 && !applicant.record.has_joined
             {
-                self.noted()
+                self.admission_state()
                     .founders
                     .insert(id, applicant.record.feature_max);
-                let founders = self.noted().founders.clone();
-                self.alter(AlterNodes::Begin(founders)).await?;
+                let founders = self.admission_state().founders.clone();
+                self.alter_nodes(AlterNodes::Begin(founders)).await?;
             }
             described?;
         }
         if is_member {
-            self.noted().applicants.remove(&node);
+            self.admission_state().applicants.remove(&node);
         } else {
-            self.noted()
+            self.admission_state()
                 .applicants
                 .insert(node, (wanted, Instant::now()));
             self.wake.notify_one();
@@ -127,13 +144,21 @@ impl MembershipManager {
     }
 
     /// Checks that the applicant answers at its address, and that no other process with its id answers at one of `others`.
-    async fn check(&self, applicant: &Applicant, others: Vec<String>) -> Result<(), Outcome> {
+    async fn check_applicant_address(
+        &self,
+        applicant: &Applicant,
+        others: Vec<String>,
+    ) -> Result<(), Outcome> {
         let (id, address, me) = (
             applicant.node,
             &applicant.address,
             self.asking.doors.hello(),
         );
-        let ask = |address: &String| self.asking.connections.ask_where(address.clone());
+        let ask = |address: &String| {
+            self.asking
+                .connections
+                .ask_hello_and_addresses(address.clone())
+        };
         let problem = match ask(address).await {
             Ok((hello, _)) if (hello.node, hello.directory) == (id, applicant.directory) => None,
             Ok((hello, _)) => Some(format!(

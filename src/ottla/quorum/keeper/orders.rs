@@ -105,7 +105,7 @@ impl MembershipManager {
             Order::Transfer { .. } => return self.raft.transfer(node).await,
         };
         let id = broker_id(node).ok_or(OrderError::NotAMember(node))?;
-        self.alter(AlterNodes::Seats(vec![(id, seat)]))
+        self.alter_nodes(AlterNodes::Seats(vec![(id, seat)]))
             .await
             .map_err(|error| match error {
                 AlterError::Refused(_) => OrderError::Unsupported,

@@ -111,7 +111,10 @@ impl MembershipManager {
             }
     }
 
-    pub(super) async fn alter(&self, command: AlterNodes) -> Result<Option<BrokerId>, AlterError> {
+    pub(super) async fn alter_nodes(
+        &self,
+        command: AlterNodes,
+    ) -> Result<Option<BrokerId>, AlterError> {
         let registry = self.registry.as_ref().ok_or(NodeError::Level)?;
         Ok(registry.controller.alter_nodes(command).await??)
     }

@@ -120,7 +120,7 @@ impl Link {
     /// # Errors
     /// See [`OpenError`]. After a failed attempt, the next call tries the next address.
     pub(super) async fn connected(self: &Arc<Self>, within: Duration) -> Opened {
-        let mut opening = self.opening();
+        let mut opening = self.current_attempt();
         if let Some(opened) = &*opening.borrow() {
             return opened.clone();
         }
@@ -132,9 +132,9 @@ impl Link {
     }
 
     /// Returns the latest connection attempt if it is still usable, and otherwise starts a new one.
-    fn opening(self: &Arc<Self>) -> ConnectAttempt {
+    fn current_attempt(self: &Arc<Self>) -> ConnectAttempt {
         let mut last = self.last.lock();
-        if let Some(opening) = last.as_ref().filter(|opening| is_of_use(opening)) {
+        if let Some(opening) = last.as_ref().filter(|opening| is_pending_or_open(opening)) {
             return opening.clone();
         }
         let (opened, opening) = watch::channel(None);
@@ -151,7 +151,7 @@ impl Link {
         let at = self.next.load(Ordering::Relaxed);
         let address = self.addresses.get(at % self.addresses.len().max(1));
         let address = address.map_or("", String::as_str);
-        let reached = self.reach(address).await;
+        let reached = self.connect_and_verify(address).await;
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
             let is_of_a_copy = match error {
@@ -167,7 +167,7 @@ impl Link {
         reached
     }
 
-    async fn reach(&self, address: &str) -> Result<PeerConnection, OpenError> {
+    async fn connect_and_verify(&self, address: &str) -> Result<PeerConnection, OpenError> {
         let connection = self.connect(address).await?;
         let Some(addressee) = self.addressee else {
             return Ok(connection);
@@ -247,7 +247,7 @@ pub(super) async fn exchange(
 }
 
 /// Whether the attempt is still in progress, or has produced a connection that is still open.
-fn is_of_use(opening: &ConnectAttempt) -> bool {
+fn is_pending_or_open(opening: &ConnectAttempt) -> bool {
     match &*opening.borrow() {
         Some(Ok(connection)) => !connection.is_broken(),
         Some(Err(_)) => false,
