@@ -26,15 +26,17 @@ mod varint;
 mod view;
 mod walk;
 
-pub(crate) use builder::seal;
+pub(crate) use builder::finish_batch;
 pub use builder::{BatchBuilder, BuildError, EndTxnMarker, NewRecord, ProducerStamp};
 pub use check::{CheckError, LogOrder};
 pub(crate) use compression::Compressor;
 pub use compression::{
     CompressError, Compression, CompressionLevels, DecompressError, UnknownCompression,
 };
-pub(crate) use filler::{SPAN_MAX, filler, is_filler, is_placeholder, placeholder, rest_of_filler};
-pub(crate) use filter::{emptied, retained};
+pub(crate) use filler::{
+    OFFSET_SPAN_MAX, filler, is_filler, is_placeholder, placeholder, rest_of_filler,
+};
+pub(crate) use filter::{rebuild_with_records, rebuild_without_records};
 pub(crate) use header::CRC_START;
 pub use header::{Attributes, BatchHeader, HEADER_SIZE, LENGTH_PREFIX_SIZE, TimestampType};
 pub use patch::BatchMut;

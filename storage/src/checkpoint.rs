@@ -69,7 +69,7 @@ pub struct LogName {
 /// The bytes of a leader epoch checkpoint.
 pub fn encode_epochs(cache: &EpochCache) -> String {
     let entries = cache.entries();
-    let mut out = head(entries.len());
+    let mut out = header_lines(entries.len());
     for EpochEntry { epoch, start } in entries {
         let _ = writeln!(out, "{epoch} {start}");
     }
@@ -82,19 +82,19 @@ pub fn encode_epochs(cache: &EpochCache) -> String {
 /// See [`CheckpointError`]. The caller must then rebuild the epochs from the batches.
 pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
     let entry = |mut fields: SplitAsciiWhitespace<'_>| {
-        let epoch = LeaderEpoch::from_wire(number(&mut fields)?)?;
-        let start = Offset::from_wire(number(&mut fields)?)?;
+        let epoch = LeaderEpoch::from_wire(parse_next_number(&mut fields)?)?;
+        let start = Offset::from_wire(parse_next_number(&mut fields)?)?;
         fields
             .next()
             .is_none()
             .then_some(EpochEntry { epoch, start })
     };
-    Ok(EpochCache::from_entries(decode(bytes, entry)?))
+    Ok(EpochCache::from_entries(decode_entries(bytes, entry)?))
 }
 
 /// Encodes an offset checkpoint, such as that of recovery points, log start offsets or high watermarks.
 pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
-    let mut out = head(offsets.len());
+    let mut out = header_lines(offsets.len());
     for (LogName { topic, partition }, offset) in offsets {
         let _ = writeln!(out, "{topic} {partition} {offset}");
     }
@@ -108,26 +108,26 @@ pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
 pub fn decode_offsets(bytes: &[u8]) -> Result<BTreeMap<LogName, Offset>, CheckpointError> {
     let entry = |mut fields: SplitAsciiWhitespace<'_>| {
         let topic = fields.next()?.to_owned();
-        let partition = number::<i32>(&mut fields)?;
+        let partition = parse_next_number::<i32>(&mut fields)?;
         let name = LogName {
             topic,
             partition: u32::try_from(partition).ok()?,
         };
-        let offset = Offset::from_wire(number(&mut fields)?)?;
+        let offset = Offset::from_wire(parse_next_number(&mut fields)?)?;
         fields.next().is_none().then_some((name, offset))
     };
-    Ok(decode(bytes, entry)?.into_iter().collect())
+    Ok(decode_entries(bytes, entry)?.into_iter().collect())
 }
 
-fn head(count: usize) -> String {
+fn header_lines(count: usize) -> String {
     format!("{VERSION}\n{count}\n")
 }
 
-fn number<T: FromStr>(fields: &mut SplitAsciiWhitespace<'_>) -> Option<T> {
+fn parse_next_number<T: FromStr>(fields: &mut SplitAsciiWhitespace<'_>) -> Option<T> {
     fields.next()?.parse().ok()
 }
 
-fn decode<T>(
+fn decode_entries<T>(
     bytes: &[u8],
     entry: impl Fn(SplitAsciiWhitespace<'_>) -> Option<T>,
 ) -> Result<Vec<T>, CheckpointError> {
@@ -161,7 +161,7 @@ mod tests {
     use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
 
-    fn log(topic: &str, partition: u32) -> LogName {
+    fn log_name(topic: &str, partition: u32) -> LogName {
         LogName {
             topic: topic.to_owned(),
             partition,
@@ -170,14 +170,14 @@ mod tests {
 
     /// Written by Kafka 4.4.0's `LeaderEpochCheckpointFile` and `OffsetCheckpointFile`.
     #[test]
-    fn the_text_is_kafkas() {
+    fn the_encoding_matches_kafka() {
         let kafka = "0\n2\n0 0\n3 120\n";
         assert_eq!(
             encode_epochs(&decode_epochs(kafka.as_bytes()).unwrap()),
             kafka
         );
         let offsets = decode_offsets(b"0\n2\norders 0 12\na.b_c-d 11 0\n").unwrap();
-        assert_eq!(offsets[&log("orders", 0)], Offset::from(12_u32));
+        assert_eq!(offsets[&log_name("orders", 0)], Offset::from(12_u32));
         assert_eq!(
             encode_offsets(&offsets),
             "0\n2\na.b_c-d 11 0\norders 0 12\n"
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_exactly_right_is_refused() {
+    fn a_malformed_checkpoint_is_refused() {
         let refused = |text: &str| decode_epochs(text.as_bytes()).unwrap_err();
         assert_eq!(refused(""), CheckpointError::Version);
         assert_eq!(refused("1\n0\n"), CheckpointError::Version);
@@ -236,7 +236,7 @@ mod tests {
         }
 
         #[test]
-        fn noise_never_panics(text in "(0\n)?[0-9 \n]{0,40}", bytes in vec(any::<u8>(), 0..50)) {
+        fn decoding_random_input_never_panics(text in "(0\n)?[0-9 \n]{0,40}", bytes in vec(any::<u8>(), 0..50)) {
             let _ = (decode_epochs(text.as_bytes()), decode_offsets(text.as_bytes()));
             let _ = (decode_epochs(&bytes), decode_offsets(&bytes));
         }

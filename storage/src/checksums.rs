@@ -26,7 +26,7 @@ pub(crate) const FILE: &str = "checksums";
 /// The size limit of a `checksums` file. It leaves room for the entries of a million segments, and for as many outdated lines.
 const FILE_BYTES_MAX: u64 = 512 << 20;
 /// A file with at most this many entries fits in one disk block, so appending to it is no cheaper than rewriting it.
-const SMALL_ENTRIES_MAX: usize = 64;
+const SMALL_FILE_ENTRIES_MAX: usize = 64;
 
 /// The checksums of one directory, read on first use. Only one thread at a time writes a directory's files.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ struct State {
 impl State {
     /// Whether `count` more lines may be appended. The file is rewritten once half of its lines are outdated, which keeps the amortized
     /// cost of a change constant.
-    fn has_room_for(&self, count: usize) -> bool {
+    fn may_append_lines(&self, count: usize) -> bool {
         self.contents.extent.lines + count <= 2 * self.contents.entries.len()
     }
 }
@@ -68,7 +68,7 @@ impl Checksums {
         self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
     }
 
-    fn with<T>(&self, then: impl FnOnce(&mut State) -> T) -> io::Result<T> {
+    fn with_state<T>(&self, then: impl FnOnce(&mut State) -> T) -> io::Result<T> {
         let mut state = self.state.lock();
         if state.is_none() {
             *state = Some(State {
@@ -94,20 +94,20 @@ impl Checksums {
     }
 
     /// The CRC-32 that the file `name` must have, if it has an entry.
-    pub(crate) fn of(&self, name: &str) -> io::Result<Option<u32>> {
-        self.with(|state| state.contents.entries.get(name).copied())
+    pub(crate) fn expected_crc(&self, name: &str) -> io::Result<Option<u32>> {
+        self.with_state(|state| state.contents.entries.get(name).copied())
     }
 
     /// The names of all files that have an entry, in ascending order.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
-        self.with(|state| state.contents.entries.keys().cloned().collect())
+        self.with_state(|state| state.contents.entries.keys().cloned().collect())
     }
 
     /// Reads the file `name` from this directory. Fails with `InvalidData` if the file has a recorded checksum and does not match it.
     pub(crate) fn read(&self, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
         let bytes = read_all(&*self.fs, &self.dir.join(name), bytes_max)?;
-        match self.of(name)? {
-            Some(crc) if crc != crc32fast::hash(&bytes) => Err(mismatch()),
+        match self.expected_crc(name)? {
+            Some(crc) if crc != crc32fast::hash(&bytes) => Err(mismatch_error()),
             _ => Ok(bytes),
         }
     }
@@ -117,26 +117,26 @@ impl Checksums {
         for (name, bytes) in files {
             replace_file(&*self.fs, &self.dir.join(name), bytes)?;
         }
-        self.note(files)
+        self.record_written(files)
     }
 
     /// Records the checksums of files that have already been written with these contents.
-    pub(crate) fn note(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
+    pub(crate) fn record_written(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
         let changes = files.iter().map(|(name, bytes)| Change {
             name: (*name).to_owned(),
             crc: Some(crc32fast::hash(bytes)),
         });
-        self.change(changes.collect())
+        self.persist_changes(changes.collect())
     }
 
     /// Removes the entry for the file `name` from the `checksums` file.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Fault> {
-        self.change(vec![Change::removal(name)])
+        self.persist_changes(vec![Change::removal(name)])
     }
 
     /// Drops the entries of deleted files from memory. The next write removes them from the `checksums` file.
     pub(crate) fn forget(&self, names: impl IntoIterator<Item = String>) -> io::Result<()> {
-        self.with(|state| {
+        self.with_state(|state| {
             for name in names {
                 if state.contents.entries.remove(&name).is_some() {
                     state.dropped.push(name);
@@ -148,34 +148,34 @@ impl Checksums {
     /// If changes were appended to the `checksums` file, rewrites it as one table, because earlier releases cannot read appended lines. A
     /// crash leaves either the old or the new file, and both are valid.
     pub(crate) fn consolidate(&self) -> Result<(), Fault> {
-        let has_additions = self.with(|state| state.contents.extent.has_additions);
+        let has_additions = self.with_state(|state| state.contents.extent.has_additions);
         if has_additions.map_err(Fault::of_call)? {
-            self.rewrite(&[])?;
+            self.rewrite_file(&[])?;
         }
         Ok(())
     }
 
     /// Writes `changes` to the `checksums` file, by appending to it if possible and otherwise by rewriting it. The `state` lock is not held
     /// during the write, so that readers of indexes never wait for a sync.
-    fn change(&self, mut changes: Vec<Change>) -> Result<(), Fault> {
-        self.with(|state| changes.retain(|it| it.alters(&state.contents.entries)))
+    fn persist_changes(&self, mut changes: Vec<Change>) -> Result<(), Fault> {
+        self.with_state(|state| changes.retain(|it| it.alters(&state.contents.entries)))
             .map_err(Fault::of_call)?;
-        if changes.is_empty() || self.append(&changes)? {
+        if changes.is_empty() || self.try_append_changes(&changes)? {
             return Ok(());
         }
-        self.rewrite(&changes)
+        self.rewrite_file(&changes)
     }
 
     /// Appends `changes` to the `checksums` file and syncs it. Returns false, and writes nothing, if the file has to be rewritten instead.
-    fn append(&self, changes: &[Change]) -> Result<bool, Fault> {
+    fn try_append_changes(&self, changes: &[Change]) -> Result<bool, Fault> {
         let Some(cheap_rolls) = self.cheap_rolls.get() else {
             return Ok(false);
         };
-        let planned = self.with(|state| {
+        let planned = self.with_state(|state| {
             let removals = state.dropped.iter().map(|name| Change::removal(name));
             let all: Vec<_> = removals.chain(changes.iter().cloned()).collect();
-            let is_small = state.contents.entries.len() <= SMALL_ENTRIES_MAX;
-            let may_append = cheap_rolls.apply_to(is_small) && state.has_room_for(all.len());
+            let is_small = state.contents.entries.len() <= SMALL_FILE_ENTRIES_MAX;
+            let may_append = cheap_rolls.apply_to(is_small) && state.may_append_lines(all.len());
             may_append.then_some((all, state.contents.extent))
         });
         let Some((all, extent)) = planned.map_err(Fault::of_call)? else {
@@ -192,7 +192,7 @@ impl Checksums {
         let text = format::encode_additions(&all);
         write_all_at(&*file, text.as_bytes(), extent.bytes).map_err(Fault::of_call)?;
         file.sync().map_err(Fault::Sync)?;
-        self.with(|state| {
+        self.with_state(|state| {
             for change in changes {
                 change.apply(&mut state.contents.entries);
             }
@@ -207,8 +207,8 @@ impl Checksums {
         Ok(true)
     }
 
-    fn rewrite(&self, changes: &[Change]) -> Result<(), Fault> {
-        let entries = self.with(|state| state.contents.entries.clone());
+    fn rewrite_file(&self, changes: &[Change]) -> Result<(), Fault> {
+        let entries = self.with_state(|state| state.contents.entries.clone());
         let mut entries: Entries = entries.map_err(Fault::of_call)?;
         for change in changes {
             change.apply(&mut entries);
@@ -228,7 +228,7 @@ impl Checksums {
     }
 }
 
-pub(crate) fn mismatch() -> io::Error {
+pub(crate) fn mismatch_error() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "the file does not match its checksum",

@@ -65,14 +65,14 @@ mod tests {
 
     /// Written by Kafka 4.4.0's `CleanShutdownFileHandler`.
     #[test]
-    fn the_text_is_kafkas() {
+    fn the_encoding_matches_kafka() {
         let kafka = r#"{"version":0,"brokerEpoch":42}"#;
         assert_eq!(encode(42), kafka);
         assert_eq!(decode(kafka.as_bytes()), Some(42));
     }
 
     #[test]
-    fn an_unreadable_marker_proves_nothing() {
+    fn a_malformed_marker_has_no_broker_epoch() {
         for marker in [
             "",
             "{",

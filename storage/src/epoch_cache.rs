@@ -169,7 +169,7 @@ mod tests {
 
     /// Regression in Kafka (KAFKA-6857): a follower that asked for an unknown epoch got the log end offset, and truncated nothing.
     #[test]
-    fn an_unknown_epoch_is_never_answered_with_the_end() {
+    fn an_epoch_above_all_known_epochs_has_no_end_offset() {
         assert_eq!(end_of(&EpochCache::new(), 0, 9), None);
         let cache = cache(&[(2, 10), (5, 20)]);
         assert_eq!(end_of(&cache, 6, 30), None);
@@ -224,7 +224,7 @@ mod tests {
         Raise { to: u32 },
     }
 
-    fn step() -> impl Strategy<Value = Step> {
+    fn any_step() -> impl Strategy<Value = Step> {
         prop_oneof![
             4 => (0..3_u16, 0..6_u32).prop_map(|(epochs, count)| Step::Append { epochs, count }),
             1 => (0..40_u32).prop_map(|to| Step::Cut { to }),
@@ -255,7 +255,7 @@ mod tests {
     proptest! {
         /// The cache gives the same answers as a scan of the whole log.
         #[test]
-        fn it_agrees_with_the_log(steps in vec(step(), 1..60)) {
+        fn epoch_lookups_match_a_scan_of_the_log(steps in vec(any_step(), 1..60)) {
             let mut model = Model::default();
             let mut cache = EpochCache::new();
             for step in steps {

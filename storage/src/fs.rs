@@ -139,7 +139,7 @@ pub trait Fs: Debug + Send + Sync {
 }
 
 /// Opens a file, or returns `None` if there is none.
-pub(crate) fn open_if_there(
+pub(crate) fn open_if_exists(
     fs: &dyn Fs,
     path: &Path,
     mode: OpenMode,
@@ -160,13 +160,13 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resu
 }
 
 /// Makes reads of `file` go to the disk and leave the page cache as it is (`O_DIRECT`). Returns false if the file system does not
-/// support that. After it has succeeded, the file must be read with [`read_from_disk`].
+/// support that. After it has succeeded, the file must be read with [`read_direct_at`].
 pub(crate) fn bypass_cache(file: &dyn File) -> bool {
     if let Some(fd) = file.fd()
         && set_direct(fd, true).is_ok()
     {
         // Try one read, because some file systems accept `O_DIRECT` and then refuse the reads.
-        if read_from_disk(file, &mut [0], 0).is_ok() {
+        if read_direct_at(file, &mut [0], 0).is_ok() {
             return true;
         }
         let _ = set_direct(fd, false);
@@ -175,7 +175,7 @@ pub(crate) fn bypass_cache(file: &dyn File) -> bool {
 }
 
 /// Like [`File::read_at`], with the alignment that `O_DIRECT` requires.
-pub(crate) fn read_from_disk(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
+pub(crate) fn read_direct_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
     const BLOCK: usize = 4096;
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
     let skip = usize::try_from(position % BLOCK as u64).unwrap_or_default();

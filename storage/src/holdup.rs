@@ -15,7 +15,7 @@ use crate::log::LogShared;
 use crate::time::{MonoMillis, WallMillis};
 
 /// How far a record's timestamp may be ahead of the broker's clock under the default of `message.timestamp.after.max.ms`.
-const USUAL_LEAD: Duration = Duration::from_hours(1);
+const DEFAULT_TIMESTAMP_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// Something that a log's retention or compaction waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +72,10 @@ pub struct Postdated {
 impl Postdated {
     /// Whether the timestamp is so far ahead that it more than doubles the configured wait, even after allowing for normal clock skew.
     pub fn is_far_ahead(&self, now: WallMillis) -> bool {
-        self.timestamp > now.saturating_add(self.wait).saturating_add(USUAL_LEAD)
+        self.timestamp
+            > now
+                .saturating_add(self.wait)
+                .saturating_add(DEFAULT_TIMESTAMP_AFTER_MAX)
     }
 }
 

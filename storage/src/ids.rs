@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_stop_at_both_ends() {
+    fn offset_arithmetic_never_overflows_or_goes_negative() {
         assert_eq!(Offset::MAX.checked_add(1), None);
         assert_eq!(Offset::MAX.next(), Offset::MAX);
         assert_eq!(Offset::from(3_u32).saturating_sub(9), Offset::ZERO);
@@ -280,7 +280,7 @@ mod tests {
 
     /// Checks the text of Kafka's `Uuid.METADATA_TOPIC_ID`, whose value is 1, and of an id with all bits set.
     #[test]
-    fn ids_read_as_kafka_writes_them() {
+    fn the_text_form_of_ids_matches_kafka() {
         assert_eq!(
             LogId::new(Uuid::from_u128(1)).to_string(),
             "AAAAAAAAAAAAAAAAAAAAAQ"

@@ -104,7 +104,7 @@ pub enum ImportError {
 }
 
 /// The state of the log, as rebuilt from the batches read so far.
-struct Replay {
+struct ReplayedState {
     log_start: Offset,
     order: LogOrder,
     /// The epochs from Kafka's checkpoint, or `None` once a batch contradicts them. They are preferred to `seen_epochs`, because they
@@ -117,7 +117,7 @@ struct Replay {
     gaps: Vec<(Range<Offset>, Option<LeaderEpoch>)>,
 }
 
-impl Replay {
+impl ReplayedState {
     fn new(first: Offset, log_start: Offset, listed_epochs: Option<EpochCache>) -> Self {
         Self {
             log_start,
@@ -140,7 +140,7 @@ impl Replay {
     }
 
     /// Applies the next batch to the rebuilt state. Returns false, and changes nothing, if the batch is invalid or out of order.
-    fn add(&mut self, batch: &BatchView<'_>) -> bool {
+    fn apply_batch(&mut self, batch: &BatchView<'_>) -> bool {
         let (header, mut order) = (batch.header(), self.order);
         if order.check(batch).is_err() {
             return false;
@@ -182,7 +182,7 @@ impl KafkaLog {
         }
         let first = segments.first().map_or(self.log_start, |(base, _)| *base);
         let log_start = self.log_start.max(first);
-        let mut replay = Replay::new(first, log_start, read::epochs(&self.dir));
+        let mut replay = ReplayedState::new(first, log_start, read::epoch_checkpoint(&self.dir));
         let mut new = options
             .to
             .map(|to| NewLog::create(to, self.id))
@@ -194,7 +194,7 @@ impl KafkaLog {
                 continue;
             }
             let path = self.dir.join(FileKind::Log.name(base));
-            if base.since(replay.order.next_offset()) > Some(files::GAP_MAX) {
+            if base.since(replay.order.next_offset()) > Some(files::OFFSET_GAP_MAX) {
                 return Err(ImportError::Damaged(path, 0));
             }
             replay.skip_to(base);
@@ -242,16 +242,16 @@ impl KafkaLog {
 fn read_segment(
     path: &Path,
     (base, next): (Offset, Option<Offset>),
-    replay: &mut Replay,
+    replay: &mut ReplayedState,
     each: &mut dyn FnMut(&BatchView<'_>),
 ) -> Result<(ActiveSegmentState, FileEnd), ImportError> {
     let mut segment = ActiveSegmentState::new(base, &SegmentConfig::default());
     let limit = base
-        .saturating_add(crate::batch::SPAN_MAX + 1)
+        .saturating_add(crate::batch::OFFSET_SPAN_MAX + 1)
         .min(next.unwrap_or(Offset::MAX));
     let end = read_batches(path, &mut |batch| {
         let header = batch.header();
-        let fits = header.last_offset() < limit && replay.add(batch);
+        let fits = header.last_offset() < limit && replay.apply_batch(batch);
         if fits {
             observe(&mut segment.index, None, header, segment.size);
             segment.size += header.size() as u64;

@@ -75,7 +75,7 @@ pub enum IndexError {
 }
 
 /// Returns `offset - base`. Fails if the result is negative or exceeds `i32::MAX`.
-fn relative(base: Offset, offset: Offset) -> Result<u32, IndexError> {
+fn relative_offset(base: Offset, offset: Offset) -> Result<u32, IndexError> {
     let distance = offset
         .since(base)
         .and_then(|distance| i32::try_from(distance).ok());

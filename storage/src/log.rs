@@ -28,7 +28,7 @@ use crate::journal::LogKey;
 use crate::producer_state::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::stored_index::StoredIndex;
-use crate::segment::trust::Written;
+use crate::segment::trust::RecentWrites;
 use crate::time::WallMillis;
 use crate::view::{Active, LogReader, LogView};
 
@@ -102,7 +102,7 @@ pub(crate) struct ActiveSegmentState {
     /// timestamp and the time of loading.
     pub(crate) created: Option<WallMillis>,
     pub(crate) tail: Option<(Offset, u64)>,
-    pub(crate) written: Written,
+    pub(crate) written: RecentWrites,
 }
 
 /// Whether appends are possible.
@@ -149,7 +149,7 @@ impl ActiveSegmentState {
             first_timestamp: None,
             created: None,
             tail: None,
-            written: Written::default(),
+            written: RecentWrites::default(),
         }
     }
 

@@ -66,7 +66,7 @@ mod tests {
 
     /// Written by Kafka 4.4.0's `PartitionMetadataFile`.
     #[test]
-    fn the_text_is_kafkas() {
+    fn the_encoding_matches_kafka() {
         let kafka = "version: 0\ntopic_id: 6vqwWuVFTgiWvyWXgV8mYg";
         let id = decode(kafka.as_bytes()).unwrap();
         assert_eq!(encode(id), kafka);
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_or_foreign_file_is_refused() {
+    fn a_truncated_file_an_unknown_version_or_a_nil_id_is_refused() {
         let kafka = b"version: 0\ntopic_id: 6vqwWuVFTgiWvyWXgV8mYg";
         for cut in 0..kafka.len() {
             assert!(decode(&kafka[..cut]).is_err(), "cut at {cut}");

@@ -6,7 +6,7 @@
 //! checks in the same group see them. After the write, it commits the staged changes. If the write fails, it drops them.
 //!
 //! - The state is derived from the log, so replaying the log from a snapshot gives the same state. A snapshot keeps only the last batch of
-//!   each producer. Earlier batches are read back from the log (*recalled*) when a retry needs them.
+//!   each producer. Earlier batches are read back from the log when a retry needs them.
 //! - A producer's expiry counts from when the broker last saw it, because its record timestamps may be arbitrarily old.
 //!
 //! ```text
@@ -29,8 +29,8 @@ use std::time::Duration;
 pub use entry::{AppendedBatch, ProducerAppend, ProducerEntry};
 pub(crate) use snapshot::ReadSnapshotError;
 pub use snapshot::SnapshotError;
+use table::ProducerTable;
 pub(crate) use table::Received;
-use table::Table;
 pub use transaction::{MarkerAppend, TxnContext, TxnVersion};
 
 use crate::batch::{BatchHeader, BatchView, EndTxnMarker, RecordError, RecordsError};
@@ -148,7 +148,7 @@ const EXPIRY_PAGES_MAX: usize = 64;
 /// The producers of one partition as of the end of its log. A clone shares their entries until they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStates {
-    entries: Table,
+    entries: ProducerTable,
     /// The first offsets of the open transactions.
     open: BTreeSet<(Offset, ProducerId)>,
     end: Offset,
@@ -161,7 +161,7 @@ impl ProducerStates {
     /// Creates an empty state for a log that ends at `end`.
     pub const fn new(end: Offset) -> Self {
         Self {
-            entries: Table::new(),
+            entries: ProducerTable::new(),
             open: BTreeSet::new(),
             end,
             own_from: Offset::ZERO,
@@ -199,9 +199,9 @@ impl ProducerStates {
         let mut states = Self::new(end);
         states.set_received(received);
         snapshot::read(snapshot, size, |id, entry| {
-            let seen = received.moment(entry.last_timestamp);
+            let seen = received.clamp_timestamp(entry.last_timestamp);
             if entry.txn_first_offset.is_some() || now < seen.saturating_add(expiration) {
-                states.put(id, entry);
+                states.set_entry(id, entry);
             }
         })?;
         Ok(states)
@@ -240,10 +240,10 @@ impl ProducerStates {
     }
 
     /// Copies the producers from `earlier` that this state does not have.
-    pub(crate) fn inherit(&mut self, earlier: &Self) {
+    pub(crate) fn add_missing_from(&mut self, earlier: &Self) {
         for (id, entry) in earlier.iter() {
             if self.get(id).is_none() {
-                self.put(id, entry.clone());
+                self.set_entry(id, entry.clone());
             }
         }
     }
@@ -269,7 +269,7 @@ impl ProducerStates {
         append: &ProducerAppend,
         origin: AppendOrigin,
     ) -> Result<Verdict, ProducerError> {
-        let Some(entry) = self.latest(staged, append.id) else {
+        let Some(entry) = self.latest_entry(staged, append.id) else {
             return Ok(Verdict::New);
         };
         let is_client = origin == AppendOrigin::Client;
@@ -286,7 +286,7 @@ impl ProducerStates {
 
     /// Reads a producer's recent batches back from the log, so that retries of them are recognised. This is needed at most once for each
     /// producer, because a snapshot keeps only the last batch. `search` must return the batch headers in an offset range, newest first.
-    pub(crate) fn recall<I: Iterator<Item = BatchHeader>>(
+    pub(crate) fn reload_recent_batches<I: Iterator<Item = BatchHeader>>(
         &mut self,
         staged: &mut StagedProducers,
         id: ProducerId,
@@ -294,15 +294,15 @@ impl ProducerStates {
     ) {
         let latest = staged.entries.get_mut(&id);
         if let Some(entry) = latest.or_else(|| self.entries.get_mut(id))
-            && let Some(end) = entry.forgotten_below()
+            && let Some(end) = entry.missing_batches_end()
         {
             let earlier = search(self.own_from..end);
-            entry.recall(earlier.filter(|header| header.producer_id() == Some(id)));
+            entry.reload_recent_batches(earlier.filter(|header| header.producer_id() == Some(id)));
         }
     }
 
     /// The producer's state, including any staged changes.
-    fn latest<'a>(
+    fn latest_entry<'a>(
         &'a self,
         staged: &'a StagedProducers,
         id: ProducerId,
@@ -313,7 +313,7 @@ impl ProducerStates {
     /// Applies the staged changes after their batches have been written. `end` is the new log end offset.
     pub fn commit(&mut self, staged: StagedProducers, end: Offset) {
         for (id, entry) in staged.entries {
-            self.put(id, entry);
+            self.set_entry(id, entry);
         }
         self.advance_to(end);
     }
@@ -367,7 +367,7 @@ impl ProducerStates {
 
     /// Forgets the batches that were mirrored from another cluster, because a producer of this cluster may get the same producer id. Those
     /// are the batches below `offset` whose producer id is below `id`.
-    pub(crate) fn forget_foreign(&mut self, offset: Offset, id: i64) {
+    pub(crate) fn forget_mirrored_batches(&mut self, offset: Offset, id: i64) {
         self.own_from = offset;
         self.entries.retain_below(id, |entry| {
             entry.batches.retain(|batch| batch.at.base_offset >= offset);
@@ -456,7 +456,7 @@ impl ProducerStates {
         })
     }
 
-    fn put(&mut self, id: ProducerId, entry: ProducerEntry) {
+    fn set_entry(&mut self, id: ProducerId, entry: ProducerEntry) {
         self.update(id, |known| *known = entry);
     }
 }

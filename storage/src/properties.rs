@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reads_what_java_reads() {
+    fn escapes_comments_and_continuation_lines_parse_as_in_java() {
         let text = "# c\n! c\\\n\na=1\n b : 2\nc 3\r\nd=\\\r\n   long \\\n  line\ne\nf\\ g\\=\\:=\\u00e9\\\\\\n";
         let read = read(text).unwrap();
         let expected = [
@@ -147,7 +147,7 @@ mod tests {
         }
 
         #[test]
-        fn noise_never_panics(text in "[a\\\\u0-9 =:#!\n\r\t]{0,60}") {
+        fn parsing_random_text_never_panics(text in "[a\\\\u0-9 =:#!\n\r\t]{0,60}") {
             let _ = read(&text);
         }
     }

@@ -36,7 +36,7 @@ pub(crate) mod trust;
 pub(crate) mod visible;
 
 use file::{PathState, SegmentFile};
-use index_files::{Checked, IndexFiles};
+use index_files::{IndexChecks, IndexFiles};
 use open_files::OpenFiles;
 use stored_index::{Entries, StoredIndex};
 use trust::Trust;
@@ -102,14 +102,14 @@ pub(crate) struct SegmentDir {
     /// The log's generation and end offset when its `.txnindex` files were last brought up to date.
     pub(crate) aborted_saved: Mutex<Option<aborted_files::Saved>>,
     /// The open data directory that holds the log. It is `None` if the log's files are only copied or inspected.
-    owner: Option<Owner>,
+    owner: Option<OwningDirectory>,
     /// The log, once it is open. A segment file with unsynced writes asks it for a flush, so that the file's descriptor can be closed.
     pub(crate) log: OnceLock<Weak<LogShared>>,
 }
 
 /// The open data directory that a log belongs to.
 #[derive(Debug)]
-struct Owner {
+struct OwningDirectory {
     directory: Weak<Directory>,
     clock: Arc<dyn Clock>,
     open_files: Arc<OpenFiles>,
@@ -131,7 +131,7 @@ impl SegmentDir {
 
     /// Creates the `SegmentDir` of the log `key`, which is in the subdirectory `name` of an open data directory.
     pub(crate) fn of(directory: &Arc<Directory>, key: LogKey, name: &str) -> Self {
-        let owner = Owner {
+        let owner = OwningDirectory {
             directory: Arc::downgrade(directory),
             clock: Arc::clone(&directory.clock),
             open_files: Arc::clone(&directory.open_files),
@@ -159,7 +159,7 @@ impl SegmentDir {
 
     /// Has the I/O thread send [`LogEvent::Damaged`]. The event is not sent directly, because the caller may be the log's writer itself.
     fn report_damage(&self) {
-        if let Some(Owner { directory, key, .. }) = &self.owner
+        if let Some(OwningDirectory { directory, key, .. }) = &self.owner
             && let Some(directory) = directory.upgrade()
         {
             let key = *key;
@@ -183,7 +183,7 @@ pub(crate) struct Segment {
     file: Arc<SegmentFile>,
     /// The in-memory index of a sealed segment, which is kept until its index files have been written.
     index: ArcSwapOption<StoredIndex>,
-    checked: Checked,
+    checked: IndexChecks,
     /// Whether the index files with this base offset may now belong to another segment, such as a compacted copy.
     is_disowned: AtomicBool,
     /// The final size of the log file in bytes. It is set when the segment is sealed.
@@ -207,21 +207,21 @@ impl Segment {
         file: Option<Arc<dyn File>>,
     ) -> Self {
         let file = SegmentFile::new(base, Arc::clone(&home), file);
-        Self::in_file(base, home, file)
+        Self::with_file(base, home, file)
     }
 
     /// Creates a segment that shares this segment's file. It represents the part that remains after a truncation.
     pub(crate) fn in_same_file(&self) -> Self {
-        Self::in_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
+        Self::with_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
     }
 
-    fn in_file(base: Offset, home: Arc<SegmentDir>, file: Arc<SegmentFile>) -> Self {
+    fn with_file(base: Offset, home: Arc<SegmentDir>, file: Arc<SegmentFile>) -> Self {
         Self {
             base,
             home,
             file,
             index: ArcSwapOption::empty(),
-            checked: Checked::default(),
+            checked: IndexChecks::default(),
             is_disowned: AtomicBool::new(false),
             size: OnceLock::new(),
             max_timestamp: OnceLock::new(),
@@ -249,7 +249,11 @@ impl Segment {
 
     /// Like [`Segment::sealed`], but also detects a hole, that is, a file with only a placeholder batch for lost records. Reads the file
     /// only if it has the size of such a batch.
-    pub(crate) fn found(base: Offset, home: Arc<SegmentDir>, size: u64) -> io::Result<Self> {
+    pub(crate) fn sealed_or_hole(
+        base: Offset,
+        home: Arc<SegmentDir>,
+        size: u64,
+    ) -> io::Result<Self> {
         let mut segment = Self::sealed(base, home, size);
         if size == HEADER_SIZE as u64 {
             let file = segment
@@ -270,7 +274,7 @@ impl Segment {
     }
 
     /// Marks the segment as possibly damaged, so that its intact batches are salvaged. Only the first call logs and reports that.
-    pub(crate) fn suspect(&self, why: &dyn std::fmt::Display) {
+    pub(crate) fn mark_suspect(&self, why: &dyn std::fmt::Display) {
         if self.home.owner.is_some() && !self.is_suspect.swap(true, Ordering::AcqRel) {
             tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a \
                 check and may be corrupt, so the broker will salvage its intact records; see \
@@ -302,7 +306,7 @@ impl Segment {
     /// Marks the segment as suspect if the error means that its file is damaged or missing.
     pub(crate) fn mark_suspect_if_damaged(&self, error: &scan::ScanError) {
         if error.is_damage() {
-            self.suspect(error);
+            self.mark_suspect(error);
         }
     }
 
@@ -333,19 +337,19 @@ impl Segment {
 
     /// Returns the log file, and opens it if necessary. If the descriptor is closed while idle, the next use reopens it.
     pub(crate) fn file(&self) -> io::Result<&dyn File> {
-        self.file.hold()?;
+        self.file.get_or_open()?;
         Ok(&*self.file)
     }
 
     /// Returns the descriptor of the log file, and whether this call may have created the file. Only the log's writer calls this, on a
     /// segment that is not sealed. It must keep the descriptor until it has called [`Segment::mark_unsynced`].
     pub(crate) fn file_or_create(&self) -> io::Result<(Arc<dyn File>, bool)> {
-        self.file.hold_for_write()
+        self.file.get_or_open_for_write()
     }
 
     /// Returns the file handle for a `FileRange` of `len` bytes. The range's bytes never change while it exists (S5).
     pub(crate) fn file_for_range(&self, len: u64) -> io::Result<Arc<dyn File>> {
-        self.file.for_range(len)
+        self.file.handle_for_range(len)
     }
 
     /// Returns a handle to the log file for later use. The handle normally lets the descriptor be closed. It keeps the descriptor open only
@@ -356,17 +360,17 @@ impl Segment {
 
     /// Whether `error` means that the log file is closed and can never be reopened. If the file is missing although the log still needs it,
     /// this also marks the segment as suspect.
-    pub(crate) fn is_gone(&self, error: &io::Error) -> bool {
+    pub(crate) fn is_file_gone(&self, error: &io::Error) -> bool {
         let is_missing = error.kind() == io::ErrorKind::NotFound;
         if is_missing {
-            self.suspect(error);
+            self.mark_suspect(error);
         }
         is_missing || (error.kind() == io::ErrorKind::WouldBlock && self.opened_file().is_none())
     }
 
     /// The descriptor of the log file, or `None` if the file is closed. A file with unsynced writes is always open.
     pub(crate) fn opened_file(&self) -> Option<Arc<dyn File>> {
-        self.file.if_open()
+        self.file.descriptor_if_open()
     }
 
     /// Prepares for the log file to be renamed or removed, by opening it if a `FileRange` still refers to it. Returns the file, so that the
@@ -418,12 +422,12 @@ impl Segment {
         Ok(self.file()?.stat()?.modified)
     }
 
-    pub(crate) fn is_disowned(&self) -> bool {
+    pub(crate) fn has_disowned_index_files(&self) -> bool {
         self.is_disowned.load(Ordering::Acquire)
     }
 
     /// Searches the index of a sealed segment.
-    pub(crate) fn search<T>(&self, search: impl Fn(&dyn Entries) -> Option<T>) -> Option<T> {
+    pub(crate) fn search_index<T>(&self, search: impl Fn(&dyn Entries) -> Option<T>) -> Option<T> {
         match self.index.load_full() {
             Some(index) => search(&*index),
             None => search(&IndexFiles::of(self)),
@@ -431,12 +435,12 @@ impl Segment {
     }
 
     /// The cached highest timestamp. The outer `None` means that it has not been determined yet.
-    pub(crate) fn known_max_timestamp(&self) -> Option<&Option<MaxTimestamp>> {
+    pub(crate) fn cached_max_timestamp(&self) -> Option<&Option<MaxTimestamp>> {
         self.max_timestamp.get()
     }
 
     /// Caches the highest timestamp, unless a value is already cached. Returns the cached value.
-    pub(crate) fn learn_max_timestamp(&self, found: Option<MaxTimestamp>) -> Option<MaxTimestamp> {
+    pub(crate) fn cache_max_timestamp(&self, found: Option<MaxTimestamp>) -> Option<MaxTimestamp> {
         *self.max_timestamp.get_or_init(|| found)
     }
 }

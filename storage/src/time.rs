@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arithmetic_stops_at_the_ends() {
+    fn time_arithmetic_saturates() {
         let second = Duration::from_secs(1);
         assert_eq!(MonoMillis::MAX.saturating_add(second), MonoMillis::MAX);
         assert_eq!(

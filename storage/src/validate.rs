@@ -26,7 +26,7 @@ use crate::producer_state::ProducerAppend;
 use crate::time::WallMillis;
 
 /// Checksumming and scanning this many bytes costs one unit of work, which is the cost of decompressing one byte of LZ4.
-const READ_PER_WORK: usize = 4;
+const SCANNED_BYTES_PER_WORK_UNIT: usize = 4;
 
 /// How much of a batch is validated (`validate.records`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -218,23 +218,23 @@ pub fn check(
     arrival: Arrival,
     work_left: &mut usize,
 ) -> Result<Check, ValidateError> {
-    let batch = only_batch(records)?;
-    check_frame(batch.header(), policy)?;
-    let Some(left) = work_left.checked_sub(records.len() / READ_PER_WORK) else {
+    let batch = parse_single_batch(records)?;
+    check_base_offset_and_size(batch.header(), policy)?;
+    let Some(left) = work_left.checked_sub(records.len() / SCANNED_BYTES_PER_WORK_UNIT) else {
         return Ok(Check::Longer);
     };
     *work_left = left;
     check_crc(&batch)?;
     let source = check_header(batch.header(), arrival)?;
     let target = policy.compression.unwrap_or(source);
-    if needs_records(batch.header(), policy, source, target) {
+    if must_read_records(batch.header(), policy, source, target) {
         return records::check(&batch, (source, target), policy, arrival.now, work_left);
     }
-    let max_timestamp = check_claimed_times(batch.header(), policy, arrival.now)?;
+    let max_timestamp = check_header_timestamps(batch.header(), policy, arrival.now)?;
     Ok(Check::Passed(Checked { max_timestamp }, None))
 }
 
-fn only_batch(records: &[u8]) -> Result<BatchView<'_>, ValidateError> {
+fn parse_single_batch(records: &[u8]) -> Result<BatchView<'_>, ValidateError> {
     let batch = BatchView::parse(records).map_err(|error| match error {
         BatchError::Truncated { .. } => ValidateError::NoBatch {
             size: records.len(),
@@ -249,7 +249,7 @@ fn only_batch(records: &[u8]) -> Result<BatchView<'_>, ValidateError> {
     }
 }
 
-fn check_frame(header: &BatchHeader, policy: &Policy) -> Result<(), ValidateError> {
+fn check_base_offset_and_size(header: &BatchHeader, policy: &Policy) -> Result<(), ValidateError> {
     if header.base_offset() != Offset::ZERO {
         return Err(ValidateError::BaseOffset {
             offset: header.base_offset().get(),
@@ -314,7 +314,7 @@ fn check_producer(header: &BatchHeader, attributes: Attributes) -> Result<(), Va
 /// Whether validation must read the batch's records. Regardless of `validate.records`, it must do so on a compacted topic and for
 /// recompression. It must also do so under `CreateTime` if the maximum timestamp is below the base timestamp, because some clients leave
 /// the maximum unset.
-fn needs_records(
+fn must_read_records(
     header: &BatchHeader,
     policy: &Policy,
     source: Compression,
@@ -331,7 +331,7 @@ fn needs_records(
 }
 
 /// Checks the header's timestamps, for a batch whose records are not read. Returns the maximum timestamp.
-fn check_claimed_times(
+fn check_header_timestamps(
     header: &BatchHeader,
     policy: &Policy,
     now: WallMillis,

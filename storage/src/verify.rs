@@ -9,13 +9,13 @@ use std::sync::Arc;
 use crate::checkpoint::{CLEANER_FILE, LEADER_EPOCH_FILE};
 use crate::checksums::{self, Checksums};
 use crate::clean_shutdown::CleanStop;
-use crate::fs::{Fs, OpenMode, open_if_there};
+use crate::fs::{Fs, OpenMode, open_if_exists};
 use crate::ids::{LogId, Offset};
 use crate::index::INDEX_BYTES_MAX;
 use crate::journal::{self, JournalError, LogKey, LogState};
 use crate::log::aborted_files::FLAG;
 use crate::log_dir::names;
-use crate::meta_properties::guard::Stored;
+use crate::meta_properties::guard::MetaFiles;
 use crate::producer_state::ProducerStates;
 use crate::recovery::intact::{self, Outline};
 use crate::recovery::{epochs, read_metadata};
@@ -75,7 +75,7 @@ pub enum VerifyError {
     NeedsReplay(PathBuf),
 }
 
-fn unreadable<E: std::error::Error + Send + Sync + 'static>(
+fn read_error<E: std::error::Error + Send + Sync + 'static>(
     path: &Path,
 ) -> impl Fn(E) -> VerifyError {
     move |source| VerifyError::Io {
@@ -93,7 +93,7 @@ pub fn directory(
     path: &Path,
     mut each: impl FnMut(Finding),
 ) -> Result<Summary, VerifyError> {
-    let entries = fs.list(path).map_err(unreadable(path))?;
+    let entries = fs.list(path).map_err(read_error(path))?;
     let has = |name: &str| entries.iter().any(|entry| entry.name == name);
     let is_data = has(journal::FILE_NAME) || has(meta_properties::FILE);
     if !is_data
@@ -124,14 +124,14 @@ pub fn directory(
     };
     let (mut states, is_journal_intact) = read_journal(&**fs, &data)?;
     if is_data || !states.is_empty() {
-        checker.write_ahead_log(&data, &states)?;
+        checker.check_write_ahead_log(&data, &states)?;
     }
     if !is_data {
         let name = path.file_name().and_then(|name| name.to_str());
-        checker.log(path, name.and_then(|name| states.get(name)))?;
+        checker.check_log(path, name.and_then(|name| states.get(name)))?;
         return Ok(checker.summary);
     }
-    let identity = Stored::read(&**fs, path).map_err(unreadable(path))?;
+    let identity = MetaFiles::read(&**fs, path).map_err(read_error(path))?;
     if let Some(name) = identity.damaged_name() {
         let problem = "is damaged or missing; the node restores it at its next start";
         checker.report(path.join(name), None, problem);
@@ -143,12 +143,12 @@ pub fn directory(
             "is damaged or missing; the node rebuilds it from the logs",
         );
     }
-    checker.guarded(&Checksums::new(Arc::clone(fs), path), path, CLEANER_FILE)?;
+    checker.check_file_checksum(&Checksums::new(Arc::clone(fs), path), path, CLEANER_FILE)?;
     for entry in entries
         .iter()
         .filter(|entry| entry.is_dir && names::parse_log_dir_name(&entry.name).is_some())
     {
-        checker.log(&path.join(&entry.name), states.remove(&entry.name).as_ref())?;
+        checker.check_log(&path.join(&entry.name), states.remove(&entry.name).as_ref())?;
     }
     for (name, (_, state)) in states {
         let lost = Some(state.log_start..state.recovery_point).filter(|lost| !lost.is_empty());
@@ -157,16 +157,18 @@ pub fn directory(
     Ok(checker.summary)
 }
 
-type States = BTreeMap<String, (LogKey, LogState)>;
+type JournalStates = BTreeMap<String, (LogKey, LogState)>;
 
 /// Returns the journal entries that can be trusted, keyed by the name of each log's directory, and whether the journal is intact.
-fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(States, bool), VerifyError> {
+fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(JournalStates, bool), VerifyError> {
     let path = data.join(journal::FILE_NAME);
     let file = match fs.open(&path, OpenMode::Read) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((States::new(), false)),
-        file => file.map_err(unreadable(&path))?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok((JournalStates::new(), false));
+        }
+        file => file.map_err(read_error(&path))?,
     };
-    let stop = CleanStop::read(fs, data).map_err(unreadable(data))?;
+    let stop = CleanStop::read(fs, data).map_err(read_error(data))?;
     let journal::Replayed { logs, outdated, .. } = journal::replay(&*file, &path, stop)?;
     let current = logs.into_iter().filter(|(key, _)| {
         outdated
@@ -197,8 +199,12 @@ impl Checker<'_> {
         });
     }
 
-    fn write_ahead_log(&mut self, data: &Path, states: &States) -> Result<(), VerifyError> {
-        let entries = self.fs.list(data).map_err(unreadable(data))?;
+    fn check_write_ahead_log(
+        &mut self,
+        data: &Path,
+        states: &JournalStates,
+    ) -> Result<(), VerifyError> {
+        let entries = self.fs.list(data).map_err(read_error(data))?;
         let leftovers = WriteAheadFiles::among(&**self.fs, data, &entries);
         let comparison = leftovers.compare(&states.values().cloned().collect())?;
         if comparison.needs_replay {
@@ -213,14 +219,18 @@ impl Checker<'_> {
     }
 
     /// Checks a file against its entry in `checksums`, if it has one.
-    fn guarded(
+    fn check_file_checksum(
         &mut self,
         checksums: &Checksums,
         dir: &Path,
         name: &str,
     ) -> Result<(), VerifyError> {
         let path = dir.join(name);
-        if checksums.of(name).map_err(unreadable(dir))?.is_none() {
+        if checksums
+            .expected_crc(name)
+            .map_err(read_error(dir))?
+            .is_none()
+        {
             return Ok(());
         }
         match checksums.read(name, INDEX_BYTES_MAX) {
@@ -233,12 +243,16 @@ impl Checker<'_> {
                 None,
                 "does not match its checksum; the node rebuilds it",
             ),
-            Err(error) => return Err(unreadable(&path)(error)),
+            Err(error) => return Err(read_error(&path)(error)),
         }
         Ok(())
     }
 
-    fn log(&mut self, dir: &Path, known: Option<&(LogKey, LogState)>) -> Result<(), VerifyError> {
+    fn check_log(
+        &mut self,
+        dir: &Path,
+        known: Option<&(LogKey, LogState)>,
+    ) -> Result<(), VerifyError> {
         self.summary.logs += 1;
         let home = Arc::new(SegmentDir::new(Arc::clone(self.fs), dir.to_owned()));
         let found: Option<LogId> = read_metadata(&**self.fs, dir).ok().flatten();
@@ -249,7 +263,7 @@ impl Checker<'_> {
                 "is damaged or missing",
             );
         }
-        let files = segment_files(&home).map_err(unreadable(dir))?;
+        let files = segment_files(&home).map_err(read_error(dir))?;
         let bases: Vec<Offset> = files
             .iter()
             .filter(|(_, kind)| *kind == FileKind::Log)
@@ -259,21 +273,25 @@ impl Checker<'_> {
             .iter()
             .flat_map(|base| crate::compact::swap::INDEX_KINDS.map(|kind| kind.name(*base)));
         for name in indexes.chain([LEADER_EPOCH_FILE, FLAG].map(str::to_owned)) {
-            self.guarded(&home.checksums, dir, &name)?;
+            self.check_file_checksum(&home.checksums, dir, &name)?;
         }
         for (offset, _) in files
             .iter()
             .filter(|(_, kind)| *kind == FileKind::ProducerSnapshot)
         {
-            self.snapshot(&home, *offset)?;
+            self.check_producer_snapshot(&home, *offset)?;
         }
-        self.segments(&home, bases, known.map(|(_, state)| state))
+        self.check_segments(&home, bases, known.map(|(_, state)| state))
     }
 
-    fn snapshot(&mut self, home: &SegmentDir, offset: Offset) -> Result<(), VerifyError> {
+    fn check_producer_snapshot(
+        &mut self,
+        home: &SegmentDir,
+        offset: Offset,
+    ) -> Result<(), VerifyError> {
         let path = home.path(offset, FileKind::ProducerSnapshot);
         let bytes =
-            crate::fs::read_all(&*home.fs, &path, INDEX_BYTES_MAX).map_err(unreadable(&path))?;
+            crate::fs::read_all(&*home.fs, &path, INDEX_BYTES_MAX).map_err(read_error(&path))?;
         if ProducerStates::decode(&bytes, offset, WallMillis::ZERO, std::time::Duration::ZERO)
             .is_err()
         {
@@ -282,13 +300,13 @@ impl Checker<'_> {
         Ok(())
     }
 
-    fn segments(
+    fn check_segments(
         &mut self,
         home: &Arc<SegmentDir>,
         mut bases: Vec<Offset>,
         state: Option<&LogState>,
     ) -> Result<(), VerifyError> {
-        let epochs = epochs::read(home).map_err(unreadable(&home.dir))?;
+        let epochs = epochs::read(home).map_err(read_error(&home.dir))?;
         let log_start = state
             .map(|state| state.log_start)
             .or_else(|| bases.first().copied())
@@ -305,12 +323,12 @@ impl Checker<'_> {
         for (at, base) in bases.iter().copied().enumerate() {
             let path = home.path(base, FileKind::Log);
             let file =
-                open_if_there(&*home.fs, &path, OpenMode::Read).map_err(unreadable(&path))?;
+                open_if_exists(&*home.fs, &path, OpenMode::Read).map_err(read_error(&path))?;
             let size = file
                 .as_ref()
                 .map(|file| file.stat())
                 .transpose()
-                .map_err(unreadable(&path))?
+                .map_err(read_error(&path))?
                 .map_or(0, |stat| stat.len);
             self.summary.bytes += size;
             let outline = Outline {
@@ -320,7 +338,7 @@ impl Checker<'_> {
                 epochs: &epochs,
             };
             let contents = intact::survey(home, outline, file.as_deref().map(|file| (file, size)))
-                .map_err(unreadable(&path))?;
+                .map_err(read_error(&path))?;
             let intact_bytes: u64 = contents
                 .pieces
                 .iter()
@@ -363,7 +381,11 @@ fn segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> {
 
 /// Builds a view of a closed log from its files, treating every segment as sealed. Returns `None` if the files cannot be read, or if the
 /// first segment begins above the log start offset in `state`.
-pub(crate) fn stored_view(fs: &Arc<dyn Fs>, dir: PathBuf, state: &LogState) -> Option<LogView> {
+pub(crate) fn view_of_closed_log(
+    fs: &Arc<dyn Fs>,
+    dir: PathBuf,
+    state: &LogState,
+) -> Option<LogView> {
     let home = Arc::new(SegmentDir::new(Arc::clone(fs), dir));
     let mut segments = Vec::new();
     for (base, _) in segment_files(&home)
@@ -378,7 +400,7 @@ pub(crate) fn stored_view(fs: &Arc<dyn Fs>, dir: PathBuf, state: &LogState) -> O
             .ok()?
             .len;
         segments.push(Arc::new(
-            Segment::found(base, Arc::clone(&home), size).ok()?,
+            Segment::sealed_or_hole(base, Arc::clone(&home), size).ok()?,
         ));
     }
     let epochs = Arc::new(epochs::read(&home).ok()?);

@@ -28,7 +28,7 @@ use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::file::PathState;
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::stored_index::StoredIndex;
-use crate::segment::trust::Written;
+use crate::segment::trust::RecentWrites;
 use crate::segment::visible::VisibleSegment;
 use crate::segment::{MaxTimestamp, Segment};
 use crate::time::WallMillis;
@@ -40,7 +40,7 @@ mod verified;
 pub use damage::Scrubbed;
 pub use excerpt::{Excerpt, SegmentOutline};
 
-use verified::Start;
+use verified::ReadStart;
 
 /// An immutable snapshot of a log.
 #[derive(Clone, Debug)]
@@ -67,7 +67,7 @@ pub(crate) struct Active {
     pub(crate) max_timestamp: Option<MaxTimestamp>,
     /// The base offset and position of the last append, so that a reader at the tail needs no index lookup.
     pub(crate) tail: Option<(Offset, u64)>,
-    pub(crate) written: Written,
+    pub(crate) written: RecentWrites,
 }
 
 /// The bounds of a read.
@@ -271,7 +271,7 @@ impl LogView {
                 index: Arc::new(StoredIndex::snapshot(&index)),
                 max_timestamp: None,
                 tail: None,
-                written: Written::default(),
+                written: RecentWrites::default(),
             },
             transactions: VisibleTransactions::default(),
             generation: 0,
@@ -328,11 +328,11 @@ impl LogView {
         };
         let at = self.segment_at(base);
         let mut end = self.end_of(at);
-        if let Some(segment) = self.visible(at) {
+        if let Some(segment) = self.visible_segment(at) {
             let next = segment
                 .headers(range.position + range.len)
                 .and_then(|mut it| it.next());
-            let next = next.map_err(|source| segment.fault(source))?;
+            let next = next.map_err(|source| segment.read_error(source))?;
             end = next.map_or(end, |(_, header)| header.base_offset());
         }
         Ok(aborted.overlapping(offset, end))
@@ -344,7 +344,7 @@ impl LogView {
     /// A damaged segment.
     pub fn offset_after(&self, range: &FileRange) -> Result<Option<Offset>, ReadError> {
         let at = range.segment.as_ref().map(|it| self.segment_at(it.base()));
-        let Some((at, segment)) = at.and_then(|at| Some((at, self.visible(at)?))) else {
+        let Some((at, segment)) = at.and_then(|at| Some((at, self.visible_segment(at)?))) else {
             return Ok(None);
         };
         let end = range.position + range.len;
@@ -352,7 +352,7 @@ impl LogView {
             return Ok(Some(self.end_of(at)));
         }
         let after = segment.end_before(end);
-        after.map(Some).map_err(|source| segment.fault(source))
+        after.map(Some).map_err(|source| segment.read_error(source))
     }
 
     /// Calls `visit` for each batch header in `range`, until `visit` returns false. `range` must come from this view.
@@ -367,12 +367,12 @@ impl LogView {
         let segment = range
             .segment
             .as_ref()
-            .and_then(|it| self.visible(self.segment_at(it.base())));
+            .and_then(|it| self.visible_segment(self.segment_at(it.base())));
         if let Some((segment, file)) = segment.zip(range.file()) {
             let mut scan = HeaderScan::new(file, range.position, range.position + range.len);
             while scan
                 .next()
-                .map_err(|source| segment.fault(source))?
+                .map_err(|source| segment.read_error(source))?
                 .is_some_and(|(_, header)| visit(&header))
             {}
         }
@@ -422,7 +422,7 @@ impl LogView {
 
     /// Bytes from the batch that holds `offset` to the end of its segment; `None` if there is no such batch.
     pub fn bytes_since(&self, offset: Offset) -> Option<u64> {
-        let segment = self.visible(self.segment_at(offset))?;
+        let segment = self.visible_segment(self.segment_at(offset))?;
         let (position, _) = segment.first_batch_reaching(offset).ok()??;
         Some(segment.size - position)
     }
@@ -431,7 +431,7 @@ impl LogView {
         self.segments.last()
     }
 
-    pub(crate) fn visible(&self, at: usize) -> Option<VisibleSegment<'_>> {
+    pub(crate) fn visible_segment(&self, at: usize) -> Option<VisibleSegment<'_>> {
         let segment = self.segments.get(at)?;
         let is_last = at + 1 == self.segments.len();
         let index = is_last.then_some(&*self.active.index);
@@ -496,7 +496,7 @@ impl LogView {
     /// # Errors
     /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or a damaged segment, which is also marked as suspect.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
-        self.find(offset, limits, true)
+        self.find_range(offset, limits, true)
     }
 
     /// Like [`LogView::read`], but reads only batch headers and verifies nothing. If [`FileRange::is_checked`] is false for the result, the
@@ -505,10 +505,10 @@ impl LogView {
     /// # Errors
     /// As [`LogView::read`].
     pub fn locate(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
-        self.find(offset, limits, false)
+        self.find_range(offset, limits, false)
     }
 
-    fn find(
+    fn find_range(
         &self,
         offset: Offset,
         limits: ReadLimits,
@@ -524,34 +524,38 @@ impl LogView {
         }
         let upper_bound = limits.upper_bound.min(self.log_end);
         let at = self.segment_at(offset);
-        let Some(segment) = self.visible(at).filter(|_| offset < upper_bound) else {
+        let Some(segment) = self.visible_segment(at).filter(|_| offset < upper_bound) else {
             return Ok(FileRange::empty());
         };
-        self.refuse_hole(at)?;
-        let found = self.start_in(segment, offset).and_then(|start| {
+        self.fail_if_hole(at)?;
+        let found = self.find_start(segment, offset).and_then(|start| {
             let here = (upper_bound < self.end_of(at)).then_some(upper_bound);
             let mut range = range_from(segment, start.position, here, limits)?;
             range.is_at_tail = start.is_at_tail;
-            range.is_checked = self.check(
-                self.expected(at, segment),
+            range.is_checked = self.check_range(
+                self.expected_contents(at, segment),
                 (offset, start),
                 &range,
                 verifies,
             )?;
             Ok(range)
         });
-        let mut range = found.map_err(|source| segment.fault(source))?;
-        let next = self.visible(at + 1);
+        let mut range = found.map_err(|source| segment.read_error(source))?;
+        let next = self.visible_segment(at + 1);
         range.has_more |= next.is_some_and(|next| next.base() < upper_bound);
         Ok(range)
     }
 
-    fn start_in(&self, segment: VisibleSegment<'_>, offset: Offset) -> Result<Start, ScanError> {
+    fn find_start(
+        &self,
+        segment: VisibleSegment<'_>,
+        offset: Offset,
+    ) -> Result<ReadStart, ScanError> {
         if let Some((base, position)) = self.active.tail
             && base == offset
             && segment.index.is_some()
         {
-            return Ok(Start {
+            return Ok(ReadStart {
                 position,
                 base,
                 is_at_tail: true,
@@ -562,7 +566,7 @@ impl LogView {
         let (position, header) = found.ok_or(ScanError::Corrupt {
             position: segment.size,
         })?;
-        Ok(Start {
+        Ok(ReadStart {
             position,
             base: header.base_offset(),
             is_at_tail: false,
@@ -570,7 +574,11 @@ impl LogView {
     }
 
     /// The values against which the batches of segment number `at` are verified.
-    pub(crate) fn expected<'a>(&'a self, at: usize, segment: VisibleSegment<'a>) -> Expected<'a> {
+    pub(crate) fn expected_contents<'a>(
+        &'a self,
+        at: usize,
+        segment: VisibleSegment<'a>,
+    ) -> Expected<'a> {
         Expected {
             segment,
             end: self.end_of(at),
@@ -590,7 +598,7 @@ impl LogView {
         work_max: usize,
     ) -> Result<Option<TimestampHit>, ReadError> {
         for at in self.segment_at(self.log_start)..self.segments.len() {
-            self.refuse_hole(at)?;
+            self.fail_if_hole(at)?;
             let Some(max) = self
                 .max_timestamp_of(at)?
                 .filter(|max| max.timestamp >= timestamp)
@@ -598,7 +606,7 @@ impl LogView {
                 continue;
             };
             // The segment may have no matching record despite its maximum timestamp. The search then continues in the next segment.
-            let hit = self.search_segment(at, timestamp.min(max.timestamp), work_max)?;
+            let hit = self.find_timestamp_in_segment(at, timestamp.min(max.timestamp), work_max)?;
             if hit.is_some() {
                 return Ok(hit);
             }
@@ -614,12 +622,12 @@ impl LogView {
     /// A damaged segment.
     pub fn timestamp_near(&self, offset: Offset) -> Result<Option<WallMillis>, ReadError> {
         let mut offset = offset.max(self.log_start);
-        for segment in (self.segment_at(offset)..).map_while(|at| self.visible(at)) {
-            let fault = |source| segment.fault(source);
+        for segment in (self.segment_at(offset)..).map_while(|at| self.visible_segment(at)) {
+            let fault = |source| segment.read_error(source);
             while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
                 // Skip the empty batches that compaction leaves.
                 if header.record_count() > 0 {
-                    return Ok(interpolate(&header, offset));
+                    return Ok(interpolate_timestamp(&header, offset));
                 }
                 offset = header.next_offset();
             }
@@ -638,8 +646,8 @@ impl LogView {
     ) -> Result<Option<Offset>, ReadError> {
         let mut offset = range.start.max(self.log_start);
         let mut batches_left = 1000;
-        for segment in (self.segment_at(offset)..).map_while(|at| self.visible(at)) {
-            let fault = |source| segment.fault(source);
+        for segment in (self.segment_at(offset)..).map_while(|at| self.visible_segment(at)) {
+            let fault = |source| segment.read_error(source);
             while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
                 offset = offset.max(header.base_offset());
                 if offset >= range.end {
@@ -674,7 +682,7 @@ impl LogView {
         // Go from the newest segment to the oldest. Only the oldest may need a scan, and in this order it is scanned only if it can hold
         // the result.
         for at in (self.segment_at(self.log_start)..self.segments.len()).rev() {
-            self.refuse_hole(at)?;
+            self.fail_if_hole(at)?;
             let beats_best = |timestamp| best.is_none_or(|(_, best)| best <= timestamp);
             let stored = self.max_timestamp_of(at)?;
             if stored.is_some_and(|max| beats_best(max.timestamp))
@@ -684,7 +692,9 @@ impl LogView {
                 best = Some((at, max));
             }
         }
-        best.map_or(Ok(None), |(at, max)| self.search_segment(at, max, work_max))
+        best.map_or(Ok(None), |(at, max)| {
+            self.find_timestamp_in_segment(at, max, work_max)
+        })
     }
 
     /// The highest timestamp in segment number `at`, ignoring records below the log start offset. Scans the whole segment only if the
@@ -694,16 +704,20 @@ impl LogView {
         at: usize,
         work_max: usize,
     ) -> Result<Option<WallMillis>, ReadError> {
-        let Some((segment, max)) = self.visible(at).zip(self.max_timestamp_of(at)?) else {
+        let Some((segment, max)) = self.visible_segment(at).zip(self.max_timestamp_of(at)?) else {
             return Ok(None);
         };
         let is_whole = segment.base() >= self.log_start;
-        if is_whole || self.search_segment(at, max.timestamp, work_max)?.is_some() {
+        if is_whole
+            || self
+                .find_timestamp_in_segment(at, max.timestamp, work_max)?
+                .is_some()
+        {
             return Ok(Some(max.timestamp));
         }
-        let fault = |source| segment.fault(source);
+        let fault = |source| segment.read_error(source);
         let mut reader = CheckedReader::new(
-            self.expected(at, segment),
+            self.expected_contents(at, segment),
             segment.file().map_err(fault)?,
             segment.anchor(self.log_start),
             16 << 10,
@@ -718,7 +732,7 @@ impl LogView {
                 highest = highest.max(Some(header.max_timestamp()));
                 continue;
             }
-            self.search_batch(&batch, work_max, |timestamp| {
+            self.find_timestamp_in_batch(&batch, work_max, |timestamp| {
                 highest = highest.max(Some(timestamp));
                 false
             })?;
@@ -727,28 +741,28 @@ impl LogView {
     }
 
     pub(crate) fn max_timestamp_of(&self, at: usize) -> Result<Option<MaxTimestamp>, ReadError> {
-        match self.visible(at) {
+        match self.visible_segment(at) {
             None => Ok(None),
             Some(segment) if segment.index.is_some() => Ok(self.active.max_timestamp),
             Some(segment) => segment
                 .sealed_max_timestamp()
-                .map_err(|source| segment.fault(source)),
+                .map_err(|source| segment.read_error(source)),
         }
     }
 
-    fn search_segment(
+    fn find_timestamp_in_segment(
         &self,
         at: usize,
         timestamp: WallMillis,
         work_max: usize,
     ) -> Result<Option<TimestampHit>, ReadError> {
-        let Some(segment) = self.visible(at).filter(|segment| segment.size > 0) else {
+        let Some(segment) = self.visible_segment(at).filter(|segment| segment.size > 0) else {
             return Ok(None);
         };
-        let fault = |source| segment.fault(source);
+        let fault = |source| segment.read_error(source);
         let file = segment.file().map_err(fault)?;
         let mut reader = CheckedReader::new(
-            self.expected(at, segment),
+            self.expected_contents(at, segment),
             file,
             segment.anchor_before(timestamp),
             16 << 10,
@@ -756,7 +770,8 @@ impl LogView {
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = batch.header();
             if header.max_timestamp() >= timestamp && header.last_offset() >= self.log_start {
-                let hit = self.search_batch(&batch, work_max, |found| found >= timestamp)?;
+                let hit =
+                    self.find_timestamp_in_batch(&batch, work_max, |found| found >= timestamp)?;
                 if hit.is_some() {
                     reader.finish().map_err(fault)?;
                     return Ok(hit);
@@ -767,7 +782,7 @@ impl LogView {
     }
 
     /// Finds the first record in the batch for whose timestamp `is_wanted` returns true. Ignores records below the log start offset.
-    fn search_batch(
+    fn find_timestamp_in_batch(
         &self,
         batch: &BatchView<'_>,
         work_max: usize,
@@ -797,7 +812,7 @@ impl LogView {
             });
             ControlFlow::Break(())
         };
-        let affordable = work_max.checked_div(codec.work_to_read());
+        let affordable = work_max.checked_div(codec.decompression_cost());
         let limits = WalkLimits {
             section_size_max: affordable.unwrap_or(usize::MAX),
             ..WalkLimits::NONE
@@ -810,7 +825,7 @@ impl LogView {
     }
 }
 
-fn interpolate(header: &BatchHeader, offset: Offset) -> Option<WallMillis> {
+fn interpolate_timestamp(header: &BatchHeader, offset: Offset) -> Option<WallMillis> {
     let (first, last) = (header.base_timestamp(), header.max_timestamp());
     let is_first_known = header.attributes().timestamp_type() == TimestampType::CreateTime
         && header.delete_horizon().is_none()
@@ -844,7 +859,7 @@ fn range_from(
     let len = if end - start <= limits.bytes_max {
         end - start
     } else {
-        whole_batches(visible, start, end, limits)?
+        size_of_fitting_batches(visible, start, end, limits)?
     };
     let file = (len > 0).then(|| visible.segment.file_for_range(len));
     let file = file.transpose().map_err(|source| ScanError::Io {
@@ -863,7 +878,7 @@ fn range_from(
 }
 
 /// The total size of the whole batches from `start` on that fit `bytes_max`. With `is_one_batch_due`, the first batch is always included.
-fn whole_batches(
+fn size_of_fitting_batches(
     visible: VisibleSegment<'_>,
     start: u64,
     end: u64,

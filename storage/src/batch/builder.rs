@@ -283,7 +283,7 @@ impl BatchBuilder {
             self.codec
         };
         self.header.attributes = self.header.attributes.with_compression(codec);
-        assemble(self.header, &self.body, codec, &self.levels)
+        assemble_batch(self.header, &self.body, codec, &self.levels)
     }
 
     /// Encodes the batch as a leader stores it in a topic with `LogAppendTime`, so that `append_time` applies to all records.
@@ -300,7 +300,7 @@ impl BatchBuilder {
 }
 
 /// Builds a batch from `header` and the uncompressed records in `body`. Sets the header's size, codec and CRC.
-pub(super) fn assemble(
+pub(super) fn assemble_batch(
     header: BatchHeader,
     body: &[u8],
     codec: Compression,
@@ -308,12 +308,12 @@ pub(super) fn assemble(
 ) -> Result<Vec<u8>, BuildError> {
     let mut out = vec![0; HEADER_SIZE];
     codec.compress(body, levels, &mut out)?;
-    seal(header, out, codec)
+    finish_batch(header, out, codec)
 }
 
 /// Completes a batch by writing `header` into `out`, which must hold room for a header followed by the records, already compressed with
 /// `codec`.
-pub(crate) fn seal(
+pub(crate) fn finish_batch(
     mut header: BatchHeader,
     mut out: Vec<u8>,
     codec: Compression,

@@ -126,7 +126,7 @@ impl Compression {
     }
 
     /// The CPU cost of decompression per output byte, relative to LZ4. Uncompressed data costs almost nothing.
-    pub(crate) const fn work_to_read(self) -> usize {
+    pub(crate) const fn decompression_cost(self) -> usize {
         match self {
             Self::None => 0,
             Self::Lz4 | Self::Snappy => 1,
@@ -135,8 +135,8 @@ impl Compression {
         }
     }
 
-    /// The CPU cost of compression per input byte, in the same unit as `work_to_read`.
-    pub(crate) const fn work_to_write(self) -> usize {
+    /// The CPU cost of compression per input byte, in the same unit as `decompression_cost`.
+    pub(crate) const fn compression_cost(self) -> usize {
         match self {
             Self::None => 1,
             Self::Lz4 | Self::Snappy => 4,
@@ -234,11 +234,11 @@ impl Compressor {
     }
 
     /// The current size of the output buffer. It does not include data that the codec is still buffering.
-    pub(crate) fn written(&self) -> usize {
+    pub(crate) fn output_size(&self) -> usize {
         match self {
             Self::Plain(out) => out.len(),
             Self::Gzip(encoder) => encoder.get_ref().len(),
-            Self::Snappy(writer) => writer.written(),
+            Self::Snappy(writer) => writer.output_size(),
             Self::Lz4(encoder) => encoder.get_ref().len(),
             Self::Zstd(encoder) => encoder.get_ref().len(),
         }
@@ -284,7 +284,7 @@ mod tests {
         Compression::Zstd,
     ];
 
-    fn packed(codec: Compression, body: &[u8]) -> Vec<u8> {
+    fn compress_with(codec: Compression, body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         codec
             .compress(body, &CompressionLevels::default(), &mut out)
@@ -293,10 +293,10 @@ mod tests {
     }
 
     #[test]
-    fn every_codec_stops_at_the_limit() {
+    fn decompression_beyond_the_size_limit_fails_for_every_codec() {
         let body = vec![b'x'; 200_000];
         for codec in Compression::ALL {
-            let packed = packed(codec, &body);
+            let packed = compress_with(codec, &body);
             assert_eq!(
                 codec.decompress(&packed, body.len()).unwrap(),
                 body,
@@ -319,10 +319,10 @@ mod tests {
     }
 
     #[test]
-    fn concatenated_frames_are_one_section() {
+    fn concatenated_frames_decompress_as_one_stream() {
         for codec in CODECS {
-            let mut both = packed(codec, b"first");
-            both.extend(packed(codec, b" second"));
+            let mut both = compress_with(codec, b"first");
+            both.extend(compress_with(codec, b" second"));
             assert_eq!(
                 &*codec.decompress(&both, 100).unwrap(),
                 b"first second",
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_accepted() {
+    fn every_codec_round_trips_at_several_levels() {
         let body = b"the same words, the same words, the same words".repeat(20);
         for level in [-1, 1, 9, 22] {
             let levels = CompressionLevels {
@@ -351,7 +351,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_codec_returns_what_it_was_given(
+        fn every_codec_round_trips(
             size in 0..100_000_usize,
             seed in any::<u64>(),
         ) {
@@ -360,13 +360,13 @@ mod tests {
             let states = std::iter::successors(Some(seed), next).take(size);
             let body: Vec<u8> = states.map(|it| it.to_be_bytes()[0] >> 6).collect();
             for codec in Compression::ALL {
-                let packed = packed(codec, &body);
+                let packed = compress_with(codec, &body);
                 prop_assert_eq!(&*codec.decompress(&packed, body.len()).unwrap(), &body[..]);
             }
         }
 
         #[test]
-        fn noise_never_panics(body in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn decompressing_random_bytes_never_panics(body in proptest::collection::vec(any::<u8>(), 0..300)) {
             for codec in CODECS {
                 let _ = codec.decompress(&body, 1 << 20);
             }
@@ -374,14 +374,14 @@ mod tests {
 
         /// Random bytes rarely pass a codec's magic number check, so this test damages a valid stream instead.
         #[test]
-        fn damage_never_panics(
+        fn decompressing_a_damaged_stream_never_panics(
             body in proptest::collection::vec(0..3_u8, 1..3000),
             at in any::<prop::sample::Index>(),
             byte in any::<u8>(),
             cut in any::<prop::sample::Index>(),
         ) {
             for codec in CODECS {
-                let mut packed = packed(codec, &body);
+                let mut packed = compress_with(codec, &body);
                 let at = at.index(packed.len());
                 packed[at] = byte;
                 let _ = codec.decompress(&packed, 1 << 20);

@@ -10,12 +10,12 @@ use super::view::{BatchView, crc_of};
 use crate::ids::{LeaderEpoch, Offset};
 
 /// The most offsets that one batch, or one segment, can cover.
-pub(crate) const SPAN_MAX: u64 = i32::MAX as u64;
+pub(crate) const OFFSET_SPAN_MAX: u64 = i32::MAX as u64;
 
 /// Encodes a filler, which is a valid batch that covers `offsets` but has no records. The range must not be empty or longer than
-/// [`SPAN_MAX`].
+/// [`OFFSET_SPAN_MAX`].
 pub(crate) fn filler(offsets: &Range<Offset>, epoch: Option<LeaderEpoch>) -> [u8; HEADER_SIZE] {
-    encode(offsets, epoch, |crc| crc)
+    encode_empty_batch(offsets, epoch, |crc| crc)
 }
 
 /// If `batch` is a filler (a batch without records) and the offset `end` splits its range, returns a filler for the part from `end` on.
@@ -34,16 +34,16 @@ pub(crate) fn placeholder(
     offsets: &Range<Offset>,
     epoch: Option<LeaderEpoch>,
 ) -> [u8; HEADER_SIZE] {
-    encode(offsets, epoch, |crc| !crc)
+    encode_empty_batch(offsets, epoch, |crc| !crc)
 }
 
-fn encode(
+fn encode_empty_batch(
     offsets: &Range<Offset>,
     epoch: Option<LeaderEpoch>,
     stored: fn(u32) -> u32,
 ) -> [u8; HEADER_SIZE] {
     let count = offsets.end.since(offsets.start).unwrap_or(0);
-    if !(1..=SPAN_MAX).contains(&count) {
+    if !(1..=OFFSET_SPAN_MAX).contains(&count) {
         // S2: no batch can cover this range, so return invalid bytes. Appends reject them, and reads report them as damage.
         return [0; HEADER_SIZE];
     }
@@ -85,8 +85,8 @@ mod tests {
         for (count, is_valid) in [
             (0, false),
             (1, true),
-            (SPAN_MAX, true),
-            (SPAN_MAX + 1, false),
+            (OFFSET_SPAN_MAX, true),
+            (OFFSET_SPAN_MAX + 1, false),
         ] {
             let bytes = filler(&(Offset::ZERO..Offset::ZERO.saturating_add(count)), None);
             assert_eq!(BatchView::parse(&bytes).is_ok(), is_valid, "{count}");

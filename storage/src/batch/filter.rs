@@ -4,7 +4,7 @@
 //! copied byte for byte, unless the batch gets a delete horizon. The horizon replaces the base timestamp, so the timestamp delta of each
 //! record must then be rewritten.
 
-use super::builder::{BuildError, assemble};
+use super::builder::{BuildError, assemble_batch};
 use super::compression::{Compression, CompressionLevels};
 use super::header::{BatchHeader, TimestampType};
 use super::record::RawRecord;
@@ -15,7 +15,7 @@ use crate::time::WallMillis;
 ///
 /// # Errors
 /// [`BuildError`]: the codec failed, or the batch has become too large.
-pub(crate) fn retained(
+pub(crate) fn rebuild_with_records(
     header: &BatchHeader,
     kept: &[RawRecord<'_>],
     horizon: Option<WallMillis>,
@@ -42,20 +42,20 @@ pub(crate) fn retained(
     }
     // The default is never used, because an unknown codec would already have caused an error when the records were read.
     let codec = header.attributes.compression().unwrap_or_default();
-    assemble(out, &body, codec, &CompressionLevels::default())
+    assemble_batch(out, &body, codec, &CompressionLevels::default())
 }
 
 /// Rebuilds a batch without any records. The header keeps its offsets, sequences, producer and delete horizon.
 ///
 /// # Errors
 /// Never fails in practice, because the result is only a header.
-pub(crate) fn emptied(header: &BatchHeader) -> Result<Vec<u8>, BuildError> {
+pub(crate) fn rebuild_without_records(header: &BatchHeader) -> Result<Vec<u8>, BuildError> {
     let mut out = *header;
     out.record_count = 0;
     if header.delete_horizon().is_none() {
         out.base_timestamp = header.max_timestamp;
     }
-    assemble(out, &[], Compression::None, &CompressionLevels::default())
+    assemble_batch(out, &[], Compression::None, &CompressionLevels::default())
 }
 
 /// Writes a record with its timestamp delta relative to `base`. Returns `None` if the record has become too large.

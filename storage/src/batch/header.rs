@@ -60,7 +60,7 @@ impl Attributes {
 
     /// Whether the producer or the leader set the timestamps.
     pub const fn timestamp_type(self) -> TimestampType {
-        if self.has(Self::LOG_APPEND_TIME) {
+        if self.has_bit(Self::LOG_APPEND_TIME) {
             TimestampType::LogAppendTime
         } else {
             TimestampType::CreateTime
@@ -69,17 +69,17 @@ impl Attributes {
 
     /// Whether the batch belongs to a transaction.
     pub const fn is_transactional(self) -> bool {
-        self.has(Self::TRANSACTIONAL)
+        self.has_bit(Self::TRANSACTIONAL)
     }
 
     /// Whether the batch holds control records, such as transaction markers, instead of data.
     pub const fn is_control(self) -> bool {
-        self.has(Self::CONTROL)
+        self.has_bit(Self::CONTROL)
     }
 
     /// Whether the base timestamp field holds a delete horizon.
     pub const fn has_delete_horizon(self) -> bool {
-        self.has(Self::DELETE_HORIZON)
+        self.has_bit(Self::DELETE_HORIZON)
     }
 
     /// The same bits with another codec.
@@ -91,7 +91,7 @@ impl Attributes {
     /// The same bits with another timestamp type.
     #[must_use]
     pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
-        self.set(
+        self.with_bit(
             Self::LOG_APPEND_TIME,
             matches!(kind, TimestampType::LogAppendTime),
         )
@@ -100,26 +100,26 @@ impl Attributes {
     /// Returns a copy with the transactional bit set or cleared.
     #[must_use]
     pub const fn with_transactional(self, on: bool) -> Self {
-        self.set(Self::TRANSACTIONAL, on)
+        self.with_bit(Self::TRANSACTIONAL, on)
     }
 
     /// Returns a copy with the delete horizon bit set or cleared.
     #[must_use]
     pub(super) const fn with_delete_horizon(self, on: bool) -> Self {
-        self.set(Self::DELETE_HORIZON, on)
+        self.with_bit(Self::DELETE_HORIZON, on)
     }
 
     /// Returns a copy with the control bit set or cleared.
     #[must_use]
     pub const fn with_control(self, on: bool) -> Self {
-        self.set(Self::CONTROL, on)
+        self.with_bit(Self::CONTROL, on)
     }
 
-    const fn has(self, bit: i16) -> bool {
+    const fn has_bit(self, bit: i16) -> bool {
         self.0 & bit != 0
     }
 
-    const fn set(self, bit: i16, on: bool) -> Self {
+    const fn with_bit(self, bit: i16, on: bool) -> Self {
         Self(if on { self.0 | bit } else { self.0 & !bit })
     }
 }
@@ -147,17 +147,17 @@ impl BatchHeader {
     /// # Errors
     /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch is invalid, whichever bytes follow.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
-        let size = Self::check_frame(bytes)?;
+        let size = Self::check_length_and_magic(bytes)?;
         let truncated = BatchError::Truncated {
             have: bytes.len(),
             need: HEADER_SIZE,
         };
-        let header = Self::read(Cursor::new(bytes), size).ok_or(truncated)?;
+        let header = Self::read_fields(Cursor::new(bytes), size).ok_or(truncated)?;
         header.map_err(|offset| BatchError::NegativeBaseOffset { offset })
     }
 
     /// Checks the length and the magic, which needs only the first 17 bytes. Returns the size of the whole batch.
-    fn check_frame(bytes: &[u8]) -> Result<usize, BatchError> {
+    fn check_length_and_magic(bytes: &[u8]) -> Result<usize, BatchError> {
         let truncated = BatchError::Truncated {
             have: bytes.len(),
             need: MAGIC_END,
@@ -183,7 +183,7 @@ impl BatchHeader {
     }
 
     /// Returns `None` if the header is incomplete, and `Err` with the base offset if that offset is negative.
-    fn read(mut c: Cursor<'_>, size: usize) -> Option<Result<Self, i64>> {
+    fn read_fields(mut c: Cursor<'_>, size: usize) -> Option<Result<Self, i64>> {
         let base_offset = c.i64()?;
         let _length = c.i32()?;
         let partition_leader_epoch = c.i32()?;

@@ -14,13 +14,13 @@ use crate::cursor::Cursor;
 
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
 /// The maximum distance of a back-reference.
-const WINDOW: usize = 64 << 10;
+const WINDOW_SIZE: usize = 64 << 10;
 /// The top bit of a block's size field marks an uncompressed block. The other 31 bits hold the size.
-const STORED: u32 = 1 << 31;
+const UNCOMPRESSED_BIT: u32 = 1 << 31;
 
 const VERSION_MASK: u8 = 0b1100_0000;
 const VERSION: u8 = 0b0100_0000;
-const INDEPENDENT: u8 = 0b0010_0000;
+const INDEPENDENT_BLOCKS: u8 = 0b0010_0000;
 const BLOCK_CHECKSUMS: u8 = 0b0001_0000;
 const CONTENT_SIZE: u8 = 0b0000_1000;
 const CONTENT_CHECKSUM: u8 = 0b0000_0100;
@@ -29,7 +29,7 @@ const DICTIONARY: u8 = 0b0000_0001;
 
 /// Decompresses the LZ4 frames of one records section.
 #[derive(Debug)]
-pub(super) struct Frames<'a> {
+pub(super) struct FrameDecoder<'a> {
     input: Cursor<'a>,
     is_strict: bool,
     frame: Option<Frame>,
@@ -51,7 +51,7 @@ struct Frame {
     window: Vec<u8>,
 }
 
-impl<'a> Frames<'a> {
+impl<'a> FrameDecoder<'a> {
     pub(super) fn new(body: &'a [u8], is_strict: bool) -> Self {
         Self {
             input: Cursor::new(body),
@@ -71,25 +71,25 @@ impl<'a> Frames<'a> {
                 return Ok(None);
             }
             if self.is_strict && self.frame_count > 0 {
-                return Err(invalid("bytes follow the frame"));
+                return Err(invalid_data("bytes follow the frame"));
             }
-            self.frame = Some(Frame::begin(&mut self.input, self.is_strict)?);
+            self.frame = Some(Frame::read_header(&mut self.input, self.is_strict)?);
             self.frame_count += 1;
             return Ok(Some(0));
         };
         let size = u32::from_le_bytes(self.input.array().ok_or_else(unexpected_eof)?);
         if size == 0 {
-            frame.end(&mut self.input)?;
+            frame.verify_end(&mut self.input)?;
             self.frame = None;
             return Ok(Some(0));
         }
-        let length = usize::try_from(size & !STORED).map_err(io::Error::other)?;
+        let length = usize::try_from(size & !UNCOMPRESSED_BIT).map_err(io::Error::other)?;
         if length > frame.block_size_max {
-            return Err(invalid("a block is larger than its frame allows"));
+            return Err(invalid_data("a block is larger than its frame allows"));
         }
         let data = self.input.bytes(length).ok_or_else(unexpected_eof)?;
-        if frame.has(BLOCK_CHECKSUMS) {
-            check(XxHash32::oneshot(0, data), &mut self.input)?;
+        if frame.has_flag(BLOCK_CHECKSUMS) {
+            verify_checksum(XxHash32::oneshot(0, data), &mut self.input)?;
         }
         let direct = out.get_mut(..frame.block_size_max);
         let is_direct = direct.is_some();
@@ -97,7 +97,7 @@ impl<'a> Frames<'a> {
             self.block.resize(frame.block_size_max, 0);
             &mut self.block
         });
-        let written = if size & STORED != 0 {
+        let written = if size & UNCOMPRESSED_BIT != 0 {
             let room = room.get_mut(..length).unwrap_or_default();
             room.copy_from_slice(data);
             length
@@ -116,7 +116,7 @@ impl<'a> Frames<'a> {
     }
 }
 
-impl io::Read for Frames<'_> {
+impl io::Read for FrameDecoder<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         loop {
             let left = self.block.get(self.read..).unwrap_or_default();
@@ -139,28 +139,28 @@ impl io::Read for Frames<'_> {
 }
 
 impl Frame {
-    fn begin(input: &mut Cursor<'_>, is_strict: bool) -> io::Result<Self> {
+    fn read_header(input: &mut Cursor<'_>, is_strict: bool) -> io::Result<Self> {
         if input.array().ok_or_else(unexpected_eof)? != MAGIC {
-            return Err(invalid("no frame begins here"));
+            return Err(invalid_data("no frame begins here"));
         }
         let descriptor = input.rest();
         let [flags, block] = input.array().ok_or_else(unexpected_eof)?;
         if flags & (VERSION_MASK | RESERVED) != VERSION || block & 0b1000_1111 != 0 {
-            return Err(invalid("the frame has an unknown version"));
+            return Err(invalid_data("the frame has an unknown version"));
         }
         if flags & DICTIONARY != 0 {
-            return Err(invalid(
+            return Err(invalid_data(
                 "the frame needs a dictionary, which is not supported",
             ));
         }
-        if is_strict && flags & INDEPENDENT == 0 {
-            return Err(invalid(
+        if is_strict && flags & INDEPENDENT_BLOCKS == 0 {
+            return Err(invalid_data(
                 "the frame has blocks that refer to each other, which Kafka's clients do not read",
             ));
         }
         let block_size_max = match block >> 4 {
             id @ 4..=7 => 1 << (2 * id + 8),
-            _ => return Err(invalid("the frame has an unknown block size")),
+            _ => return Err(invalid_data("the frame has an unknown block size")),
         };
         let content_size = if flags & CONTENT_SIZE == 0 {
             None
@@ -173,7 +173,7 @@ impl Frame {
         let hash = XxHash32::oneshot(0, descriptor.get(..length).unwrap_or_default());
         let [_, expected, ..] = hash.to_le_bytes();
         if input.array().ok_or_else(unexpected_eof)? != [expected] {
-            return Err(invalid("the checksum of a frame's header is wrong"));
+            return Err(invalid_data("the checksum of a frame's header is wrong"));
         }
         Ok(Self {
             flags,
@@ -185,42 +185,42 @@ impl Frame {
         })
     }
 
-    const fn has(&self, flag: u8) -> bool {
+    const fn has_flag(&self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 
     /// Adds a decompressed block to the frame's size, content checksum and back-reference window.
     fn record_block(&mut self, block: &[u8]) {
         self.size += block.len() as u64;
-        if self.has(CONTENT_CHECKSUM) {
+        if self.has_flag(CONTENT_CHECKSUM) {
             std::hash::Hasher::write(&mut self.hasher, block);
         }
-        if !self.has(INDEPENDENT) {
+        if !self.has_flag(INDEPENDENT_BLOCKS) {
             self.window.extend_from_slice(block);
-            let old = self.window.len().saturating_sub(WINDOW);
+            let old = self.window.len().saturating_sub(WINDOW_SIZE);
             self.window.drain(..old);
         }
     }
 
-    fn end(&self, input: &mut Cursor<'_>) -> io::Result<()> {
+    fn verify_end(&self, input: &mut Cursor<'_>) -> io::Result<()> {
         if self.content_size.is_some_and(|size| size != self.size) {
-            return Err(invalid(
+            return Err(invalid_data(
                 "the frame's content does not have the declared size",
             ));
         }
-        if self.has(CONTENT_CHECKSUM) {
-            check(self.hasher.finish_32(), input)?;
+        if self.has_flag(CONTENT_CHECKSUM) {
+            verify_checksum(self.hasher.finish_32(), input)?;
         }
         Ok(())
     }
 }
 
-fn check(hash: u32, input: &mut Cursor<'_>) -> io::Result<()> {
+fn verify_checksum(hash: u32, input: &mut Cursor<'_>) -> io::Result<()> {
     let expected = input.array().ok_or_else(unexpected_eof)?;
     if hash.to_le_bytes() == expected {
         Ok(())
     } else {
-        Err(invalid("a checksum is wrong"))
+        Err(invalid_data("a checksum is wrong"))
     }
 }
 
@@ -228,6 +228,6 @@ fn unexpected_eof() -> io::Error {
     io::ErrorKind::UnexpectedEof.into()
 }
 
-fn invalid(what: &'static str) -> io::Error {
+fn invalid_data(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }

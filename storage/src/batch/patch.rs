@@ -54,8 +54,8 @@ impl<'a> BatchMut<'a> {
     pub fn stamp(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = leader_epoch.get();
-        self.write(0, base_offset.get().to_be_bytes());
-        self.write(LEADER_EPOCH_AT, leader_epoch.get().to_be_bytes());
+        self.write_field(0, base_offset.get().to_be_bytes());
+        self.write_field(LEADER_EPOCH_AT, leader_epoch.get().to_be_bytes());
     }
 
     /// Sets the timestamp type and the maximum timestamp. Recomputes the CRC if either has changed.
@@ -65,20 +65,20 @@ impl<'a> BatchMut<'a> {
             return;
         }
         self.header.max_timestamp = max.as_millis();
-        self.write(MAX_TIMESTAMP_AT, max.as_millis().to_be_bytes());
+        self.write_field(MAX_TIMESTAMP_AT, max.as_millis().to_be_bytes());
         self.set_attributes(attributes);
     }
 
     /// Sets the attribute bits and recomputes the CRC.
     pub fn set_attributes(&mut self, attributes: Attributes) {
         self.header.attributes = attributes;
-        self.write(ATTRIBUTES_AT, attributes.bits().to_be_bytes());
+        self.write_field(ATTRIBUTES_AT, attributes.bits().to_be_bytes());
         self.header.crc = crc_of(self.bytes);
-        self.write(CRC_AT, self.header.crc.to_be_bytes());
+        self.write_field(CRC_AT, self.header.crc.to_be_bytes());
     }
 
     /// Overwrites a header field. The field is always in bounds, because `parse` has checked that the header is complete.
-    fn write<const N: usize>(&mut self, at: usize, field: [u8; N]) {
+    fn write_field<const N: usize>(&mut self, at: usize, field: [u8; N]) {
         let place = self.bytes.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
         if let Some(place) = place {
             *place = field;

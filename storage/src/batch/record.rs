@@ -258,12 +258,12 @@ impl<'a> Records<'a> {
         if self.is_done {
             return None;
         }
-        let item = self.step().transpose();
+        let item = self.decode_next().transpose();
         self.is_done = !matches!(item, Some(Ok(_)));
         item
     }
 
-    fn step(&mut self) -> Result<Option<RawRecord<'a>>, RecordError> {
+    fn decode_next(&mut self) -> Result<Option<RawRecord<'a>>, RecordError> {
         let count = self.header.record_count();
         let count = self.count.ok_or(RecordError::Count { count })?;
         if self.index == count {
@@ -275,23 +275,29 @@ impl<'a> Records<'a> {
             };
         }
         let index = self.index;
-        let raw = self.frame().ok_or(RecordError::Malformed { index })?;
+        let raw = self
+            .next_record_bytes()
+            .ok_or(RecordError::Malformed { index })?;
         let mut c = Cursor::new(raw);
-        let fields = Fields::read(&mut c).ok_or(RecordError::Malformed { index })?;
+        let fields = RelativeRecord::read(&mut c).ok_or(RecordError::Malformed { index })?;
         if c.remaining() != 0 {
             return Err(RecordError::Length { index });
         }
         self.index += 1;
-        let record = self.resolve(&fields, index)?;
+        let record = self.to_absolute_record(&fields, index)?;
         Ok(Some(RawRecord { record, bytes: raw }))
     }
 
-    fn frame(&mut self) -> Option<&'a [u8]> {
+    fn next_record_bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(read_i32(&mut self.cursor)?).ok()?;
         self.cursor.bytes(length)
     }
 
-    fn resolve(&self, fields: &Fields<'a>, index: u32) -> Result<Record<'a>, RecordError> {
+    fn to_absolute_record(
+        &self,
+        fields: &RelativeRecord<'a>,
+        index: u32,
+    ) -> Result<Record<'a>, RecordError> {
         let delta = fields.offset_delta;
         let offset = u64::try_from(delta)
             .ok()
@@ -320,7 +326,7 @@ impl<'a> Records<'a> {
 }
 
 /// The fields of a record, with the offset and the timestamp still relative to the batch header.
-struct Fields<'a> {
+struct RelativeRecord<'a> {
     attributes: i8,
     timestamp_delta: i64,
     offset_delta: i32,
@@ -329,7 +335,7 @@ struct Fields<'a> {
     headers: Headers<'a>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> RelativeRecord<'a> {
     fn read(c: &mut Cursor<'a>) -> Option<Self> {
         Some(Self {
             attributes: c.i8()?,

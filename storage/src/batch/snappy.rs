@@ -15,11 +15,11 @@ const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 const CHUNK_INPUT_SIZE: usize = 32 * 1024;
 /// An upper bound on the compression ratio of a valid block. A snappy element of three bytes copies at most 64 bytes.
-const EXPANSION_MAX: usize = 64;
+const COMPRESSION_RATIO_MAX: usize = 64;
 /// How many bytes of recent output the incremental decoder (`LongBlock`) keeps for back-references.
-const WINDOW: usize = 1 << 20;
+const WINDOW_SIZE: usize = 1 << 20;
 /// The maximum length of one copy element.
-const COPY_MAX: usize = 64;
+const COPY_LENGTH_MAX: usize = 64;
 
 /// Compresses its input into Xerial chunks.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Writer {
     }
 
     /// The current size of the output buffer.
-    pub(super) fn written(&self) -> usize {
+    pub(super) fn output_size(&self) -> usize {
         self.out.len()
     }
 
@@ -82,13 +82,13 @@ impl Write for Writer {
 
 /// Decompresses the snappy blocks of one records section.
 #[derive(Debug)]
-pub(super) struct Blocks<'a> {
+pub(super) struct BlockDecoder<'a> {
     input: Cursor<'a>,
     is_framed: bool,
     long: Option<LongBlock<'a>>,
 }
 
-impl<'a> Blocks<'a> {
+impl<'a> BlockDecoder<'a> {
     pub(super) fn new(body: &'a [u8]) -> Self {
         Self {
             input: Cursor::new(body),
@@ -120,7 +120,7 @@ impl<'a> Blocks<'a> {
     }
 }
 
-impl Read for Blocks<'_> {
+impl Read for BlockDecoder<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         loop {
             if let Some(long) = &mut self.long {
@@ -137,7 +137,7 @@ impl Read for Blocks<'_> {
                 continue;
             }
             let size = snap::raw::decompress_len(block)?;
-            if size > block.len().saturating_mul(EXPANSION_MAX) {
+            if size > block.len().saturating_mul(COMPRESSION_RATIO_MAX) {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             let Some(room) = out.get_mut(..size) else {
@@ -193,15 +193,15 @@ impl<'a> LongBlock<'a> {
         Ok(count)
     }
 
-    /// Decompresses up to `WINDOW` more bytes. All earlier output must have been read. Returns `None` if the block is invalid.
+    /// Decompresses up to `WINDOW_SIZE` more bytes. All earlier output must have been read. Returns `None` if the block is invalid.
     fn decompress_more(&mut self) -> Option<()> {
-        let old = self.recent.len().saturating_sub(WINDOW);
+        let old = self.recent.len().saturating_sub(WINDOW_SIZE);
         self.recent.drain(..old);
         self.read = self.recent.len();
-        let end = self.read + WINDOW - COPY_MAX;
+        let end = self.read + WINDOW_SIZE - COPY_LENGTH_MAX;
         while self.left > 0 && self.recent.len() < end {
             if self.literal == 0 {
-                self.element()?;
+                self.decode_element()?;
             }
             let now = self.literal.min(end.saturating_sub(self.recent.len()));
             self.recent.extend_from_slice(self.input.bytes(now)?);
@@ -212,7 +212,7 @@ impl<'a> LongBlock<'a> {
     }
 
     /// Decodes the next element, which either starts a literal or copies earlier output.
-    fn element(&mut self) -> Option<()> {
+    fn decode_element(&mut self) -> Option<()> {
         let [tag] = self.input.array()?;
         let size = usize::from(tag >> 2);
         let (length, offset) = match tag & 3 {
@@ -269,11 +269,11 @@ mod tests {
 
     fn decompress(body: &[u8]) -> io::Result<Vec<u8>> {
         let mut out = Vec::new();
-        Blocks::new(body).read_to_end(&mut out).map(|_| out)
+        BlockDecoder::new(body).read_to_end(&mut out).map(|_| out)
     }
 
     #[test]
-    fn a_bare_block_is_accepted() {
+    fn a_block_without_xerial_framing_is_accepted() {
         let block = snap::raw::Encoder::new()
             .compress_vec(b"no framing")
             .unwrap();
@@ -282,7 +282,7 @@ mod tests {
 
     /// A block that declares an impossibly large size is rejected before any memory is allocated for it.
     #[test]
-    fn a_claimed_size_is_not_allocated() {
+    fn a_block_that_declares_an_impossible_size_is_refused() {
         let mut lie = vec![0xff, 0xff, 0xff, 0xff, 0x07];
         lie.extend([0; 20]);
         assert!(decompress(&lie).is_err());
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_chunk_is_an_error() {
+    fn a_truncated_chunk_is_an_error() {
         let out = compress(&vec![7; 100_000]);
         for cut in [9, 17, 19, 21, out.len() - 1] {
             assert!(decompress(&out[..cut]).is_err(), "cut at {cut}");
@@ -305,8 +305,9 @@ mod tests {
     }
 
     /// Decompresses `block` through a buffer of `piece` bytes.
-    fn read_by(piece: usize, block: &[u8]) -> io::Result<Vec<u8>> {
-        let (mut blocks, mut out, mut room) = (Blocks::new(block), Vec::new(), vec![0; piece]);
+    fn decompress_in_pieces(piece: usize, block: &[u8]) -> io::Result<Vec<u8>> {
+        let (mut blocks, mut out, mut room) =
+            (BlockDecoder::new(block), Vec::new(), vec![0; piece]);
         loop {
             match blocks.read(&mut room)? {
                 0 => return Ok(out),
@@ -316,17 +317,23 @@ mod tests {
     }
 
     #[test]
-    fn a_long_block_comes_out_in_pieces() {
+    fn a_block_larger_than_the_buffer_is_decompressed_in_pieces() {
         let noise =
             (0..5_000_000_u32).map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()[3] & 0x1f);
         let mut body: Vec<u8> = noise.collect();
         body.splice(1_000_000..3_000_000, vec![b'x'; 2_000_000]);
         let block = snap::raw::Encoder::new().compress_vec(&body).unwrap();
         for piece in [10_000, 3_000_000] {
-            assert!(read_by(piece, &block).unwrap() == body, "{piece}");
+            assert!(
+                decompress_in_pieces(piece, &block).unwrap() == body,
+                "{piece}"
+            );
         }
         for cut in [10, 100, block.len() / 2, block.len() - 1] {
-            assert!(read_by(10_000, &block[..cut]).is_err(), "cut at {cut}");
+            assert!(
+                decompress_in_pieces(10_000, &block[..cut]).is_err(),
+                "cut at {cut}"
+            );
         }
     }
 
@@ -344,8 +351,8 @@ mod tests {
             }
             let whole = snap::raw::Decoder::new().decompress_vec(&block).ok();
             let size = snap::raw::decompress_len(&block).unwrap_or(usize::MAX);
-            if size < block.len() * EXPANSION_MAX && size > 20 {
-                prop_assert_eq!(read_by(20, &block).ok(), whole);
+            if size < block.len() * COMPRESSION_RATIO_MAX && size > 20 {
+                prop_assert_eq!(decompress_in_pieces(20, &block).ok(), whole);
             }
         }
     }

@@ -7,30 +7,30 @@ use super::*;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-const LIMIT: usize = 1 << 24;
+const RECORDS_SIZE_MAX: usize = 1 << 24;
 
 /// A record that owns its bytes.
 #[derive(Clone, Debug)]
-struct OwnRecord {
+struct OwnedRecord {
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-fn bytes() -> impl Strategy<Value = Vec<u8>> {
+fn any_bytes() -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..40)
 }
 
-fn own_record() -> impl Strategy<Value = OwnRecord> {
-    let nullable = || proptest::option::of(bytes());
+fn any_record() -> impl Strategy<Value = OwnedRecord> {
+    let nullable = || proptest::option::of(any_bytes());
     (
         any::<i64>(),
         nullable(),
         nullable(),
-        vec((bytes(), nullable()), 0..4),
+        vec((any_bytes(), nullable()), 0..4),
     )
-        .prop_map(|(timestamp, key, value, headers)| OwnRecord {
+        .prop_map(|(timestamp, key, value, headers)| OwnedRecord {
             timestamp,
             key,
             value,
@@ -38,11 +38,11 @@ fn own_record() -> impl Strategy<Value = OwnRecord> {
         })
 }
 
-fn codec() -> impl Strategy<Value = Compression> {
+fn any_codec() -> impl Strategy<Value = Compression> {
     proptest::sample::select(Compression::ALL.to_vec())
 }
 
-fn append(builder: &mut BatchBuilder, delta: i32, record: &OwnRecord) {
+fn append(builder: &mut BatchBuilder, delta: i32, record: &OwnedRecord) {
     let headers: Vec<_> = record
         .headers
         .iter()
@@ -57,7 +57,7 @@ fn append(builder: &mut BatchBuilder, delta: i32, record: &OwnRecord) {
     builder.append_at(delta, &record).unwrap();
 }
 
-fn batch_of(count: u32) -> Vec<u8> {
+fn batch_with_records(count: u32) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     for i in 0..count {
         let value = i.to_be_bytes();
@@ -80,8 +80,8 @@ fn crc_is_castagnoli() {
 }
 
 #[test]
-fn a_stamp_leaves_the_crc_valid() {
-    let mut bytes = batch_of(3);
+fn setting_the_base_offset_and_leader_epoch_leaves_the_crc_valid() {
+    let mut bytes = batch_with_records(3);
     let before = *BatchView::parse(&bytes).unwrap().header();
     let mut batch = BatchMut::parse(&mut bytes).unwrap();
     batch.stamp(Offset::from(70_u32), LeaderEpoch::from(9_u16));
@@ -95,8 +95,8 @@ fn a_stamp_leaves_the_crc_valid() {
 }
 
 #[test]
-fn log_append_time_is_every_records_time() {
-    let mut bytes = batch_of(3);
+fn log_append_time_applies_to_every_record() {
+    let mut bytes = batch_with_records(3);
     let now = WallMillis::from_millis(1_700_000_000_000);
     BatchMut::parse(&mut bytes)
         .unwrap()
@@ -104,7 +104,7 @@ fn log_append_time_is_every_records_time() {
     let view = BatchView::parse(&bytes).unwrap();
     assert!(view.is_crc_valid());
     assert_eq!(view.header().max_timestamp(), now);
-    let records = view.records(LIMIT).unwrap();
+    let records = view.records(RECORDS_SIZE_MAX).unwrap();
     assert!(
         records
             .iter()
@@ -114,9 +114,9 @@ fn log_append_time_is_every_records_time() {
 
 #[test]
 fn truncation_and_corruption_give_different_errors() {
-    let mut buffer = batch_of(2);
+    let mut buffer = batch_with_records(2);
     let first = buffer.len();
-    buffer.extend(batch_of(5));
+    buffer.extend(batch_with_records(5));
     for cut in first + 1..buffer.len() {
         let mut batches = Batches::new(&buffer[..cut]);
         assert!(batches.next().unwrap().is_ok());
@@ -173,7 +173,7 @@ fn markers_round_trip() {
     assert!(view.header().attributes().is_control());
     assert!(view.header().attributes().is_transactional());
     assert_eq!(view.header().base_sequence(), None);
-    let records = view.records(LIMIT).unwrap();
+    let records = view.records(RECORDS_SIZE_MAX).unwrap();
     let record = records.iter().next().unwrap().unwrap();
     assert_eq!(EndTxnMarker::decode(record.key, record.value), Some(marker));
     assert_eq!(
@@ -187,9 +187,12 @@ fn markers_round_trip() {
 fn a_malformed_record_is_rejected() {
     let walk = |bytes: &[u8]| {
         let view = BatchView::parse(bytes).unwrap();
-        view.records(LIMIT).unwrap().iter().find_map(Result::err)
+        view.records(RECORDS_SIZE_MAX)
+            .unwrap()
+            .iter()
+            .find_map(Result::err)
     };
-    let good = batch_of(2);
+    let good = batch_with_records(2);
     assert_eq!(walk(&good), None);
     let with = |at: usize, byte: u8| {
         let mut bytes = good.clone();
@@ -263,9 +266,9 @@ fn log_order_is_enforced_but_gaps_are_allowed() {
 
 proptest! {
     #[test]
-    fn a_batch_holds_what_was_put_in(
-        records in vec((1..5_i32, own_record()), 1..20),
-        codec in codec(),
+    fn records_round_trip_through_a_batch(
+        records in vec((1..5_i32, any_record()), 1..20),
+        codec in any_codec(),
         base in 0..i64::MAX / 2,
     ) {
         let base = Offset::from_wire(base).unwrap();
@@ -288,8 +291,8 @@ proptest! {
         let max = records.iter().map(|(_, r)| r.timestamp).max().unwrap().max(-1);
         prop_assert_eq!(view.header().max_timestamp().as_millis(), max);
 
-        assert_outlines(&view);
-        let set = view.records(LIMIT).unwrap();
+        assert_walk_matches_decoder(&view);
+        let set = view.records(RECORDS_SIZE_MAX).unwrap();
         let read: Vec<_> = set.iter().collect::<Result<_, _>>().unwrap();
         prop_assert_eq!(read.len(), records.len());
         for ((read, (_, put)), delta) in read.iter().zip(&records).zip(deltas) {
@@ -307,8 +310,8 @@ proptest! {
     }
 
     #[test]
-    fn noise_never_panics(noise in vec(any::<u8>(), 0..200)) {
-        walk_all(&noise);
+    fn parsing_random_bytes_never_panics(noise in vec(any::<u8>(), 0..200)) {
+        run_all_decoders(&noise);
     }
 
     /// The batches have a valid length and magic, but any later byte may be corrupt.
@@ -317,18 +320,18 @@ proptest! {
         count in 1..4_u32,
         damage in vec((17..160_usize, any::<u8>()), 1..12),
     ) {
-        let mut bytes = batch_of(count);
+        let mut bytes = batch_with_records(count);
         for (at, byte) in damage {
             if let Some(place) = bytes.get_mut(at) {
                 *place = byte;
             }
         }
-        walk_all(&bytes);
+        run_all_decoders(&bytes);
     }
 }
 
 /// Asserts that `walk` and the full record decoder find the same records, and that they either both fail or both succeed.
-fn assert_outlines(batch: &BatchView<'_>) {
+fn assert_walk_matches_decoder(batch: &BatchView<'_>) {
     let Ok(codec) = batch.header().attributes().compression() else {
         return;
     };
@@ -337,7 +340,7 @@ fn assert_outlines(batch: &BatchView<'_>) {
         outlines.push((outline.offset_delta, outline.timestamp, outline.has_key));
         std::ops::ControlFlow::Continue(())
     });
-    let Ok(records) = batch.records(LIMIT) else {
+    let Ok(records) = batch.records(RECORDS_SIZE_MAX) else {
         return;
     };
     let mut read = Vec::new();
@@ -380,12 +383,12 @@ fn long_records_are_walked_in_pieces() {
             builder.append(&record).unwrap();
         }
         let bytes = builder.build().unwrap();
-        assert_outlines(&BatchView::parse(&bytes).unwrap());
+        assert_walk_matches_decoder(&BatchView::parse(&bytes).unwrap());
     }
 }
 
 /// Calls every accessor and decoder that a malformed batch might cause to panic.
-fn walk_all(buffer: &[u8]) {
+fn run_all_decoders(buffer: &[u8]) {
     for batch in Batches::new(buffer).flatten() {
         let header = batch.header();
         let _ = (
@@ -394,8 +397,8 @@ fn walk_all(buffer: &[u8]) {
             header.last_sequence(),
         );
         let _ = LogOrder::new(Offset::ZERO, None).check(&batch);
-        assert_outlines(&batch);
-        if let Ok(records) = batch.records(LIMIT) {
+        assert_walk_matches_decoder(&batch);
+        if let Ok(records) = batch.records(RECORDS_SIZE_MAX) {
             for record in records.iter().flatten() {
                 let listed = u32::try_from(record.headers.into_iter().count()).unwrap();
                 assert_eq!(listed, record.headers.count());

@@ -20,8 +20,8 @@ const CONTEXT_SIZE_MAX: usize = 12 << 20;
 pub(super) enum Decompressor<'a> {
     Plain(&'a [u8]),
     Gzip(Box<MultiGzDecoder<&'a [u8]>>),
-    Snappy(snappy::Blocks<'a>),
-    Lz4(Box<lz4::Frames<'a>>),
+    Snappy(snappy::BlockDecoder<'a>),
+    Lz4(Box<lz4::FrameDecoder<'a>>),
     Zstd(ZstdFrames<'a>),
 }
 
@@ -31,8 +31,8 @@ impl<'a> Decompressor<'a> {
         match codec {
             Compression::None => Self::Plain(body),
             Compression::Gzip => Self::Gzip(Box::new(MultiGzDecoder::new(body))),
-            Compression::Snappy => Self::Snappy(snappy::Blocks::new(body)),
-            Compression::Lz4 => Self::Lz4(Box::new(lz4::Frames::new(body, is_strict))),
+            Compression::Snappy => Self::Snappy(snappy::BlockDecoder::new(body)),
+            Compression::Lz4 => Self::Lz4(Box::new(lz4::FrameDecoder::new(body, is_strict))),
             Compression::Zstd => Self::Zstd(ZstdFrames::new(body)),
         }
     }

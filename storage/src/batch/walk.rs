@@ -17,7 +17,7 @@ use crate::cursor::Cursor;
 use crate::time::WallMillis;
 
 /// The size of the decompression buffer.
-const PIECE_SIZE: usize = 256 << 10;
+const BUFFER_SIZE: usize = 256 << 10;
 /// The maximum encoded size of a varint.
 const VARINT_SIZE_MAX: usize = 10;
 
@@ -79,7 +79,7 @@ pub(crate) fn walk(
         walk_section(header, &mut batch.body(), usize::MAX, visit)?;
         return Ok(batch.body().len());
     }
-    let mut section = Compressed {
+    let mut section = CompressedSection {
         codec,
         source: Decompressor::new(codec, batch.body(), limits.is_strict),
         buffer: BUFFER.take(),
@@ -89,7 +89,7 @@ pub(crate) fn walk(
         size_max: limits.section_size_max,
         copy,
     };
-    section.buffer.resize(PIECE_SIZE, 0);
+    section.buffer.resize(BUFFER_SIZE, 0);
     let walked = walk_section(header, &mut section, limits.record_size_max, visit);
     BUFFER.set(section.buffer);
     let size = section.size;
@@ -101,27 +101,27 @@ thread_local! {
 }
 
 /// A stream of the uncompressed bytes of a batch's records.
-trait Section {
+trait SectionReader {
     /// Returns at least `count` upcoming bytes without consuming them, or fewer at the end of the section. `count` must be small.
-    fn next(&mut self, count: usize) -> Result<&[u8], WalkError>;
+    fn peek_bytes(&mut self, count: usize) -> Result<&[u8], WalkError>;
 
     /// Skips `count` bytes. Returns false if the section ends first.
-    fn pass(&mut self, count: usize) -> Result<bool, WalkError>;
+    fn skip_bytes(&mut self, count: usize) -> Result<bool, WalkError>;
 }
 
-impl Section for &[u8] {
-    fn next(&mut self, _count: usize) -> Result<&[u8], WalkError> {
+impl SectionReader for &[u8] {
+    fn peek_bytes(&mut self, _count: usize) -> Result<&[u8], WalkError> {
         Ok(self)
     }
 
-    fn pass(&mut self, count: usize) -> Result<bool, WalkError> {
+    fn skip_bytes(&mut self, count: usize) -> Result<bool, WalkError> {
         let rest = self.get(count..);
         *self = rest.unwrap_or_default();
         Ok(rest.is_some())
     }
 }
 
-struct Compressed<'a, 'c> {
+struct CompressedSection<'a, 'c> {
     codec: Compression,
     source: Decompressor<'a>,
     buffer: Vec<u8>,
@@ -134,7 +134,7 @@ struct Compressed<'a, 'c> {
     copy: Option<&'c mut dyn Write>,
 }
 
-impl Compressed<'_, '_> {
+impl CompressedSection<'_, '_> {
     /// Decompresses more bytes into the buffer. Returns their number, which is 0 at the end of the section.
     fn refill(&mut self) -> Result<usize, WalkError> {
         if self.start > 0 {
@@ -161,13 +161,13 @@ impl Compressed<'_, '_> {
     }
 }
 
-impl Section for Compressed<'_, '_> {
-    fn next(&mut self, count: usize) -> Result<&[u8], WalkError> {
+impl SectionReader for CompressedSection<'_, '_> {
+    fn peek_bytes(&mut self, count: usize) -> Result<&[u8], WalkError> {
         while self.end - self.start < count && self.refill()? > 0 {}
         Ok(self.buffer.get(self.start..self.end).unwrap_or_default())
     }
 
-    fn pass(&mut self, mut count: usize) -> Result<bool, WalkError> {
+    fn skip_bytes(&mut self, mut count: usize) -> Result<bool, WalkError> {
         loop {
             let here = count.min(self.end - self.start);
             self.start += here;
@@ -182,7 +182,7 @@ impl Section for Compressed<'_, '_> {
     }
 }
 
-fn walk_section<S: Section>(
+fn walk_section<S: SectionReader>(
     header: &BatchHeader,
     section: &mut S,
     record_size_max: usize,
@@ -192,7 +192,7 @@ fn walk_section<S: Section>(
     let count = u32::try_from(count).map_err(|_| RecordError::Count { count })?;
     for index in 0..count {
         let malformed = RecordError::Malformed { index };
-        let seen = section.next(VARINT_SIZE_MAX)?;
+        let seen = section.peek_bytes(VARINT_SIZE_MAX)?;
         let mut front = Cursor::new(seen);
         let size = read_i32(&mut front).and_then(|size| usize::try_from(size).ok());
         let size = size.ok_or(malformed)?;
@@ -208,20 +208,20 @@ fn walk_section<S: Section>(
         let front_size = seen.len() - front.remaining();
         let fields = if let Some(record) = front.bytes(size) {
             let mut record = Cursor::new(record);
-            let fields = Fields::read(&mut record).ok_or(malformed)?;
+            let fields = OutlineFields::read(&mut record).ok_or(malformed)?;
             if record.remaining() != 0 {
                 return Err(RecordError::Length { index }.into());
             }
-            section.pass(front_size + size)?;
+            section.skip_bytes(front_size + size)?;
             fields
         } else {
-            section.pass(front_size)?;
+            section.skip_bytes(front_size)?;
             let mut record = StreamedRecord {
                 section,
                 left: size,
                 failure: None,
             };
-            let fields = Fields::read(&mut record);
+            let fields = OutlineFields::read(&mut record);
             if let Some(failure) = record.failure {
                 return Err(failure);
             }
@@ -234,7 +234,7 @@ fn walk_section<S: Section>(
             return Ok(());
         }
     }
-    match section.next(1)?.len() {
+    match section.peek_bytes(1)?.len() {
         0 => Ok(()),
         bytes => Err(RecordError::Trailing { count, bytes }.into()),
     }
@@ -243,16 +243,18 @@ fn walk_section<S: Section>(
 /// Reads the fields of a record one after another.
 trait FieldReader {
     fn byte(&mut self) -> Option<u8>;
-    fn int(&mut self) -> Option<i32>;
-    fn long(&mut self) -> Option<i64>;
-    fn pass(&mut self, count: usize) -> Option<()>;
+    fn varint(&mut self) -> Option<i32>;
+    fn varlong(&mut self) -> Option<i64>;
+    fn skip_bytes(&mut self, count: usize) -> Option<()>;
 
     /// Skips a length-prefixed byte string. Returns `Some(false)` if the string is null.
     #[inline]
     fn skip_nullable(&mut self) -> Option<bool> {
-        match self.int()? {
+        match self.varint()? {
             -1 => Some(false),
-            length => self.pass(usize::try_from(length).ok()?).map(|()| true),
+            length => self
+                .skip_bytes(usize::try_from(length).ok()?)
+                .map(|()| true),
         }
     }
 }
@@ -264,17 +266,17 @@ impl FieldReader for Cursor<'_> {
     }
 
     #[inline]
-    fn int(&mut self) -> Option<i32> {
+    fn varint(&mut self) -> Option<i32> {
         read_i32(self)
     }
 
     #[inline]
-    fn long(&mut self) -> Option<i64> {
+    fn varlong(&mut self) -> Option<i64> {
         read_i64(self)
     }
 
     #[inline]
-    fn pass(&mut self, count: usize) -> Option<()> {
+    fn skip_bytes(&mut self, count: usize) -> Option<()> {
         self.bytes(count).map(drop)
     }
 }
@@ -287,56 +289,56 @@ struct StreamedRecord<'s, S> {
     failure: Option<WalkError>,
 }
 
-impl<S: Section> StreamedRecord<'_, S> {
+impl<S: SectionReader> StreamedRecord<'_, S> {
     fn read<T>(&mut self, read: impl FnOnce(&mut Cursor<'_>) -> Option<T>) -> Option<T> {
-        let next = self.section.next(VARINT_SIZE_MAX);
+        let next = self.section.peek_bytes(VARINT_SIZE_MAX);
         let next = next.map_err(|error| self.failure = Some(error)).ok()?;
         let (next, _) = next.split_at(next.len().min(self.left));
         let mut cursor = Cursor::new(next);
         let value = read(&mut cursor)?;
         let count = next.len() - cursor.remaining();
-        self.pass(count).map(|()| value)
+        self.skip_bytes(count).map(|()| value)
     }
 }
 
-impl<S: Section> FieldReader for StreamedRecord<'_, S> {
+impl<S: SectionReader> FieldReader for StreamedRecord<'_, S> {
     fn byte(&mut self) -> Option<u8> {
         self.read(|next| next.byte())
     }
 
-    fn int(&mut self) -> Option<i32> {
+    fn varint(&mut self) -> Option<i32> {
         self.read(read_i32)
     }
 
-    fn long(&mut self) -> Option<i64> {
+    fn varlong(&mut self) -> Option<i64> {
         self.read(read_i64)
     }
 
-    fn pass(&mut self, count: usize) -> Option<()> {
+    fn skip_bytes(&mut self, count: usize) -> Option<()> {
         self.left = self.left.checked_sub(count)?;
-        let passed = self.section.pass(count);
+        let passed = self.section.skip_bytes(count);
         let passed = passed.map_err(|error| self.failure = Some(error)).ok()?;
         passed.then_some(())
     }
 }
 
-struct Fields {
+struct OutlineFields {
     timestamp_delta: i64,
     offset_delta: i32,
     has_key: bool,
 }
 
-impl Fields {
+impl OutlineFields {
     #[inline]
     fn read(steps: &mut impl FieldReader) -> Option<Self> {
         let _attributes = steps.byte()?;
         let fields = Self {
-            timestamp_delta: steps.long()?,
-            offset_delta: steps.int()?,
+            timestamp_delta: steps.varlong()?,
+            offset_delta: steps.varint()?,
             has_key: steps.skip_nullable()?,
         };
         let _has_value = steps.skip_nullable()?;
-        for _ in 0..u32::try_from(steps.int()?).ok()? {
+        for _ in 0..u32::try_from(steps.varint()?).ok()? {
             // A header's key must not be null.
             steps.skip_nullable()?.then_some(())?;
             let _has_value = steps.skip_nullable()?;

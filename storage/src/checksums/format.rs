@@ -106,27 +106,27 @@ fn decode_table(bytes: &[u8]) -> Option<(Entries, usize)> {
     let mut entries = Entries::new();
     let mut size = VERSION_LINE.len();
     for line in lines_of(bytes.strip_prefix(VERSION_LINE.as_bytes())?) {
-        let text = text_of(line)?;
+        let text = line_text(line)?;
         let Some((crc, name)) = text.split_once(' ') else {
-            let is_intact = hex(text)? == crc32fast::hash(bytes.get(..size)?);
+            let is_intact = parse_hex(text)? == crc32fast::hash(bytes.get(..size)?);
             return is_intact.then_some((entries, size + line.len()));
         };
-        entries.insert(name.to_owned(), hex(crc)?);
+        entries.insert(name.to_owned(), parse_hex(crc)?);
         size += line.len();
     }
     None
 }
 
 fn decode_addition(line: &[u8]) -> Option<Change> {
-    let (body, own) = text_of(line)?.rsplit_once(' ')?;
-    if hex(own)? != crc32fast::hash(body.as_bytes()) {
+    let (body, own) = line_text(line)?.rsplit_once(' ')?;
+    if parse_hex(own)? != crc32fast::hash(body.as_bytes()) {
         return None;
     }
     match body.split_once(' ')? {
         (REMOVED, name) => Some(Change::removal(name)),
         (crc, name) => Some(Change {
             name: name.to_owned(),
-            crc: Some(hex(crc)?),
+            crc: Some(parse_hex(crc)?),
         }),
     }
 }
@@ -135,11 +135,11 @@ fn lines_of(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.split_inclusive(|byte| *byte == b'\n')
 }
 
-fn text_of(line: &[u8]) -> Option<&str> {
+fn line_text(line: &[u8]) -> Option<&str> {
     std::str::from_utf8(line).ok()?.strip_suffix('\n')
 }
 
-fn hex(text: &str) -> Option<u32> {
+fn parse_hex(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 16).ok()
 }
 
@@ -150,7 +150,7 @@ mod tests {
     const TABLE: &str = "1\n00000001 a\n3518b067\n";
     const ADDITIONS: &str = "00000002 b cc418e11\n- a 60e579cd\n";
 
-    fn names(bytes: &[u8]) -> Option<String> {
+    fn decoded_names(bytes: &[u8]) -> Option<String> {
         Some(decode(bytes)?.entries.into_keys().collect())
     }
 
@@ -171,9 +171,9 @@ mod tests {
         for cut in 0..file.len() {
             let expected = if cut < first_end { "a" } else { "ab" };
             let expected = (cut >= TABLE.len()).then_some(expected);
-            assert_eq!(names(&file[..cut]).as_deref(), expected, "{cut}");
+            assert_eq!(decoded_names(&file[..cut]).as_deref(), expected, "{cut}");
         }
-        assert_eq!(names(&file).as_deref(), Some("b"));
+        assert_eq!(decoded_names(&file).as_deref(), Some("b"));
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
         for at in 0..first_newline {
             let mut file = [TABLE, ADDITIONS].concat().into_bytes();
             file[at] ^= 1;
-            assert_eq!(names(&file), None, "{at}");
+            assert_eq!(decoded_names(&file), None, "{at}");
         }
     }
 }

@@ -27,13 +27,13 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 /// The first dirty offset of each log that was ever cleaned.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedOffsets {
-    known: Mutex<Known>,
+    known: Mutex<CachedOffsets>,
     /// Serializes writes of the file.
     writing: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct CachedOffsets {
     offsets: BTreeMap<LogKey, Offset>,
     /// Whether `offsets` differs from the file.
     is_unwritten: bool,
@@ -47,19 +47,19 @@ impl CleanedOffsets {
         directory: &Directory,
         logs: &[(LogKey, LogState)],
     ) -> io::Result<()> {
-        let lines = read(directory)?;
+        let lines = read_checkpoint(directory)?;
         let offsets: BTreeMap<LogKey, Offset> = logs
             .iter()
-            .filter_map(|(key, state)| Some((*key, *lines.get(&line_name(*key, state))?)))
+            .filter_map(|(key, state)| Some((*key, *lines.get(&checkpoint_log_name(*key, state))?)))
             .collect();
-        *self.lock() = Known {
+        *self.lock() = CachedOffsets {
             is_unwritten: offsets.len() != lines.len(),
             offsets,
         };
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, CachedOffsets> {
         self.known.lock()
     }
 
@@ -83,7 +83,7 @@ impl CleanedOffsets {
     /// Lowers the log's first dirty offset to `end` if it is higher. Call it after the log was truncated at `end`.
     pub(crate) fn lower(&self, key: LogKey, end: Offset) {
         let mut known = self.lock();
-        let Known {
+        let CachedOffsets {
             offsets,
             is_unwritten,
         } = &mut *known;
@@ -105,7 +105,7 @@ impl CleanedOffsets {
         let Some(offsets) = self.take_unwritten() else {
             return Ok(());
         };
-        replace(directory, offsets).inspect_err(|_| self.lock().is_unwritten = true)
+        write_checkpoint(directory, offsets).inspect_err(|_| self.lock().is_unwritten = true)
     }
 
     fn take_unwritten(&self) -> Option<BTreeMap<LogKey, Offset>> {
@@ -115,7 +115,7 @@ impl CleanedOffsets {
     }
 }
 
-fn line_name(key: LogKey, state: &LogState) -> LogName {
+fn checkpoint_log_name(key: LogKey, state: &LogState) -> LogName {
     LogName {
         topic: state.topic.to_string(),
         partition: key.partition,
@@ -123,7 +123,7 @@ fn line_name(key: LogKey, state: &LogState) -> LogName {
 }
 
 /// Reads the file's entries. A missing or damaged file counts as empty.
-fn read(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
+fn read_checkpoint(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
     let path = directory.path.join(CLEANER_FILE);
     let offsets = match directory.checksums.read(CLEANER_FILE, FILE_BYTES_MAX) {
         Ok(bytes) => decode_offsets(&bytes).map_err(|error| error.to_string()),
@@ -139,12 +139,14 @@ fn read(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
     }))
 }
 
-fn replace(directory: &Directory, offsets: BTreeMap<LogKey, Offset>) -> Result<(), Fault> {
+fn write_checkpoint(directory: &Directory, offsets: BTreeMap<LogKey, Offset>) -> Result<(), Fault> {
     let mut lines = BTreeMap::new();
     for (key, offset) in offsets {
         if let Some(state) = directory.journal.state(key) {
             // Two logs can share a name while one is still being removed. Keep the lower offset, which can only cause extra work.
-            let line: &mut Offset = lines.entry(line_name(key, &state)).or_insert(offset);
+            let line: &mut Offset = lines
+                .entry(checkpoint_log_name(key, &state))
+                .or_insert(offset);
             *line = offset.min(*line);
         }
     }

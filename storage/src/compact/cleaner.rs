@@ -71,13 +71,13 @@ struct State {
 
 /// A log that is due for compaction.
 #[derive(Debug)]
-struct Chosen {
+struct CandidateLog {
     dir: DirectoryId,
     log: CompactedLog,
     dirtiness: Dirtiness,
 }
 
-impl Chosen {
+impl CandidateLog {
     /// The log with the highest rank is cleaned first. Logs whose last round failed rank lowest, especially after a recent failure. Among
     /// the others, overdue logs rank highest, and the dirty ratio breaks ties.
     fn rank(&self) -> (Reverse<MonoMillis>, bool, u32) {
@@ -114,17 +114,19 @@ impl LogCleaner {
         for _ in 0..threads {
             let shared = Arc::clone(&cleaner.shared);
             let thread = thread::Builder::new().name("log-cleaner".to_owned());
-            cleaner.threads.push(thread.spawn(move || shared.work())?);
+            cleaner
+                .threads
+                .push(thread.spawn(move || shared.run_until_stopped())?);
         }
         Ok(cleaner)
     }
 
     /// Stops the threads, and aborts any round in progress.
     pub fn stop(mut self) {
-        self.end();
+        self.stop_threads();
     }
 
-    fn end(&mut self) {
+    fn stop_threads(&mut self) {
         self.shared.lock().is_stopping = true;
         self.shared.stopped.notify_all();
         for thread in self.threads.drain(..) {
@@ -137,7 +139,7 @@ impl LogCleaner {
 
 impl Drop for LogCleaner {
     fn drop(&mut self) {
-        self.end();
+        self.stop_threads();
     }
 }
 
@@ -146,10 +148,10 @@ impl Shared {
         self.state.lock()
     }
 
-    fn work(&self) {
+    fn run_until_stopped(&self) {
         loop {
-            let is_done = self.choose().is_some_and(|chosen| {
-                let is_done = self.clean(&chosen).is_ok();
+            let is_done = self.claim_next_log().is_some_and(|chosen| {
+                let is_done = self.run_round(&chosen).is_ok();
                 self.lock().busy.remove(&(chosen.dir, chosen.log.key()));
                 is_done
             });
@@ -159,14 +161,14 @@ impl Shared {
             } else {
                 self.config.backoff
             };
-            if !self.pass(pause) {
+            if !self.sleep_unless_stopped(pause) {
                 return;
             }
         }
     }
 
     /// Sleeps for `time`, or until the cleaner is stopped. Returns false if it was stopped.
-    fn pass(&self, time: Duration) -> bool {
+    fn sleep_unless_stopped(&self, time: Duration) -> bool {
         let state = self.lock();
         let state = self
             .stopped
@@ -176,8 +178,8 @@ impl Shared {
     }
 
     /// Picks the highest-ranked log that is due, and marks it as busy.
-    fn choose(&self) -> Option<Chosen> {
-        let mut best: Option<Chosen> = None;
+    fn claim_next_log(&self) -> Option<CandidateLog> {
+        let mut best: Option<CandidateLog> = None;
         let mut max_dirty_ppm = 0;
         let mut uncleanable = 0;
         for dir in self.dirs.iter().filter(|dir| dir.failure().is_none()) {
@@ -197,18 +199,18 @@ impl Shared {
                 let is_candidate = !dir.is_disk_full()
                     && log.is_due(&dirtiness)
                     && !self.is_busy(dir.id(), log.key());
-                let chosen = Chosen {
+                let chosen = CandidateLog {
                     dir: dir.id(),
                     log,
                     dirtiness,
                 };
-                let is_better = |best: &Chosen| chosen.rank() > best.rank();
+                let is_better = |best: &CandidateLog| chosen.rank() > best.rank();
                 if is_candidate && best.as_ref().is_none_or(is_better) {
                     best = Some(chosen);
                 }
             }
         }
-        self.counters.note_logs(max_dirty_ppm, uncleanable);
+        self.counters.set_log_gauges(max_dirty_ppm, uncleanable);
         // Mark the log as busy. Return `None` if another thread has started to clean it in the meantime.
         best.filter(|best| self.lock().busy.insert((best.dir, best.log.key())))
     }
@@ -217,7 +219,7 @@ impl Shared {
         self.lock().busy.contains(&(dir, key))
     }
 
-    fn clean(&self, chosen: &Chosen) -> Result<(), CleanError> {
+    fn run_round(&self, chosen: &CandidateLog) -> Result<(), CleanError> {
         let config = &self.config;
         let threads = config.threads.max(1);
         let share = |bytes: u64| bytes / u64::try_from(threads).unwrap_or(1);
@@ -247,11 +249,11 @@ impl Shared {
 
 impl Waiting for &Shared {
     fn pass(&mut self, time: Duration) -> bool {
-        Shared::pass(self, time)
+        self.sleep_unless_stopped(time)
     }
 }
 
-fn log_completed_round(chosen: &Chosen, report: &CleanReport, took: Duration) {
+fn log_completed_round(chosen: &CandidateLog, report: &CleanReport, took: Duration) {
     let millis = took.as_millis().max(1);
     // The throughput counts the dirty part twice, because the round reads it for the offset map and again for the copy.
     let bytes = u128::from(report.bytes_before) + u128::from(chosen.dirtiness.dirty_bytes);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::deletes::Deletes;
 use super::error::CleanError;
-use super::range::{self, CleaningRange, Dirtiness, LogFacts, SegmentFacts, choose};
+use super::range::{self, CleaningRange, Dirtiness, LogFacts, SegmentFacts, choose_range};
 use super::round::{CleanReport, CleanTools, Round};
 use super::round_control::Waiting;
 use crate::directory::Fault;
@@ -50,13 +50,13 @@ impl CompactedLog {
 
     /// Whether the cleaner has given up on this log because of a permanent error in a segment that the log still has.
     pub fn is_uncleanable(&self) -> bool {
-        let Some(obstacle) = self.0.mailbox.obstacle() else {
+        let Some(uncleanable_offset) = self.0.mailbox.uncleanable_offset() else {
             return false;
         };
         let view = self.0.view.load();
         view.segments
             .first()
-            .is_some_and(|first| first.base() <= obstacle)
+            .is_some_and(|first| first.base() <= uncleanable_offset)
     }
 
     /// The base offset of the segment after the one that holds `offset`.
@@ -78,14 +78,14 @@ impl CompactedLog {
     pub fn dirtiness(&self) -> Result<Dirtiness, CleanError> {
         let view = self.0.view.load_full();
         let config = self.0.config();
-        let range = self.range(&view, &config.compaction);
+        let range = self.cleaning_range(&view, &config.compaction);
         let range = range.map_err(|error| self.handle_error(error.into()))?;
-        self.note_holdups(&range, &config.compaction);
+        self.update_holdups(&range, &config.compaction);
         Ok(range.dirtiness)
     }
 
     /// Records or clears the reasons (*holdups*) for which compaction of this log is delayed.
-    fn note_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
+    fn update_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
         let log = &*self.0;
         let now = log.directory.clock.expiry();
         let next = range.next.and_then(|next| {
@@ -103,7 +103,7 @@ impl CompactedLog {
         let held_since = log
             .mailbox
             .deletes()
-            .held_since(now, log.mailbox.deletable_end());
+            .removal_blocked_since(now, log.mailbox.deletable_end());
         let held = held_since.map(|horizon| Holdup::Deletes {
             horizon,
             delete_retention: config.delete_retention,
@@ -138,7 +138,7 @@ impl CompactedLog {
             && is_stable()
     }
 
-    pub(super) fn range(
+    pub(super) fn cleaning_range(
         &self,
         view: &LogView,
         config: &CompactionConfig,
@@ -188,7 +188,7 @@ impl CompactedLog {
             .segments
             .first()
             .map_or(view.log_end, |first| first.base());
-        Ok(choose(base, segments.into_iter(), &facts))
+        Ok(choose_range(base, segments.into_iter(), &facts))
     }
 
     /// Runs one round.
@@ -215,11 +215,11 @@ impl CompactedLog {
             tools.counters.count_failed_round();
             self.handle_error(error)
         });
-        self.note_failure(result.as_ref().err());
+        self.update_failure_holdup(result.as_ref().err());
         result
     }
 
-    fn note_failure(&self, error: Option<&CleanError>) {
+    fn update_failure_holdup(&self, error: Option<&CleanError>) {
         // Do not record the failure if the log is uncleanable or has lost records (a hole), because those problems have their own reports.
         let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
         let Some(error) = error.filter(|_| !is_reported) else {
@@ -262,7 +262,7 @@ impl CompactedLog {
             let log_end = self.0.view.load().log_end;
             self.0
                 .mailbox
-                .set_obstacle(error.offset().or(Some(log_end)));
+                .set_uncleanable_offset(error.offset().or(Some(log_end)));
         }
         if let CleanError::Io { source, is_sync } = &error {
             let source = source.kind().into();
@@ -286,7 +286,7 @@ impl CompactedLog {
 }
 
 fn first_timestamp_of(view: &LogView, at: usize) -> Result<Option<WallMillis>, ReadError> {
-    let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
+    let Some(visible) = view.visible_segment(at).filter(|visible| visible.size > 0) else {
         return Ok(None);
     };
     let base = visible.base();

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::deletes::Expiring;
+use super::deletes::ExpiringBatch;
 use super::error::CleanError;
-use super::group::Member;
+use super::group::GroupMember;
 use super::round_control::RoundControl;
 
 use super::rules::{Kept, Rules};
-use super::scan::batch_fault;
-use super::swap::{CLEANED, Cleaned};
+use super::scan::batch_error;
+use super::swap::{CLEANED_SUFFIX, CleanedCopy};
 use super::transactions::TxnTracker;
 use crate::batch::BatchHeader;
 use crate::epoch_cache::EpochCache;
@@ -30,18 +30,18 @@ pub(super) struct RoundProgress {
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
     /// Among the batches read so far, the one with the earliest time at which a later round can remove a tombstone or a marker.
-    pub(super) first_expiring: Option<Expiring>,
+    pub(super) first_expiring: Option<ExpiringBatch>,
 }
 
 /// Adjacent segments that are merged into one copy.
 #[derive(Debug)]
-pub(super) struct Group<'a> {
+pub(super) struct SegmentGroup<'a> {
     pub(super) originals: Vec<Arc<Segment>>,
-    pub(super) members: &'a [Member],
+    pub(super) members: &'a [GroupMember],
     pub(super) epochs: &'a EpochCache,
 }
 
-impl Group<'_> {
+impl SegmentGroup<'_> {
     pub(super) fn base(&self) -> Offset {
         self.members
             .first()
@@ -59,7 +59,7 @@ impl Group<'_> {
 
 /// A compacted segment that is being written. If it replaces a single segment, its file is created only when a batch first differs from the
 /// original.
-struct Copy {
+struct SegmentCopy {
     base: Offset,
     file: Option<Arc<dyn File>>,
     /// The size of the copy in bytes, including the bytes in `pending`, which have not been written yet.
@@ -75,15 +75,15 @@ struct Copy {
 
 /// Writes a compacted copy of the group's segments. Returns `None` if the group is a single segment that needs no change. The copy's
 /// contents are synced, but its directory entry is not.
-pub(super) fn copy(
+pub(super) fn copy_group(
     log: &LogShared,
     config: &LogConfig,
-    group: &Group<'_>,
+    group: &SegmentGroup<'_>,
     (rules, place, control): (&Rules<'_>, &mut RoundProgress, &mut RoundControl<'_>),
-) -> Result<Option<Cleaned>, CleanError> {
-    let mut copy = Copy::new(config, group.base());
+) -> Result<Option<CleanedCopy>, CleanError> {
+    let mut copy = SegmentCopy::new(config, group.base());
     if group.members.len() > 1 {
-        copy.create(log, group, control)?;
+        copy.create_file(log, group, control)?;
     }
     for (at, (original, member)) in group.originals.iter().zip(group.members).enumerate() {
         let is_last_member = at + 1 == group.members.len();
@@ -114,25 +114,25 @@ pub(super) fn copy(
             // The group's last batch is the one that ends at the base offset of the next segment.
             let is_last = is_last_member && header.next_offset() >= member.end;
             let is_needed = is_first_of_epoch || is_last;
-            let judged = rules.judge(&batch, &mut place.transactions, is_needed);
-            let judged = judged.map_err(|error| batch_fault(&header, error))?;
+            let judged = rules.compact_batch(&batch, &mut place.transactions, is_needed);
+            let judged = judged.map_err(|error| batch_error(&header, error))?;
             place.records_dropped += judged.records_dropped;
-            let expiring = judged.expires.map(|horizon| Expiring {
+            let expiring = judged.expires.map(|horizon| ExpiringBatch {
                 horizon,
                 last_offset: header.last_offset(),
             });
             place.first_expiring = place.first_expiring.into_iter().chain(expiring).min();
             if copy.file.is_none() && !matches!(judged.kept, Kept::Whole) {
-                copy.create(log, group, control)?;
+                copy.create_file(log, group, control)?;
                 copy.copy_unchanged_prefix(file, control)?;
             }
             match judged.kept {
-                Kept::Whole => copy.add(batch.bytes(), &header)?,
-                Kept::Changed(bytes) => copy.add(&bytes, &header)?,
+                Kept::Whole => copy.add_batch(batch.bytes(), &header)?,
+                Kept::Changed(bytes) => copy.add_batch(&bytes, &header)?,
                 Kept::Nothing => {}
             }
             if copy.pending.len() >= control.io_bytes {
-                copy.write(control)?;
+                copy.write_pending(control)?;
             }
             control.count_read(reader.batches().take_bytes_read())?;
         }
@@ -140,7 +140,7 @@ pub(super) fn copy(
     copy.finish(group, control)
 }
 
-impl Copy {
+impl SegmentCopy {
     fn new(config: &LogConfig, base: Offset) -> Self {
         Self {
             base,
@@ -154,26 +154,26 @@ impl Copy {
         }
     }
 
-    fn create(
+    fn create_file(
         &mut self,
         log: &LogShared,
-        group: &Group<'_>,
+        group: &SegmentGroup<'_>,
         control: &mut RoundControl<'_>,
     ) -> Result<(), CleanError> {
-        control.check_room(group.size())?;
+        control.check_free_space(group.size())?;
         let path = log.home.path(self.base, FileKind::Log);
-        let path = path.with_added_extension(CLEANED);
+        let path = path.with_added_extension(CLEANED_SUFFIX);
         let file = log.home.fs.open(&path, OpenMode::Create);
         let file = file.map_err(CleanError::of_call)?;
         file.set_len(0).map_err(CleanError::of_call)?;
         self.file = Some(file);
         // Check that the log is still open only after opening the file. This proves that the file belongs to this log, and not to a
         // recreated topic with the same name.
-        control.check()
+        control.check_not_aborted()
     }
 
     /// Appends the batch in `bytes`, which replaces the batch whose header is `original`.
-    fn add(&mut self, bytes: &[u8], original: &BatchHeader) -> Result<(), CleanError> {
+    fn add_batch(&mut self, bytes: &[u8], original: &BatchHeader) -> Result<(), CleanError> {
         let position = self.size;
         let end = position + bytes.len() as u64;
         // Fail if the copy outgrows the 31 bits of an index position. That is possible because a batch may grow when it is recompressed.
@@ -211,12 +211,12 @@ impl Copy {
             })?;
             self.size += count as u64;
             control.count_read(count as u64)?;
-            self.write(control)?;
+            self.write_pending(control)?;
         }
         Ok(())
     }
 
-    fn write(&mut self, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
+    fn write_pending(&mut self, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
         let Some(file) = &self.file else {
             return Ok(());
         };
@@ -235,9 +235,9 @@ impl Copy {
 
     fn finish(
         mut self,
-        group: &Group<'_>,
+        group: &SegmentGroup<'_>,
         control: &mut RoundControl<'_>,
-    ) -> Result<Option<Cleaned>, CleanError> {
+    ) -> Result<Option<CleanedCopy>, CleanError> {
         let (base, end) = (self.base, group.end());
         let Some(file) = self.file.clone() else {
             return Ok(None);
@@ -248,7 +248,7 @@ impl Copy {
             let source = ScanError::Corrupt { position };
             return Err(CleanError::Segment { base, source });
         }
-        self.write(control)?;
+        self.write_pending(control)?;
         // Preserve the modification time, which retention uses if no record has a timestamp.
         if let Some(last) = group.originals.last() {
             let modified = last.modified().map_err(|source| CleanError::Segment {
@@ -263,7 +263,7 @@ impl Copy {
         file.sync().map_err(CleanError::of_sync)?;
         // The batches were indexed in order, so closing the index cannot fail.
         let _ = self.index.close();
-        Ok(Some(Cleaned {
+        Ok(Some(CleanedCopy {
             originals: group.originals.clone(),
             base,
             end,

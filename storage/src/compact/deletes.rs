@@ -15,7 +15,7 @@ const PAUSE_DIVISOR: u32 = 10;
 /// The time (`horizon`) from which a later round can remove a tombstone or a transaction marker, and the last offset of the batch that this
 /// time comes from. The earliest time sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Expiring {
+pub(crate) struct ExpiringBatch {
     pub(crate) horizon: WallMillis,
     pub(crate) last_offset: Offset,
 }
@@ -30,7 +30,7 @@ pub(crate) enum Deletes {
     /// expiry time.
     Finished,
     Waiting {
-        first: Expiring,
+        first: ExpiringBatch,
         not_before: WallMillis,
     },
 }
@@ -38,7 +38,7 @@ pub(crate) enum Deletes {
 impl Deletes {
     /// The state after a round that ran at `now`. `first` is the earliest-expiring batch that the round found.
     pub(crate) fn after_round(
-        first: Option<Expiring>,
+        first: Option<ExpiringBatch>,
         now: WallMillis,
         delete_retention: Duration,
     ) -> Self {
@@ -60,7 +60,11 @@ impl Deletes {
 
     /// If the earliest-expiring batch has expired but must stay, because it is not below `deletable_end`, returns the time at which it
     /// expired.
-    pub(crate) fn held_since(self, now: WallMillis, deletable_end: Offset) -> Option<WallMillis> {
+    pub(crate) fn removal_blocked_since(
+        self,
+        now: WallMillis,
+        deletable_end: Offset,
+    ) -> Option<WallMillis> {
         let Self::Waiting { first, .. } = self else {
             return None;
         };
@@ -77,7 +81,7 @@ mod tests {
     fn a_round_is_due_only_when_it_can_remove_something() {
         let at = WallMillis::from_millis;
         let left_at = |round| {
-            let first = Expiring {
+            let first = ExpiringBatch {
                 horizon: at(1000),
                 last_offset: Offset::from(5),
             };
@@ -96,7 +100,7 @@ mod tests {
             let end = Offset::from(deletable_end);
             let case = format!("{deletes:?} at {now} below {end}");
             assert_eq!(deletes.are_due(at(now), end), is_due, "{case}");
-            let held_since = deletes.held_since(at(now), end);
+            let held_since = deletes.removal_blocked_since(at(now), end);
             assert_eq!(held_since, is_held.then(|| at(1000)), "{case}");
         }
     }

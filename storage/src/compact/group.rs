@@ -11,14 +11,14 @@ use crate::ids::Offset;
 
 /// The offsets and size of a segment that compaction will copy, possibly merged with its neighbours.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Member {
+pub(crate) struct GroupMember {
     pub(crate) base: Offset,
     pub(crate) end: Offset,
     pub(crate) size: u64,
 }
 
 /// Splits `members` into consecutive groups, returned as index ranges. A group with several members has at most `bytes_max` bytes.
-pub(crate) fn groups(members: &[Member], bytes_max: u64) -> Vec<Range<usize>> {
+pub(crate) fn group_segments(members: &[GroupMember], bytes_max: u64) -> Vec<Range<usize>> {
     let mut found: Vec<Range<usize>> = Vec::new();
     let mut open: Option<(Offset, u64)> = None;
     for (at, member) in members.iter().enumerate() {
@@ -47,15 +47,15 @@ mod tests {
     proptest! {
         /// S2: each segment is in exactly one group, and each group fits into one segment.
         #[test]
-        fn groups_cover_all_and_fit(parts in vec((1..3_000_000_000_u64, 0..2000_u64), 0..20)) {
+        fn every_segment_is_in_one_group_within_the_size_limits(parts in vec((1..3_000_000_000_u64, 0..2000_u64), 0..20)) {
             let mut base = Offset::ZERO;
             let mut members = Vec::new();
             for (span, size) in parts {
                 let end = base.saturating_add(span.min(i32::MAX.unsigned_abs().into()));
-                members.push(Member { base, end, size });
+                members.push(GroupMember { base, end, size });
                 base = end;
             }
-            let groups = groups(&members, 3000);
+            let groups = group_segments(&members, 3000);
             let covered: Vec<usize> = groups.iter().cloned().flatten().collect();
             prop_assert_eq!(covered, (0..members.len()).collect::<Vec<_>>());
             for group in groups.iter().filter(|group| group.len() > 1) {

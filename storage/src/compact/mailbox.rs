@@ -11,7 +11,7 @@ use std::sync::{Arc, MutexGuard};
 use ottla_platform::sync::Mutex;
 
 use super::deletes::Deletes;
-use super::swap::Cleaned;
+use super::swap::CleanedCopy;
 use crate::ids::Offset;
 use crate::log::LogConfig;
 use crate::producer_state::ProducerStates;
@@ -20,7 +20,7 @@ use crate::view::LogView;
 
 /// A consistent snapshot of the log, which the writer takes at the start of a round.
 #[derive(Debug)]
-pub(crate) struct Start {
+pub(crate) struct RoundSnapshot {
     pub(crate) view: Arc<LogView>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) producers: ProducerStates,
@@ -34,9 +34,9 @@ pub(crate) enum MailboxState {
     /// The cleaner wants to begin a round.
     Asked,
     /// The writer allows the round, and provides a snapshot of the log.
-    Begun(Box<Start>),
+    Begun(Box<RoundSnapshot>),
     /// The cleaner asks the writer to install a copy.
-    Offered(Box<Cleaned>),
+    Offered(Box<CleanedCopy>),
     /// The writer has taken the request. If it accepted a copy, readers already see that copy while its files are being renamed.
     Swapping,
     /// The copy's files have replaced the originals.
@@ -51,7 +51,7 @@ pub(crate) struct CleanerMailbox {
     turn: Mutex<MailboxState>,
     /// The offset at which a round failed with a permanent error. The log is uncleanable for as long as it has the segment with that
     /// offset.
-    obstacle: Mutex<Option<Offset>>,
+    uncleanable_offset: Mutex<Option<Offset>>,
     /// The monotonic time in milliseconds at which the last round failed, or 0 if that round did not fail.
     failed_at: AtomicU64,
     /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
@@ -68,7 +68,7 @@ impl CleanerMailbox {
     }
 
     /// Posts a request from the cleaner. Returns false if an earlier copy is still being installed.
-    pub(super) fn ask(&self, wish: MailboxState) -> bool {
+    pub(super) fn post_request(&self, wish: MailboxState) -> bool {
         let mut turn = self.lock();
         let is_free = !matches!(*turn, MailboxState::Swapping);
         if is_free {
@@ -89,7 +89,7 @@ impl CleanerMailbox {
 
     /// Withdraws the cleaner's request, unless the log's writer is processing it. If it was a request to install a compacted copy, returns
     /// that copy.
-    pub(super) fn withdraw_request(&self) -> Option<Box<Cleaned>> {
+    pub(super) fn withdraw_request(&self) -> Option<Box<CleanedCopy>> {
         let mut turn = self.lock();
         if matches!(*turn, MailboxState::Swapping) {
             return None;
@@ -141,8 +141,8 @@ impl CleanerMailbox {
         *self.idle_end.lock() = end;
     }
 
-    pub(super) fn obstacle(&self) -> Option<Offset> {
-        *self.obstacle.lock()
+    pub(super) fn uncleanable_offset(&self) -> Option<Offset> {
+        *self.uncleanable_offset.lock()
     }
 
     /// The time at which the last round failed, or zero if that round did not fail.
@@ -154,7 +154,7 @@ impl CleanerMailbox {
         self.failed_at.store(at.as_millis(), Ordering::Relaxed);
     }
 
-    pub(crate) fn set_obstacle(&self, obstacle: Option<Offset>) {
-        *self.obstacle.lock() = obstacle;
+    pub(crate) fn set_uncleanable_offset(&self, uncleanable_offset: Option<Offset>) {
+        *self.uncleanable_offset.lock() = uncleanable_offset;
     }
 }

@@ -50,7 +50,7 @@ impl OffsetMap {
     /// key is new and the map is full.
     pub(crate) fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
-        let Some(at) = self.find(hash) else {
+        let Some(at) = self.find_slot(hash) else {
             return false;
         };
         let is_full = self.len >= self.len_max;
@@ -71,7 +71,7 @@ impl OffsetMap {
 
     /// The latest offset recorded for `key`.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Offset> {
-        let [_, _, stored] = *self.slots.get(self.find(self.hash(key))?)?;
+        let [_, _, stored] = *self.slots.get(self.find_slot(self.hash(key))?)?;
         Offset::from_wire(i64::try_from(stored.checked_sub(1)?).ok()?)
     }
 
@@ -85,7 +85,7 @@ impl OffsetMap {
     /// Returns the slot that holds `hash`, or else the empty slot in which to insert it. Returns `None` if the table has no slots.
     ///
     /// The search always reaches an empty slot, because the load factor is below 100 percent.
-    fn find(&self, hash: [u64; 2]) -> Option<usize> {
+    fn find_slot(&self, hash: [u64; 2]) -> Option<usize> {
         let [high, low] = hash;
         let count = self.slots.len();
         // Scale the high word to `0..count` by multiplying and shifting, which avoids the division of a modulo.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// The inputs that `choose` needs about one sealed segment.
+/// The inputs that `choose_range` needs about one sealed segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentFacts {
     pub(crate) end: Offset,
@@ -21,7 +21,7 @@ pub(crate) struct SegmentFacts {
     pub(crate) first: Option<WallMillis>,
 }
 
-/// The inputs that `choose` needs about the log.
+/// The inputs that `choose_range` needs about the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFacts {
     pub(crate) log_start: Offset,
@@ -100,7 +100,7 @@ pub(crate) fn first_dirty(log: &LogFacts) -> Offset {
 }
 
 /// Chooses the range to clean. `segments` are the log's sealed segments, and `base` is the base offset of the first.
-pub(crate) fn choose(
+pub(crate) fn choose_range(
     base: Offset,
     segments: impl Iterator<Item = SegmentFacts>,
     log: &LogFacts,
@@ -180,7 +180,7 @@ mod tests {
         })
     }
 
-    fn log() -> LogFacts {
+    fn log_facts() -> LogFacts {
         LogFacts {
             log_start: offset(0),
             log_end: offset(55),
@@ -194,8 +194,8 @@ mod tests {
     }
 
     #[test]
-    fn the_dirty_part_goes_from_the_checkpoint_to_what_is_stable() {
-        let range = choose(offset(0), segments(5), &log());
+    fn the_dirty_part_extends_from_the_checkpoint_to_the_stable_end() {
+        let range = choose_range(offset(0), segments(5), &log_facts());
         assert_eq!((range.first_dirty, range.end), (offset(20), offset(50)));
         assert_eq!(range.segment_count, 5);
         assert_eq!(range.dirtiness.ratio_ppm(), 600_000);
@@ -204,24 +204,24 @@ mod tests {
 
     /// The cleaner must not process records of open transactions, or records that a new leader might not have.
     #[test]
-    fn a_segment_that_reaches_beyond_what_is_stable_is_not_cleaned() {
+    fn a_segment_that_extends_beyond_the_stable_end_is_not_cleaned() {
         let stable_end = offset(39);
-        let range = choose(
+        let range = choose_range(
             offset(0),
             segments(5),
             &LogFacts {
                 stable_end,
-                ..log()
+                ..log_facts()
             },
         );
         assert_eq!(range.end, offset(30));
         let stable_end = offset(15);
-        let range = choose(
+        let range = choose_range(
             offset(0),
             segments(5),
             &LogFacts {
                 stable_end,
-                ..log()
+                ..log_facts()
             },
         );
         assert_eq!((range.end, range.dirtiness.dirty_bytes), (offset(20), 0));
@@ -235,28 +235,59 @@ mod tests {
             let log = LogFacts {
                 log_start,
                 checkpoint,
-                ..log()
+                ..log_facts()
             };
-            assert_eq!(choose(offset(0), segments(5), &log).first_dirty, log_start);
+            assert_eq!(
+                choose_range(offset(0), segments(5), &log).first_dirty,
+                log_start
+            );
         }
     }
 
     #[test]
-    fn young_segments_wait_and_old_ones_do_not() {
+    fn the_minimum_lag_delays_compaction_and_the_maximum_lag_forces_it() {
         let lag_min = Duration::from_secs(6);
-        let range = choose(offset(0), segments(5), &LogFacts { lag_min, ..log() });
+        let range = choose_range(
+            offset(0),
+            segments(5),
+            &LogFacts {
+                lag_min,
+                ..log_facts()
+            },
+        );
         assert_eq!(range.end, offset(40));
         let lag_max = Some(Duration::from_millis(7499));
-        let range = choose(offset(0), segments(5), &LogFacts { lag_max, ..log() });
+        let range = choose_range(
+            offset(0),
+            segments(5),
+            &LogFacts {
+                lag_max,
+                ..log_facts()
+            },
+        );
         assert!(range.dirtiness.is_overdue && range.dirtiness.is_due(1_000_000));
         let lag_max = Some(Duration::from_millis(7500));
-        let range = choose(offset(0), segments(5), &LogFacts { lag_max, ..log() });
+        let range = choose_range(
+            offset(0),
+            segments(5),
+            &LogFacts {
+                lag_max,
+                ..log_facts()
+            },
+        );
         assert!(!range.dirtiness.is_overdue);
         let postdated = segments(5).map(|segment| SegmentFacts {
             first: Some(at(17_501)),
             ..segment
         });
-        let range = choose(offset(0), postdated, &LogFacts { lag_max, ..log() });
+        let range = choose_range(
+            offset(0),
+            postdated,
+            &LogFacts {
+                lag_max,
+                ..log_facts()
+            },
+        );
         assert!(range.dirtiness.is_overdue);
     }
 }

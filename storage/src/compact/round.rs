@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::compacted_log::CompactedLog;
-use super::copy::{Group, RoundProgress, copy};
+use super::copy::{RoundProgress, SegmentGroup, copy_group};
 use super::counters::CleanerCounters;
 use super::deletes::Deletes;
 use super::error::CleanError;
-use super::group::{Member, groups};
-use super::mailbox::{MailboxState, Start};
+use super::group::{GroupMember, group_segments};
+use super::mailbox::{MailboxState, RoundSnapshot};
 use super::offset_map::{HashKey, OffsetMap};
 use super::range::CleaningRange;
 use super::round_control::{RoundControl, Waiting};
-use super::rules::{Rules, last_of_each};
-use super::scan::{Survey, map_keys, survey};
-use super::swap::{self, Cleaned};
+use super::rules::{Rules, last_batches_of_producers};
+use super::scan::{Prescan, fill_offset_map, prescan_log};
+use super::swap::{self, CleanedCopy};
 use super::throttle::Throttle;
 use super::transactions::TxnTracker;
 use crate::directory::events::LogEvent;
@@ -78,12 +78,12 @@ pub(super) struct Round<'a> {
 impl Round<'_> {
     pub(super) fn run(&self, waiting: &mut dyn Waiting) -> Result<CleanReport, CleanError> {
         let shared = &*self.log.0;
-        let Start {
+        let RoundSnapshot {
             view,
             config,
             producers,
-        } = *self.begin(waiting)?;
-        let mut producers = last_of_each(&producers);
+        } = *self.request_snapshot(waiting)?;
+        let mut producers = last_batches_of_producers(&producers);
         let compaction = &config.compaction;
         let directory = &shared.directory;
         let generation = view.generation;
@@ -96,7 +96,7 @@ impl Round<'_> {
             io_bytes: self.tools.io_bytes,
             records_bytes_max: compaction.records_bytes_max,
         };
-        let whole = self.log.range(&view, compaction)?;
+        let whole = self.log.cleaning_range(&view, compaction)?;
         let stable_end = shared.stable_end();
         // If the round is needed only to remove expired tombstones or markers, skip the dirty part. Cleaning that part would set new delete
         // horizons, and each of them would cause another round.
@@ -107,7 +107,7 @@ impl Round<'_> {
         } else {
             whole
         };
-        let found = survey(&view, &range, (stable_end, &mut producers), &mut control)?;
+        let found = prescan_log(&view, &range, (stable_end, &mut producers), &mut control)?;
         let has_decided_work = if is_for_deletes {
             found.end == range.end && range.end <= stable_end
         } else {
@@ -117,14 +117,14 @@ impl Round<'_> {
             return Err(CleanError::Aborted);
         }
         if is_for_deletes && !found.may_have_deletes {
-            return self.finish(
+            return self.save_progress(
                 whole.first_dirty,
                 generation,
                 Deletes::Finished,
                 CleanReport::default(),
             );
         }
-        let map = self.map(&view, &range, &found, &mut control)?;
+        let map = self.build_offset_map(&view, &range, &found, &mut control)?;
         let rules = Rules {
             map: &map.0,
             end: map.1,
@@ -136,11 +136,12 @@ impl Round<'_> {
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,
         };
-        let work = Work::new(&view, &range, rules.end);
+        let work = SegmentsToCopy::new(&view, &range, rules.end);
         // Release the view, because it would keep the files of replaced segments open, and their disk space could not be freed.
         drop(view);
-        let (report, deletes) = self.copy_all(work, &config, (&rules, &found), &mut control)?;
-        self.finish(
+        let (report, deletes) =
+            self.compact_groups(work, &config, (&rules, &found), &mut control)?;
+        self.save_progress(
             rules.end.max(whole.first_dirty),
             generation,
             deletes,
@@ -149,18 +150,21 @@ impl Round<'_> {
     }
 
     /// Asks the log's writer for a snapshot of the log.
-    fn begin(&self, waiting: &mut dyn Waiting) -> Result<Box<Start>, CleanError> {
-        match self.ask(MailboxState::Asked, waiting)? {
+    fn request_snapshot(
+        &self,
+        waiting: &mut dyn Waiting,
+    ) -> Result<Box<RoundSnapshot>, CleanError> {
+        match self.ask_writer(MailboxState::Asked, waiting)? {
             MailboxState::Begun(start) => Ok(start),
             _ => Err(CleanError::Aborted),
         }
     }
 
-    fn map(
+    fn build_offset_map(
         &self,
         view: &LogView,
         range: &CleaningRange,
-        found: &Survey,
+        found: &Prescan,
         control: &mut RoundControl<'_>,
     ) -> Result<(OffsetMap, Offset), CleanError> {
         let tools = self.tools;
@@ -170,18 +174,18 @@ impl Round<'_> {
             found.dirty_records,
             tools.hash_key,
         );
-        let end = map_keys(view, range, found, &mut map, control)?;
+        let end = fill_offset_map(view, range, found, &mut map, control)?;
         Ok((map, end))
     }
 
-    fn copy_all(
+    fn compact_groups(
         &self,
-        work: Work,
+        work: SegmentsToCopy,
         config: &LogConfig,
-        (rules, found): (&Rules<'_>, &Survey),
+        (rules, found): (&Rules<'_>, &Prescan),
         control: &mut RoundControl<'_>,
     ) -> Result<(CleanReport, Deletes), CleanError> {
-        let Work {
+        let SegmentsToCopy {
             members,
             originals,
             epochs,
@@ -198,17 +202,17 @@ impl Round<'_> {
             bytes_before: members.iter().map(|member| member.size).sum(),
             ..CleanReport::default()
         };
-        for group in groups(&members, config.segment.bytes.into()) {
-            let own = Group {
+        for group in group_segments(&members, config.segment.bytes.into()) {
+            let own = SegmentGroup {
                 originals: originals.by_ref().take(group.len()).collect(),
                 members: members.get(group).unwrap_or_default(),
                 epochs: &epochs,
             };
             report.segments_after += 1;
-            match copy(&self.log.0, config, &own, (rules, &mut place, control)) {
+            match copy_group(&self.log.0, config, &own, (rules, &mut place, control)) {
                 Ok(Some(cleaned)) => {
                     report.bytes_after += cleaned.size;
-                    self.swap(cleaned, control)?;
+                    self.install_copy(cleaned, control)?;
                 }
                 Ok(None) => report.bytes_after += own.size(),
                 Err(error) => {
@@ -226,12 +230,18 @@ impl Round<'_> {
     }
 
     /// Asks the writer to install a copy, and waits until the copy's files have replaced the originals.
-    fn swap(&self, cleaned: Cleaned, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
+    fn install_copy(
+        &self,
+        cleaned: CleanedCopy,
+        control: &mut RoundControl<'_>,
+    ) -> Result<(), CleanError> {
         let base = cleaned.base;
-        control.check().inspect_err(|_| self.discard_copy(base))?;
-        // Do not delete the copy if this call fails, because the writer may still be installing it. `ask` deletes the copy itself if it can
-        // withdraw the request.
-        let answer = self.ask(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
+        control
+            .check_not_aborted()
+            .inspect_err(|_| self.discard_copy(base))?;
+        // Do not delete the copy if this call fails, because the writer may still be installing it. `ask_writer` deletes the copy itself if
+        // it can withdraw the request.
+        let answer = self.ask_writer(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
         if matches!(answer, MailboxState::Swapped) {
             return Ok(());
         }
@@ -246,14 +256,14 @@ impl Round<'_> {
         }
     }
 
-    fn ask(
+    fn ask_writer(
         &self,
         wish: MailboxState,
         waiting: &mut dyn Waiting,
     ) -> Result<MailboxState, CleanError> {
         let shared = &*self.log.0;
         let directory = &*shared.directory;
-        if !shared.mailbox.ask(wish) {
+        if !shared.mailbox.post_request(wish) {
             return Err(CleanError::Aborted);
         }
         directory
@@ -275,7 +285,7 @@ impl Round<'_> {
         }
     }
 
-    fn finish(
+    fn save_progress(
         &self,
         end: Offset,
         generation: u64,
@@ -297,16 +307,16 @@ impl Round<'_> {
 }
 
 /// The segments that are to be copied.
-struct Work {
-    members: Vec<Member>,
+struct SegmentsToCopy {
+    members: Vec<GroupMember>,
     originals: Vec<Arc<Segment>>,
     epochs: Arc<EpochCache>,
 }
 
-impl Work {
+impl SegmentsToCopy {
     /// Selects the segments of `range` that begin below `end`.
     fn new(view: &LogView, range: &CleaningRange, end: Offset) -> Self {
-        let members = members(view, range, end);
+        let members = members_below(view, range, end);
         let originals = view.segments.iter().take(members.len());
         Self {
             originals: originals.cloned().collect(),
@@ -317,10 +327,10 @@ impl Work {
 }
 
 /// The segments of `range` that begin below `end`.
-fn members(view: &LogView, range: &CleaningRange, end: Offset) -> Vec<Member> {
+fn members_below(view: &LogView, range: &CleaningRange, end: Offset) -> Vec<GroupMember> {
     let members = (0..range.segment_count).filter_map(|at| {
         let base = view.segments.get(at)?.base();
-        Some(Member {
+        Some(GroupMember {
             base,
             end: view.segments.get(at + 1)?.base(),
             size: view.size_of(at),

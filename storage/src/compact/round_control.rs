@@ -29,11 +29,11 @@ pub(super) struct RoundControl<'a> {
 
 impl RoundControl<'_> {
     /// Fails with `Aborted` if the log was truncated or closed, its directory is offline, or the cleaner is stopping.
-    pub(super) fn check(&mut self) -> Result<(), CleanError> {
-        self.check_after(Duration::ZERO)
+    pub(super) fn check_not_aborted(&mut self) -> Result<(), CleanError> {
+        self.sleep_and_check_not_aborted(Duration::ZERO)
     }
 
-    fn check_after(&mut self, wait: Duration) -> Result<(), CleanError> {
+    fn sleep_and_check_not_aborted(&mut self, wait: Duration) -> Result<(), CleanError> {
         let is_wanted = self.waiting.pass(wait);
         let is_same = self.log.view.load().generation == self.generation;
         if is_wanted && is_same && !self.log.is_closed() && !self.log.directory.is_offline() {
@@ -45,7 +45,7 @@ impl RoundControl<'_> {
 
     /// Fails with `DiskFull` if writing `bytes` would leave too little free space. The minimum is twice the size of the ballast file (the
     /// directory's space reserve), because a directory whose disk was full needs that much to accept writes again.
-    pub(super) fn check_room(&self, bytes: u64) -> Result<(), CleanError> {
+    pub(super) fn check_free_space(&self, bytes: u64) -> Result<(), CleanError> {
         let directory = &self.log.directory;
         let space = directory.fs.space(&directory.path);
         let space = space.map_err(CleanError::of_call)?;
@@ -58,15 +58,15 @@ impl RoundControl<'_> {
 
     pub(super) fn count_read(&mut self, bytes: u64) -> Result<(), CleanError> {
         self.counters.count_read(bytes);
-        self.pace(bytes)
+        self.throttle_io(bytes)
     }
 
     pub(super) fn count_written(&mut self, bytes: u64) -> Result<(), CleanError> {
         self.counters.count_written(bytes);
-        self.pace(bytes)
+        self.throttle_io(bytes)
     }
 
-    fn pace(&mut self, bytes: u64) -> Result<(), CleanError> {
+    fn throttle_io(&mut self, bytes: u64) -> Result<(), CleanError> {
         // Skip the throttle if there was no I/O. That is common, because most batches come from the read buffer.
         if bytes == 0 {
             return Ok(());
@@ -74,7 +74,7 @@ impl RoundControl<'_> {
         let now = self.log.directory.now();
         self.log
             .set_holdup(Kind::Round, Some(Holdup::Round { advanced_at: now }));
-        let wait = self.throttle.note(bytes, now);
-        self.check_after(wait)
+        let wait = self.throttle.charge_bytes(bytes, now);
+        self.sleep_and_check_not_aborted(wait)
     }
 }

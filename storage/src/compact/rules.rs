@@ -20,7 +20,7 @@ use super::offset_map::OffsetMap;
 use super::transactions::TxnTracker;
 use crate::batch::{
     BatchHeader, BatchView, BuildError, EndTxnMarker, RawRecord, RecordError, RecordsError,
-    emptied, retained,
+    rebuild_with_records, rebuild_without_records,
 };
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::producer_state::{ProducerEntry, ProducerStates};
@@ -55,9 +55,9 @@ pub(crate) struct LastOfProducer {
 /// The batches to keep for each active producer.
 pub(crate) type LastOfProducers = BTreeMap<ProducerId, LastOfProducer>;
 
-pub(super) fn last_of_each(producers: &ProducerStates) -> LastOfProducers {
+pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastOfProducers {
     let last = |entry: &ProducerEntry| LastOfProducer {
-        // The round's first scan of the log (`survey`) sets this offset.
+        // The round's first scan of the log (`prescan_log`) sets this offset.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
     };
@@ -100,7 +100,7 @@ pub(crate) enum Kept {
 
 /// The result of compacting one batch.
 #[derive(Debug)]
-pub(crate) struct Judgement {
+pub(crate) struct BatchOutcome {
     pub(crate) kept: Kept,
     pub(crate) records_dropped: u64,
     /// The time from which a later round can remove a tombstone or marker in this batch. If the batch is transactional data and was
@@ -118,58 +118,68 @@ pub(crate) fn marker_of(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, R
 impl Rules<'_> {
     /// Compacts the next batch of the log. With `is_needed`, at least the header is kept, to preserve the batch's offsets or its leader
     /// epoch.
-    pub(crate) fn judge(
+    pub(crate) fn compact_batch(
         &self,
         batch: &BatchView<'_>,
         tracker: &mut TxnTracker,
         is_needed: bool,
-    ) -> Result<Judgement, RuleError> {
+    ) -> Result<BatchOutcome, RuleError> {
         let header = batch.header();
         let is_mapped = header.base_offset() < self.end;
         let is_needed =
             is_needed || self.is_last_of_producer(header) || self.is_last_expired(header);
         if header.attributes().is_control() {
-            let is_unneeded = tracker.pass_control(header, marker_of(batch)?);
+            let is_unneeded = tracker.observe_control_batch(header, marker_of(batch)?);
             if is_mapped {
-                return self.judge_control(batch, is_unneeded, is_needed);
+                return self.compact_control_batch(batch, is_unneeded, is_needed);
             }
-        } else if tracker.pass_data(header) {
-            return self.without_records(header, is_needed);
+        } else if tracker.observe_data_batch(header) {
+            return self.drop_all_records(header, is_needed);
         } else if is_mapped {
-            return self.judge_data(batch, is_needed);
+            return self.compact_data_batch(batch, is_needed);
         }
-        Ok(Judgement {
+        Ok(BatchOutcome {
             kept: Kept::Whole,
             records_dropped: 0,
             expires: None,
         })
     }
 
-    fn judge_control(
+    fn compact_control_batch(
         &self,
         batch: &BatchView<'_>,
         is_unneeded: bool,
         is_needed: bool,
-    ) -> Result<Judgement, RuleError> {
+    ) -> Result<BatchOutcome, RuleError> {
         let header = batch.header();
         let horizon = header.delete_horizon();
-        if header.record_count() == 0 || (is_unneeded && !is_needed && self.is_past(header)) {
-            return self.without_records(header, is_needed);
+        if header.record_count() == 0
+            || (is_unneeded && !is_needed && self.may_drop_deletes(header))
+        {
+            return self.drop_all_records(header, is_needed);
         }
         let mut kept = Kept::Whole;
         if is_unneeded && horizon.is_none() {
             let records = batch.records(CONTROL_BYTES_MAX)?;
             let records = records.iter_raw().collect::<Result<Vec<_>, _>>()?;
-            kept = Kept::Changed(retained(header, &records, Some(self.next_horizon()))?);
+            kept = Kept::Changed(rebuild_with_records(
+                header,
+                &records,
+                Some(self.new_delete_horizon()),
+            )?);
         }
-        Ok(Judgement {
+        Ok(BatchOutcome {
             kept,
             records_dropped: 0,
-            expires: (is_unneeded && !is_needed).then(|| self.horizon_of(header)),
+            expires: (is_unneeded && !is_needed).then(|| self.delete_horizon_or_new(header)),
         })
     }
 
-    fn judge_data(&self, batch: &BatchView<'_>, is_needed: bool) -> Result<Judgement, RuleError> {
+    fn compact_data_batch(
+        &self,
+        batch: &BatchView<'_>,
+        is_needed: bool,
+    ) -> Result<BatchOutcome, RuleError> {
         let header = batch.header();
         let horizon = header.delete_horizon();
         let records = batch.records(self.records_bytes_max)?;
@@ -181,37 +191,37 @@ impl Rules<'_> {
             let is_tombstone = raw.record.value.is_none();
             // The offset map may cover only the first part of the batch. Keep the remaining records for the next round.
             let is_judged = raw.record.offset < self.end;
-            let is_over = is_tombstone && self.is_past(header);
-            if !is_judged || (self.is_latest(&raw) && !is_over) {
+            let is_over = is_tombstone && self.may_drop_deletes(header);
+            if !is_judged || (self.is_latest_for_key(&raw) && !is_over) {
                 has_tombstone |= is_tombstone && is_judged;
                 kept.push(raw);
             } else {
                 records_dropped += 1;
             }
         }
-        let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.next_horizon());
+        let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.new_delete_horizon());
         if kept.is_empty() {
-            return self.without_records(header, is_needed);
+            return self.drop_all_records(header, is_needed);
         }
         let kept = if records_dropped == 0 && new_horizon.is_none() {
             Kept::Whole
         } else {
-            Kept::Changed(retained(header, &kept, new_horizon)?)
+            Kept::Changed(rebuild_with_records(header, &kept, new_horizon)?)
         };
-        Ok(Judgement {
+        Ok(BatchOutcome {
             kept,
             records_dropped,
-            expires: has_tombstone.then(|| self.horizon_of(header)),
+            expires: has_tombstone.then(|| self.delete_horizon_or_new(header)),
         })
     }
 
-    fn is_latest(&self, raw: &RawRecord<'_>) -> bool {
+    fn is_latest_for_key(&self, raw: &RawRecord<'_>) -> bool {
         let latest = raw.record.key.map(|key| self.map.get(key));
         // A key that is not in the offset map has no newer record in the range that the map covers, so this record counts as its latest.
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
-    fn is_past(&self, header: &BatchHeader) -> bool {
+    fn may_drop_deletes(&self, header: &BatchHeader) -> bool {
         header.last_offset() < self.deletable_end
             && Some(header.last_offset()) <= self.last_expired
             && header
@@ -227,7 +237,7 @@ impl Rules<'_> {
         offset == self.last_expired || (is_emptied && offset > self.last_expired)
     }
 
-    fn next_horizon(&self) -> WallMillis {
+    fn new_delete_horizon(&self) -> WallMillis {
         self.now.saturating_add(self.delete_retention)
     }
 
@@ -241,30 +251,30 @@ impl Rules<'_> {
         })
     }
 
-    fn horizon_of(&self, header: &BatchHeader) -> WallMillis {
+    fn delete_horizon_or_new(&self, header: &BatchHeader) -> WallMillis {
         header
             .delete_horizon()
-            .unwrap_or_else(|| self.next_horizon())
+            .unwrap_or_else(|| self.new_delete_horizon())
     }
 
-    fn without_records(
+    fn drop_all_records(
         &self,
         header: &BatchHeader,
         is_needed: bool,
-    ) -> Result<Judgement, RuleError> {
+    ) -> Result<BatchOutcome, RuleError> {
         let kept = match (is_needed, header.record_count()) {
             (false, _) => Kept::Nothing,
             (true, 0) => Kept::Whole,
-            (true, _) => Kept::Changed(emptied(header)?),
+            (true, _) => Kept::Changed(rebuild_without_records(header)?),
         };
         // Removing this batch may make its transaction's marker removable, but only a later round can detect that.
         let attributes = header.attributes();
         let may_free_marker =
             !is_needed && attributes.is_transactional() && !attributes.is_control();
-        Ok(Judgement {
+        Ok(BatchOutcome {
             kept,
             records_dropped: u64::try_from(header.record_count()).unwrap_or_default(),
-            expires: may_free_marker.then(|| self.next_horizon()),
+            expires: may_free_marker.then(|| self.new_delete_horizon()),
         })
     }
 }

@@ -16,7 +16,7 @@ use crate::view::LogView;
 
 /// The result of a round's first scan of the log.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(super) struct Prescan {
     pub(super) aborted: Vec<AbortedTxn>,
     /// The number of records in the dirty part, which is an upper bound on the number of its keys.
     pub(super) dirty_records: u64,
@@ -31,18 +31,18 @@ pub(super) struct Survey {
 /// Scans the batches from the first segment to the end of `range`, and further until every transaction that began in the range has ended.
 /// Ignores markers at or above `stable_end`, because they may still be truncated. Also records in `producers` the last data offset of each
 /// producer within the range.
-pub(super) fn survey(
+pub(super) fn prescan_log(
     view: &LogView,
     range: &CleaningRange,
     (stable_end, producers): (Offset, &mut LastOfProducers),
     control: &mut RoundControl<'_>,
-) -> Result<Survey, CleanError> {
+) -> Result<Prescan, CleanError> {
     let mut transactions = TxnScan::default();
     let mut dirty_records: u64 = 0;
     let mut may_have_deletes = false;
     let (now, mut last_expired) = (control.log.directory.clock.expiry(), None);
     for at in 0..view.segments.len() {
-        let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
+        let Some(visible) = view.visible_segment(at).filter(|visible| visible.size > 0) else {
             continue;
         };
         let base = visible.base();
@@ -54,7 +54,7 @@ pub(super) fn survey(
         // Verify the batches in this first scan. A damaged header would make the round drop the wrong records before any later step could
         // notice the damage.
         let mut reader = CheckedReader::new(
-            view.expected(at, visible),
+            view.expected_contents(at, visible),
             file,
             visible.start(),
             control.io_bytes,
@@ -75,7 +75,7 @@ pub(super) fn survey(
                 let marker = marker_of(&batch);
                 transactions.observe(
                     &header,
-                    marker.map_err(|error| batch_fault(&header, error))?,
+                    marker.map_err(|error| batch_error(&header, error))?,
                 );
             } else if !is_beyond {
                 transactions.observe(&header, None);
@@ -95,7 +95,7 @@ pub(super) fn survey(
     }
     let end = transactions.first_open();
     let end = end.map_or(range.end, |open| open.min(range.end));
-    Ok(Survey {
+    Ok(Prescan {
         aborted: transactions.into_aborted(),
         dirty_records,
         end,
@@ -104,7 +104,7 @@ pub(super) fn survey(
     })
 }
 
-pub(super) fn batch_fault(header: &BatchHeader, source: RuleError) -> CleanError {
+pub(super) fn batch_error(header: &BatchHeader, source: RuleError) -> CleanError {
     CleanError::Batch {
         base_offset: header.base_offset(),
         source,
@@ -113,16 +113,16 @@ pub(super) fn batch_fault(header: &BatchHeader, source: RuleError) -> CleanError
 
 /// Adds the keys of the dirty part to `map` until the map is full. Returns the offset at which mapping stopped. That offset may be inside a
 /// batch, so that a batch with more keys than the map can hold does not block compaction.
-pub(super) fn map_keys(
+pub(super) fn fill_offset_map(
     view: &LogView,
     range: &CleaningRange,
-    found: &Survey,
+    found: &Prescan,
     map: &mut OffsetMap,
     control: &mut RoundControl<'_>,
 ) -> Result<Offset, CleanError> {
     let mut transactions = TxnTracker::new(&found.aborted, range.first_dirty);
     for at in 0..range.segment_count {
-        let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
+        let Some(visible) = view.visible_segment(at).filter(|visible| visible.size > 0) else {
             continue;
         };
         let next = view.segments.get(at + 1).map(|next| next.base());
@@ -133,7 +133,7 @@ pub(super) fn map_keys(
         let fault = |source| CleanError::Segment { base, source };
         let file = visible.file().map_err(fault)?;
         let mut reader = CheckedReader::new(
-            view.expected(at, visible),
+            view.expected_contents(at, visible),
             file,
             visible.start(),
             control.io_bytes,
@@ -144,13 +144,13 @@ pub(super) fn map_keys(
                 return Ok(found.end);
             }
             if header.next_offset() > range.first_dirty {
-                let batch_fault = |error| batch_fault(&header, error);
+                let batch_error = |error| batch_error(&header, error);
                 if header.attributes().is_control() {
-                    let marker = marker_of(&batch).map_err(batch_fault)?;
-                    transactions.pass_control(&header, marker);
-                } else if !transactions.pass_data(&header) {
-                    let full_at = map_batch(&batch, range, map, control.records_bytes_max);
-                    if let Some(end) = full_at.map_err(batch_fault)? {
+                    let marker = marker_of(&batch).map_err(batch_error)?;
+                    transactions.observe_control_batch(&header, marker);
+                } else if !transactions.observe_data_batch(&header) {
+                    let full_at = add_batch_keys(&batch, range, map, control.records_bytes_max);
+                    if let Some(end) = full_at.map_err(batch_error)? {
                         return require_progress(range, end);
                     }
                 }
@@ -171,7 +171,7 @@ fn require_progress(range: &CleaningRange, end: Offset) -> Result<Offset, CleanE
 }
 
 /// Adds the keys of a batch's dirty records to `map`. If the map becomes full, returns the offset of the first record that did not fit.
-fn map_batch(
+fn add_batch_keys(
     batch: &BatchView<'_>,
     range: &CleaningRange,
     map: &mut OffsetMap,

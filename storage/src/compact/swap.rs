@@ -26,9 +26,9 @@ use crate::segment::{FileKind, Segment, write_index_files};
 use crate::write_ahead;
 
 /// The suffix of a copy that is being written.
-pub(crate) const CLEANED: &str = "cleaned";
+pub(crate) const CLEANED_SUFFIX: &str = "cleaned";
 /// The suffix of a complete copy that is replacing its originals.
-pub(crate) const SWAP: &str = "swap";
+pub(crate) const SWAP_SUFFIX: &str = "swap";
 
 /// The kinds of index files. Each is valid only for the log file from which it was built.
 pub(crate) const INDEX_KINDS: [FileKind; 3] = [
@@ -39,7 +39,7 @@ pub(crate) const INDEX_KINDS: [FileKind; 3] = [
 
 /// A complete and synced copy of adjacent segments.
 #[derive(Debug)]
-pub(crate) struct Cleaned {
+pub(crate) struct CleanedCopy {
     pub(crate) originals: Vec<Arc<Segment>>,
     pub(crate) base: Offset,
     /// The end offset of both the originals and the copy.
@@ -53,7 +53,7 @@ pub(crate) struct Cleaned {
     pub(crate) index: SegmentIndex,
 }
 
-impl Cleaned {
+impl CleanedCopy {
     /// Deletes the file of a copy that will not be installed.
     pub(super) fn discard(&self, log: &LogShared) {
         discard(log, self.base);
@@ -63,7 +63,10 @@ impl Cleaned {
 /// Deletes the `.cleaned` file of an abandoned copy. If that fails, the file is deleted when the log is next opened.
 pub(super) fn discard(log: &LogShared, base: Offset) {
     let path = log.home.path(base, FileKind::Log);
-    let removed = log.home.fs.remove(&path.with_added_extension(CLEANED));
+    let removed = log
+        .home
+        .fs
+        .remove(&path.with_added_extension(CLEANED_SUFFIX));
     if let Err(error) = ignore_missing(removed) {
         tracing::debug!(log = %log.key, %base, %error, "remove a copy");
     }
@@ -91,7 +94,7 @@ impl Swap {
             log.mailbox.answer(MailboxState::Refused);
             return;
         }
-        match self.put_in_place(directory, log) {
+        match self.replace_original_files(directory, log) {
             Ok(()) => {
                 self.copy.drop_index();
                 let others = std::mem::take(&mut self.others);
@@ -111,11 +114,11 @@ impl Swap {
         }
     }
 
-    fn put_in_place(&self, directory: &Directory, log: &LogShared) -> Result<(), Fault> {
+    fn replace_original_files(&self, directory: &Directory, log: &LogShared) -> Result<(), Fault> {
         let home = &log.home;
         let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
         let path = self.copy.path(FileKind::Log);
-        let swap = path.with_added_extension(SWAP);
+        let swap = path.with_added_extension(SWAP_SUFFIX);
         let last_base = self
             .others
             .last()
@@ -123,7 +126,7 @@ impl Swap {
         write_ahead::release_up_to(directory, log.key, last_base)?;
         // Sync the journal first. It holds a recovery point at or above the copy's end, which keeps crash recovery from scanning the copy.
         directory.journal.sync().map_err(Fault::Sync)?;
-        let cleaned = path.with_added_extension(CLEANED);
+        let cleaned = path.with_added_extension(CLEANED_SUFFIX);
         ignore_missing(home.fs.rename(&cleaned, &swap)).map_err(Fault::of_call)?;
         sync_names()?;
         for kind in INDEX_KINDS {

@@ -6,7 +6,7 @@ use crate::pace::TokenBucket;
 use crate::time::MonoMillis;
 
 /// Unused quota accumulates for at most this long, which limits the burst after an idle period.
-const SAVED_MAX: Duration = Duration::from_millis(500);
+const BURST_WINDOW: Duration = Duration::from_millis(500);
 
 /// The rate limiter of one cleaner thread.
 #[derive(Clone, Copy, Debug)]
@@ -20,12 +20,17 @@ impl Throttle {
     pub(crate) fn new(rate: Option<u64>, now: MonoMillis) -> Self {
         Self {
             rate: rate.map(|rate| rate.max(1)),
-            bucket: TokenBucket::new(now.since(MonoMillis::ZERO), 0.0, SAVED_MAX, f64::INFINITY),
+            bucket: TokenBucket::new(
+                now.since(MonoMillis::ZERO),
+                0.0,
+                BURST_WINDOW,
+                f64::INFINITY,
+            ),
         }
     }
 
     /// Accounts for `bytes` of I/O, and returns how long to wait before the next read or write.
-    pub(crate) fn note(&mut self, bytes: u64, now: MonoMillis) -> Duration {
+    pub(crate) fn charge_bytes(&mut self, bytes: u64, now: MonoMillis) -> Duration {
         let Some(rate) = self.rate else {
             return Duration::ZERO;
         };
@@ -43,13 +48,22 @@ mod tests {
     fn the_rate_is_enforced_with_a_burst_of_half_a_second() {
         let at = MonoMillis::from_millis;
         let mut throttle = Throttle::new(Some(1000), at(0));
-        assert_eq!(throttle.note(100, at(0)), Duration::from_millis(100));
-        assert_eq!(throttle.note(100, at(100)), Duration::from_millis(100));
-        // An idle minute allows a burst of only half a second's quota.
-        assert_eq!(throttle.note(500, at(60_000)), Duration::ZERO);
-        assert_eq!(throttle.note(1000, at(60_000)), Duration::from_secs(1));
         assert_eq!(
-            Throttle::new(None, at(0)).note(u64::MAX, at(0)),
+            throttle.charge_bytes(100, at(0)),
+            Duration::from_millis(100)
+        );
+        assert_eq!(
+            throttle.charge_bytes(100, at(100)),
+            Duration::from_millis(100)
+        );
+        // An idle minute allows a burst of only half a second's quota.
+        assert_eq!(throttle.charge_bytes(500, at(60_000)), Duration::ZERO);
+        assert_eq!(
+            throttle.charge_bytes(1000, at(60_000)),
+            Duration::from_secs(1)
+        );
+        assert_eq!(
+            Throttle::new(None, at(0)).charge_bytes(u64::MAX, at(0)),
             Duration::ZERO
         );
     }

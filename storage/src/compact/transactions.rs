@@ -90,8 +90,8 @@ impl TxnTracker {
     }
 
     /// Advances past a data batch. Returns true if the batch belongs to an aborted transaction.
-    pub(crate) fn pass_data(&mut self, header: &BatchHeader) -> bool {
-        self.reach(header.last_offset());
+    pub(crate) fn observe_data_batch(&mut self, header: &BatchHeader) -> bool {
+        self.open_aborted_up_to(header.last_offset());
         let Some(producer) = header
             .producer_id()
             .filter(|_| header.attributes().is_transactional())
@@ -108,12 +108,12 @@ impl TxnTracker {
 
     /// Advances past a control batch, and returns true if the batch is obsolete. `marker` is `None` if the batch is empty or holds another
     /// kind of control record.
-    pub(crate) fn pass_control(
+    pub(crate) fn observe_control_batch(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
     ) -> bool {
-        self.reach(header.last_offset());
+        self.open_aborted_up_to(header.last_offset());
         let Some(producer) = header.producer_id() else {
             return false;
         };
@@ -125,7 +125,7 @@ impl TxnTracker {
         }
     }
 
-    fn reach(&mut self, offset: Offset) {
+    fn open_aborted_up_to(&mut self, offset: Offset) {
         while let Some(next) = self.coming.front().filter(|txn| txn.first_offset <= offset) {
             self.aborted.entry(next.producer).or_insert(false);
             self.coming.pop_front();

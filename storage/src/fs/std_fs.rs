@@ -129,7 +129,7 @@ impl Fs for StdFs {
             Err(_) if dir.is_dir() => return sync_existing_dir_entry(dir),
             made => made?,
         }
-        sync_name(dir)
+        sync_dir_entry(dir)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -145,7 +145,7 @@ impl Fs for StdFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        sync_opened(&fs::File::open(dir)?)
+        sync_open_dir(&fs::File::open(dir)?)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
@@ -191,7 +191,7 @@ fn lock_with_fcntl_and_flock(file: &fs::File) -> io::Result<()> {
 }
 
 /// Makes the entry of `dir` in its parent directory durable.
-fn sync_name(dir: &Path) -> io::Result<()> {
+fn sync_dir_entry(dir: &Path) -> io::Result<()> {
     let Some(parent) = dir.parent() else {
         return Ok(());
     };
@@ -200,17 +200,17 @@ fn sync_name(dir: &Path) -> io::Result<()> {
     } else {
         parent
     };
-    sync_opened(&fs::File::open(parent)?)
+    sync_open_dir(&fs::File::open(parent)?)
 }
 
 /// Syncs an open directory. Any error gets the kind `Other`, so that the caller does not mistake it for a full disk or a lack of memory,
 /// and retry the sync.
-fn sync_opened(dir: &fs::File) -> io::Result<()> {
+fn sync_open_dir(dir: &fs::File) -> io::Result<()> {
     ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }
 
 fn sync_existing_dir_entry(dir: &Path) -> io::Result<()> {
-    match sync_name(dir) {
+    match sync_dir_entry(dir) {
         // The parent is unreadable, so assume that another user created the directory long ago and that it is already durable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         done => done,
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "the fallback extends the file")]
-    fn allocating_room_leaves_the_length_alone() {
+    fn preallocation_does_not_change_the_file_length() {
         let dir = tempfile::tempdir().unwrap();
         let file = StdFs.open(&dir.path().join("a"), OpenMode::Create).unwrap();
         write_all_at(&*file, b"abc", 0).unwrap();
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_file_holds_only_the_new_content_and_no_aside_file_stays() {
+    fn replacing_a_file_leaves_only_the_new_content_and_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
         replace(&StdFs, &path, b"longer than next").unwrap();

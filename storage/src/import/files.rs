@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{ImportError, Replay};
-use crate::batch::{HEADER_SIZE, SPAN_MAX, filler};
+use super::{ImportError, ReplayedState};
+use crate::batch::{HEADER_SIZE, OFFSET_SPAN_MAX, filler};
 use crate::directory::{Fault, replace_file};
 use crate::fs::StdFs;
 use crate::ids::{LeaderEpoch, LogId, Offset};
@@ -21,7 +21,7 @@ use crate::segment::{FileKind, Segment, SegmentDir, write_file, write_index_file
 
 /// The largest accepted offset gap between segments. A larger gap indicates a wrong file name, and too many empty batches would be needed
 /// to cover it.
-pub(super) const GAP_MAX: u64 = SPAN_MAX << 12;
+pub(super) const OFFSET_GAP_MAX: u64 = OFFSET_SPAN_MAX << 12;
 
 /// Whether the file is on `device`, and is owned, readable and writable by the current user. The owner and mode of a hard link cannot be
 /// corrected afterwards, because that would also change them for Kafka.
@@ -52,11 +52,11 @@ impl NewLog {
         };
         let text = partition_metadata::encode(id);
         replace_file(&StdFs, &dir.join(partition_metadata::FILE), text.as_bytes())
-            .map_err(|fault| new.failed(fault))?;
+            .map_err(|fault| new.write_error(fault))?;
         Ok(new)
     }
 
-    fn failed(&self, fault: Fault) -> ImportError {
+    fn write_error(&self, fault: Fault) -> ImportError {
         ImportError::Write(self.home.dir.clone(), fault.into_source())
     }
 
@@ -71,7 +71,7 @@ impl NewLog {
             FileKind::ProducerSnapshot,
             &producers.encode(),
         )
-        .map_err(|fault| self.failed(fault))
+        .map_err(|fault| self.write_error(fault))
     }
 
     /// Links or copies a segment, and returns whether it is a link. A link can fail even on one device, such as between two mounts.
@@ -87,11 +87,11 @@ impl NewLog {
         let file = if is_linked {
             File::open(&to)
         } else {
-            copy(from, &to, segment.size)
+            copy_file_prefix(from, &to, segment.size)
         };
         file.map_err(Fault::Call)
-            .and_then(|file| self.seal(&file, base, segment))
-            .map_err(|fault| self.failed(fault))?;
+            .and_then(|file| self.seal_segment(&file, base, segment))
+            .map_err(|fault| self.write_error(fault))?;
         Ok(is_linked)
     }
 
@@ -104,7 +104,7 @@ impl NewLog {
     }
 
     /// Syncs a complete segment, and writes its indexes.
-    pub(super) fn seal(
+    pub(super) fn seal_segment(
         &mut self,
         file: &File,
         base: Offset,
@@ -122,7 +122,7 @@ impl NewLog {
     ///
     /// A filler has no timestamp, so retention uses its file's modification time. That time is copied from the segment before the gap, or
     /// from the segment after it if the log begins with the gap.
-    fn fill(
+    fn fill_gap(
         &mut self,
         gap: &Range<Offset>,
         epoch_before: &dyn Fn(Offset) -> Option<LeaderEpoch>,
@@ -140,7 +140,7 @@ impl NewLog {
             .modified()?;
         let mut start = gap.start;
         while start < gap.end {
-            let end = gap.end.min(start.saturating_add(SPAN_MAX));
+            let end = gap.end.min(start.saturating_add(OFFSET_SPAN_MAX));
             let mut file = self.create_segment(start)?;
             file.write_all(&filler(&(start..end), epoch_before(end)))?;
             file.set_modified(modified)?;
@@ -158,17 +158,17 @@ impl NewLog {
         mut self,
         topic: &str,
         high_watermark: Offset,
-        replay: Replay,
+        replay: ReplayedState,
     ) -> Result<LogState, ImportError> {
-        self.write_rest(topic, high_watermark, replay)
-            .map_err(|fault| self.failed(fault))
+        self.write_remaining_files(topic, high_watermark, replay)
+            .map_err(|fault| self.write_error(fault))
     }
 
-    fn write_rest(
+    fn write_remaining_files(
         &mut self,
         topic: &str,
         high_watermark: Offset,
-        mut replay: Replay,
+        mut replay: ReplayedState,
     ) -> Result<LogState, Fault> {
         let (home, log_start) = (Arc::clone(&self.home), replay.log_start);
         let log_end = replay.order.next_offset().max(log_start);
@@ -181,7 +181,7 @@ impl NewLog {
         }
         let mut epochs = replay.listed_epochs.unwrap_or(replay.seen_epochs);
         for (gap, before) in &replay.gaps {
-            self.fill(gap, &|end| {
+            self.fill_gap(gap, &|end| {
                 epochs.epoch_for_offset(end.saturating_sub(1)).max(*before)
             })
             .map_err(Fault::Call)?;
@@ -230,7 +230,7 @@ impl NewLog {
 }
 
 /// Copies the first `size` bytes of a file, and the time of its last change.
-fn copy(from: &Path, to: &Path, size: u64) -> io::Result<File> {
+fn copy_file_prefix(from: &Path, to: &Path, size: u64) -> io::Result<File> {
     let (from, mut to) = (File::open(from)?, File::create_new(to)?);
     if io::copy(&mut (&from).take(size), &mut to)? < size {
         return Err(io::ErrorKind::UnexpectedEof.into());

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::ImportError;
 use crate::batch::BatchView;
 use crate::checkpoint::{LEADER_EPOCH_FILE, decode_epochs};
-use crate::compact::swap::SWAP;
+use crate::compact::swap::SWAP_SUFFIX;
 use crate::epoch_cache::EpochCache;
 use crate::fs::{Fs, OpenMode, StdFs, read_all};
 use crate::ids::Offset;
@@ -37,7 +37,7 @@ pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
         .map_err(|error| ImportError::Read(dir.to_owned(), error))?
     {
         let path = dir.join(&entry.name);
-        if path.extension().is_some_and(|it| it == SWAP) {
+        if path.extension().is_some_and(|it| it == SWAP_SUFFIX) {
             return Err(ImportError::Swapping(path));
         } else if let Some((base, FileKind::Log)) = FileKind::parse(&entry.name) {
             segments.push((
@@ -90,6 +90,6 @@ pub fn read_batches(
 }
 
 /// The log's checkpoint of leader epochs, if it can be read.
-pub(super) fn epochs(dir: &Path) -> Option<EpochCache> {
+pub(super) fn epoch_checkpoint(dir: &Path) -> Option<EpochCache> {
     decode_epochs(&read_all(&StdFs, &dir.join(LEADER_EPOCH_FILE), 16 << 20).ok()?).ok()
 }

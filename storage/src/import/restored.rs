@@ -9,12 +9,12 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use super::files::{GAP_MAX, NewLog};
+use super::files::{NewLog, OFFSET_GAP_MAX};
 use super::read::{read_batches, segments};
-use super::{ImportError, Replay};
+use super::{ImportError, ReplayedState};
 use crate::batch::{
-    BatchBuilder, BatchHeader, BatchView, Batches, EndTxnMarker, LogOrder, ProducerStamp, SPAN_MAX,
-    rest_of_filler,
+    BatchBuilder, BatchHeader, BatchView, Batches, EndTxnMarker, LogOrder, OFFSET_SPAN_MAX,
+    ProducerStamp, rest_of_filler,
 };
 use crate::directory::Fault;
 use crate::ids::{LeaderEpoch, LogId, Offset};
@@ -51,13 +51,13 @@ pub struct RestoreOptions {
 pub struct RestoredLog {
     options: RestoreOptions,
     new: Option<NewLog>,
-    replay: Replay,
-    active: Option<Active>,
+    replay: ReplayedState,
+    active: Option<ActiveSegment>,
     /// The offset after the last batch that was kept from an interrupted restore.
     resumed_at: Option<Offset>,
 }
 
-struct Active {
+struct ActiveSegment {
     base: Offset,
     first_timestamp: WallMillis,
     file: Option<BufWriter<File>>,
@@ -78,7 +78,7 @@ impl RestoredLog {
         Ok(Self {
             options,
             new,
-            replay: Replay::new(start, start, None),
+            replay: ReplayedState::new(start, start, None),
             active: None,
             resumed_at: None,
         })
@@ -106,7 +106,7 @@ impl RestoredLog {
             ..Self::create(None, options)?
         };
         for (base, path) in found {
-            if !log.reuse(base, &path)? {
+            if !log.reuse_segment(base, &path)? {
                 fs::remove_file(path)?;
             }
         }
@@ -120,7 +120,7 @@ impl RestoredLog {
 
     /// Reuses a segment file from an interrupted restore: truncates it after its last valid batch, and makes it the active segment. Returns
     /// false if the file does not continue the log.
-    fn reuse(&mut self, base: Offset, path: &Path) -> io::Result<bool> {
+    fn reuse_segment(&mut self, base: Offset, path: &Path) -> io::Result<bool> {
         let order = self.replay.order;
         match self.resumed_at {
             Some(end) if base == end => self.expire_producers(),
@@ -136,7 +136,8 @@ impl RestoredLog {
         let end = read_batches(path, &mut |batch| {
             let header = batch.header();
             // Discard the earlier attempt's abort markers, which lie beyond the backup's end. `finish` writes them again.
-            let is_next = header.last_offset() < self.options.offsets.end && self.replay.add(batch);
+            let is_next =
+                header.last_offset() < self.options.offsets.end && self.replay.apply_batch(batch);
             if is_next {
                 first_timestamp.get_or_insert_with(|| header.max_timestamp());
                 observe(&mut segment.index, None, header, segment.size);
@@ -155,13 +156,13 @@ impl RestoredLog {
         let file = File::options().append(true).open(path)?;
         file.set_len(segment.size)?;
         let file = Some(BufWriter::with_capacity(BUFFER_BYTES, file));
-        if let Some(full) = self.active.replace(Active {
+        if let Some(full) = self.active.replace(ActiveSegment {
             base,
             first_timestamp,
             file,
             segment,
         }) {
-            self.close(full)?;
+            self.seal_segment(full)?;
         }
         self.resumed_at = Some(self.replay.order.next_offset());
         Ok(true)
@@ -173,7 +174,7 @@ impl RestoredLog {
     /// A batch fails a check, or a write fails.
     pub fn append(&mut self, records: &[u8]) -> io::Result<()> {
         for batch in Batches::new(records) {
-            let batch = batch.map_err(|_| self.invalid())?;
+            let batch = batch.map_err(|_| self.invalid_batch_error())?;
             if self
                 .resumed_at
                 .is_some_and(|end| batch.header().last_offset() < end)
@@ -185,7 +186,7 @@ impl RestoredLog {
             } else if self.active.is_some()
                 || batch.header().last_offset() >= self.options.offsets.start
             {
-                self.add(&batch)?;
+                self.append_batch(&batch)?;
             }
         }
         Ok(())
@@ -198,13 +199,13 @@ impl RestoredLog {
     /// The batches do not end where the backup says, or a write fails.
     pub fn finish(mut self) -> io::Result<Option<LogState>> {
         if self.replay.order.next_offset() != self.options.offsets.end {
-            return Err(self.invalid());
+            return Err(self.invalid_batch_error());
         }
         if let Some(epoch) = self.options.aborts_in {
             self.abort_open_transactions(epoch)?;
         }
         if let Some(active) = self.active.take() {
-            self.seal(active)?;
+            self.expire_producers_and_seal(active)?;
         }
         self.new
             .map(|new| new.finish(&self.options.topic, Offset::MAX, self.replay))
@@ -212,7 +213,7 @@ impl RestoredLog {
             .map_err(io::Error::other)
     }
 
-    fn invalid(&self) -> io::Error {
+    fn invalid_batch_error(&self) -> io::Error {
         let offset = self.replay.order.next_offset();
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -220,12 +221,12 @@ impl RestoredLog {
         )
     }
 
-    fn add(&mut self, batch: &BatchView<'_>) -> io::Result<()> {
+    fn append_batch(&mut self, batch: &BatchView<'_>) -> io::Result<()> {
         let header = batch.header();
         let mut active = match self.active.take() {
-            Some(active) if self.fits(&active, header) => active,
+            Some(active) if self.fits_segment(&active, header) => active,
             Some(full) => {
-                self.seal(full)?;
+                self.expire_producers_and_seal(full)?;
                 self.begin_segment(header)?
             }
             None => {
@@ -235,8 +236,8 @@ impl RestoredLog {
                 self.begin_segment(header)?
             }
         };
-        if !self.replay.add(batch) {
-            return Err(self.invalid());
+        if !self.replay.apply_batch(batch) {
+            return Err(self.invalid_batch_error());
         }
         observe(&mut active.segment.index, None, header, active.segment.size);
         active.segment.size += header.size() as u64;
@@ -244,9 +245,9 @@ impl RestoredLog {
         file.map_or(Ok(()), |file| file.write_all(batch.bytes()))
     }
 
-    fn fits(&self, active: &Active, header: &BatchHeader) -> bool {
+    fn fits_segment(&self, active: &ActiveSegment, header: &BatchHeader) -> bool {
         active.segment.size + header.size() as u64 <= u64::from(self.options.segment_bytes)
-            && header.last_offset() <= active.base.saturating_add(SPAN_MAX)
+            && header.last_offset() <= active.base.saturating_add(OFFSET_SPAN_MAX)
             && header.max_timestamp()
                 <= active
                     .first_timestamp
@@ -255,11 +256,11 @@ impl RestoredLog {
 
     /// Creates the segment for the batch with this header. It normally begins where the previous segment ends. If the batch's offsets are
     /// too far from there to fit, the segment begins at the batch, and the gap is later covered with empty batches.
-    fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<Active> {
+    fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<ActiveSegment> {
         match header.last_offset().since(self.replay.order.next_offset()) {
-            Some(span) if span <= SPAN_MAX => {}
-            Some(span) if span <= GAP_MAX => self.replay.skip_to(header.base_offset()),
-            _ => return Err(self.invalid()),
+            Some(span) if span <= OFFSET_SPAN_MAX => {}
+            Some(span) if span <= OFFSET_GAP_MAX => self.replay.skip_to(header.base_offset()),
+            _ => return Err(self.invalid_batch_error()),
         }
         let base = self.replay.order.next_offset();
         let file = self
@@ -267,7 +268,7 @@ impl RestoredLog {
             .as_ref()
             .map(|new| new.create_segment(base))
             .transpose()?;
-        Ok(Active {
+        Ok(ActiveSegment {
             base,
             first_timestamp: header.max_timestamp(),
             file: file.map(|file| BufWriter::with_capacity(BUFFER_BYTES, file)),
@@ -275,9 +276,9 @@ impl RestoredLog {
         })
     }
 
-    fn seal(&mut self, active: Active) -> io::Result<()> {
+    fn expire_producers_and_seal(&mut self, active: ActiveSegment) -> io::Result<()> {
         self.expire_producers();
-        self.close(active)
+        self.seal_segment(active)
     }
 
     fn expire_producers(&mut self) {
@@ -286,11 +287,11 @@ impl RestoredLog {
             .expire(self.options.moment, self.options.producer_expiry);
     }
 
-    fn close(&mut self, active: Active) -> io::Result<()> {
+    fn seal_segment(&mut self, active: ActiveSegment) -> io::Result<()> {
         let (Some(new), Some(file)) = (&mut self.new, active.file) else {
             return Ok(());
         };
-        new.seal(&file.into_inner()?, active.base, active.segment)
+        new.seal_segment(&file.into_inner()?, active.base, active.segment)
             .map_err(Fault::into_source)
     }
 

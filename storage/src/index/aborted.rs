@@ -80,11 +80,11 @@ impl AbortedIndex {
     /// deletes a segment.
     pub(crate) fn remove(&mut self, from: Offset, to: Offset) {
         let all = self.snapshot();
-        let removed = all.position(from)..all.position(to);
+        let removed = all.first_index_from(from)..all.first_index_from(to);
         if removed.is_empty() {
             return;
         }
-        if removed.start == self.first && removed.end < all.end() / 2 {
+        if removed.start == self.first && removed.end < all.end_index() / 2 {
             self.first = removed.end;
             return;
         }
@@ -118,14 +118,14 @@ impl AbortedSnapshot {
         self.list.as_ref()?.get(at)
     }
 
-    fn end(&self) -> usize {
+    fn end_index(&self) -> usize {
         self.list.as_ref().map_or(0, ListSnapshot::len)
     }
 
     /// The list index of the first transaction whose abort marker is at or above the offset `from`.
-    fn position(&self, from: Offset) -> usize {
+    fn first_index_from(&self, from: Offset) -> usize {
         let mut low = self.first;
-        let mut high = self.end();
+        let mut high = self.end_index();
         while low < high {
             let middle = low.midpoint(high);
             if self.get(middle).is_some_and(|it| it.last_offset < from) {
@@ -139,7 +139,7 @@ impl AbortedSnapshot {
 
     /// The transactions whose markers are at or above `from`.
     pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
-        (self.position(from)..).map_while(|at| self.get(at))
+        (self.first_index_from(from)..).map_while(|at| self.get(at))
     }
 
     /// The transactions whose markers are in `from..to`.
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_kafkas_bytes_and_a_damaged_file_is_refused() {
+    fn the_encoding_matches_kafka_and_a_damaged_file_is_refused() {
         let entry = AbortedTransaction {
             producer_id: ProducerId::from_wire(7).unwrap(),
             first_offset: 2.into(),

@@ -6,7 +6,7 @@
 use super::bytes::IndexBytes;
 use super::entry::IndexEntry;
 use super::list::{ActiveList, ListSnapshot};
-use super::{IndexError, partition_point, relative};
+use super::{IndexError, partition_point, relative_offset};
 use crate::ids::Offset;
 
 /// The index of the segment that is being written.
@@ -39,7 +39,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         // Load all entries even if they exceed `size_max`, which may have been lowered since the file was written.
         for entry in (0..stored.len()).filter_map(|i| stored.get(i)) {
             if !index.list.push(entry) {
-                return Err(index.full());
+                return Err(index.full_error());
             }
         }
         Ok(index)
@@ -51,7 +51,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
     /// [`IndexError::OutOfRange`], [`IndexError::NotRising`] or [`IndexError::Full`], checked in this order. After an error, the index is
     /// unchanged.
     pub(super) fn push(&mut self, entry: E) -> Result<(), IndexError> {
-        relative(self.base, entry.offset())?;
+        relative_offset(self.base, entry.offset())?;
         if self.last().is_some_and(|last| !entry.rises_above(last)) {
             return Err(IndexError::NotRising {
                 base: self.base,
@@ -61,7 +61,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         if self.free_slots() > 0 && self.list.push(entry) {
             Ok(())
         } else {
-            Err(self.full())
+            Err(self.full_error())
         }
     }
 
@@ -70,7 +70,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.entries_max.saturating_sub(self.len())
     }
 
-    pub(super) const fn full(&self) -> IndexError {
+    pub(super) const fn full_error(&self) -> IndexError {
         IndexError::Full {
             base: self.base,
             entries: self.len(),

@@ -6,31 +6,31 @@
 
 use std::sync::{Arc, OnceLock};
 
-const FIRST_CHUNK: usize = 16;
+const FIRST_CHUNK_LEN: usize = 16;
 /// Twelve chunks hold 16 * (4^12 - 1) / 3 entries, which is about 89 million.
-const CHUNKS: usize = 12;
+const CHUNK_COUNT: usize = 12;
 
 /// The storage that a list shares with its snapshots. `ActiveList` is its only writer, and tracks how many entries are valid.
 #[derive(Debug)]
 struct Cells<E> {
-    chunks: [OnceLock<Box<[OnceLock<E>]>>; CHUNKS],
+    chunks: [OnceLock<Box<[OnceLock<E>]>>; CHUNK_COUNT],
 }
 
 impl<E: Copy> Cells<E> {
     fn new() -> Self {
         Self {
-            chunks: [const { OnceLock::new() }; CHUNKS],
+            chunks: [const { OnceLock::new() }; CHUNK_COUNT],
         }
     }
 
     fn get(&self, index: usize) -> Option<E> {
-        let (chunk, at, _) = place(index)?;
+        let (chunk, at, _) = locate_entry(index)?;
         self.chunks.get(chunk)?.get()?.get(at)?.get().copied()
     }
 
     /// Stores `entry` at `index`. Returns false if `index` exceeds the capacity or has already been written.
     fn put(&self, index: usize, entry: E) -> bool {
-        let Some((chunk, at, size)) = place(index) else {
+        let Some((chunk, at, size)) = locate_entry(index) else {
             return false;
         };
         let Some(chunk) = self.chunks.get(chunk) else {
@@ -42,10 +42,10 @@ impl<E: Copy> Cells<E> {
 }
 
 /// Returns the number of the chunk that holds entry `index`, the entry's index within that chunk, and the chunk's size.
-fn place(index: usize) -> Option<(usize, usize, usize)> {
-    let mut size = FIRST_CHUNK;
+fn locate_entry(index: usize) -> Option<(usize, usize, usize)> {
+    let mut size = FIRST_CHUNK_LEN;
     let mut at = index;
-    for chunk in 0..CHUNKS {
+    for chunk in 0..CHUNK_COUNT {
         if at < size {
             return Some((chunk, at, size));
         }

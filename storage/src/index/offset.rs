@@ -7,7 +7,7 @@ use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
 use super::entry::IndexEntry;
 use super::list::ListSnapshot;
-use super::{IndexError, partition_point, relative};
+use super::{IndexError, partition_point, relative_offset};
 use crate::cursor::Cursor;
 use crate::ids::Offset;
 
@@ -32,7 +32,7 @@ impl IndexEntry for OffsetEntry {
     }
 
     fn encode(self, base: Offset) -> impl Iterator<Item = u8> {
-        let offset = relative(base, self.offset).unwrap_or_default();
+        let offset = relative_offset(base, self.offset).unwrap_or_default();
         offset
             .to_be_bytes()
             .into_iter()
@@ -65,7 +65,7 @@ impl ActiveOffsetIndex {
     /// [`IndexError::Full`], [`IndexError::OutOfRange`] or [`IndexError::NotRising`]. After an error, the index is unchanged.
     pub fn append(&mut self, entry: OffsetEntry) -> Result<(), IndexError> {
         if self.is_full() {
-            return Err(self.full());
+            return Err(self.full_error());
         }
         self.push(entry)
     }

@@ -5,7 +5,7 @@
 
 use super::offset::{ActiveOffsetIndex, OffsetEntry};
 use super::time::{ActiveTimeIndex, TimeEntry};
-use super::{IndexError, relative};
+use super::{IndexError, relative_offset};
 use crate::batch::BatchHeader;
 use crate::ids::Offset;
 use crate::time::WallMillis;
@@ -109,7 +109,7 @@ impl SegmentIndex {
 
     /// Whether the offset is within `i32::MAX` of the base offset, regardless of free slots.
     pub fn can_express(&self, last_offset: Offset) -> bool {
-        relative(self.base, last_offset).is_ok()
+        relative_offset(self.base, last_offset).is_ok()
     }
 
     /// Updates the indexes for the next batch, which begins at `position` in the segment.
@@ -144,7 +144,7 @@ impl SegmentIndex {
             }
             self.bytes_since_entry = 0;
         }
-        self.count(batch);
+        self.advance_past(batch);
         Ok(())
     }
 
@@ -155,7 +155,7 @@ impl SegmentIndex {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);
         self.bytes_since_entry = 0;
-        self.max_timestamp = last_max(&self.times);
+        self.max_timestamp = last_indexed_timestamp(&self.times);
         (self.next_offset, self.unindexed) = (None, None);
     }
 
@@ -163,7 +163,7 @@ impl SegmentIndex {
     /// position of the last offset entry on, or for all batches if there is no entry.
     pub fn observe_tail(&mut self, batch: &BatchHeader) {
         self.update_max_timestamp(batch);
-        self.count(batch);
+        self.advance_past(batch);
     }
 
     /// Adds the final entry of the time index. Call it when the segment is rolled or closed.
@@ -212,14 +212,14 @@ impl SegmentIndex {
         }
     }
 
-    fn count(&mut self, batch: &BatchHeader) {
+    fn advance_past(&mut self, batch: &BatchHeader) {
         self.next_offset = Some(batch.next_offset());
         let size = u64::try_from(batch.size()).unwrap_or(u64::MAX);
         self.bytes_since_entry = self.bytes_since_entry.saturating_add(size);
     }
 }
 
-fn last_max(times: &ActiveTimeIndex) -> Option<TimestampOffset> {
+fn last_indexed_timestamp(times: &ActiveTimeIndex) -> Option<TimestampOffset> {
     let last = times.last()?;
     Some(TimestampOffset {
         timestamp: last.timestamp,

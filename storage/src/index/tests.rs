@@ -14,7 +14,7 @@ fn offset(raw: u32) -> Offset {
 }
 
 /// Lays out batches, given as (last offset delta, value size, timestamp), as a segment. Returns the header and position of each.
-fn segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
+fn lay_out_segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
     let (mut next, mut position) = (offset(BASE), 0);
     let mut out = Vec::new();
     for (delta, size, timestamp) in batches {
@@ -36,7 +36,7 @@ fn segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32
     out
 }
 
-fn index_of(batches: &[(crate::batch::BatchHeader, u32)], limits: IndexLimits) -> SegmentIndex {
+fn build_index(batches: &[(crate::batch::BatchHeader, u32)], limits: IndexLimits) -> SegmentIndex {
     let mut index = SegmentIndex::new(offset(BASE), limits);
     for (header, position) in batches {
         index.observe(header, *position).unwrap();
@@ -45,7 +45,7 @@ fn index_of(batches: &[(crate::batch::BatchHeader, u32)], limits: IndexLimits) -
 }
 
 #[test]
-fn entries_are_kafkas_bytes() {
+fn the_entry_encoding_matches_kafka() {
     let mut offsets = ActiveOffsetIndex::new(offset(BASE), 16);
     offsets
         .append(OffsetEntry {
@@ -66,7 +66,7 @@ fn entries_are_kafkas_bytes() {
 }
 
 #[test]
-fn only_rising_entries_are_taken() {
+fn entries_out_of_order_range_or_capacity_are_refused() {
     let mut offsets = ActiveOffsetIndex::new(offset(BASE), 24);
     let entry = |at, position| OffsetEntry {
         offset: offset(at),
@@ -100,7 +100,7 @@ fn only_rising_entries_are_taken() {
 }
 
 #[test]
-fn the_last_time_slot_is_for_closing() {
+fn the_last_time_index_slot_is_reserved_for_the_final_entry() {
     let mut times = ActiveTimeIndex::new(offset(BASE), 24);
     let entry = |at, millis| TimeEntry {
         timestamp: WallMillis::from_millis(millis),
@@ -127,8 +127,8 @@ proptest! {
         target in 0..400_u32,
         time in -2..70_i64,
     ) {
-        let batches = segment(&batches);
-        let index = index_of(&batches, IndexLimits { size_max: 4096, interval });
+        let batches = lay_out_segment(&batches);
+        let index = build_index(&batches, IndexLimits { size_max: 4096, interval });
         let target = offset(BASE + target);
         let snapshot = index.offsets().snapshot();
         let start = snapshot.floor(target).map_or(0, |entry| entry.position);
@@ -147,14 +147,14 @@ proptest! {
     }
 
     #[test]
-    fn a_file_is_read_as_it_was_written(
+    fn indexes_round_trip_through_their_files(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 1..60),
         interval in 0..700_u64,
         cut in 0..300_u32,
     ) {
         let limits = IndexLimits { size_max: 4096, interval };
-        let batches = segment(&batches);
-        let mut index = index_of(&batches, limits);
+        let batches = lay_out_segment(&batches);
+        let mut index = build_index(&batches, limits);
         index.close().unwrap();
         let (offsets, times) = (index.offsets().encode_from(0), index.times().encode_from(0));
         let (offset_file, time_file) = (
@@ -186,11 +186,11 @@ proptest! {
         at in any::<prop::sample::Index>(),
     ) {
         let limits = IndexLimits { size_max: 4096, interval: 300 };
-        let batches = segment(&batches);
+        let batches = lay_out_segment(&batches);
         let (first, second) = batches.split_at(at.index(batches.len()));
-        let mut closed = index_of(first, limits);
+        let mut closed = build_index(first, limits);
         // Truncating a longer index must restore the same state as reopening does.
-        let mut cut = index_of(&batches, limits);
+        let mut cut = build_index(&batches, limits);
         cut.truncate_to(second.first().unwrap().0.base_offset());
         let last = cut.offsets().last();
         for (header, _) in first.iter().filter(|b| last.is_none_or(|l| b.1 >= l.position)) {
@@ -211,7 +211,7 @@ proptest! {
         for (header, position) in second {
             reopened.observe(header, *position).unwrap();
         }
-        let whole = index_of(&batches, limits);
+        let whole = build_index(&batches, limits);
         prop_assert_eq!(cut.offsets().encode_from(0), whole.offsets().encode_from(0));
         prop_assert_eq!(cut.times().encode_from(0), whole.times().encode_from(0));
         prop_assert_eq!(reopened.offsets().encode_from(0), whole.offsets().encode_from(0));
@@ -222,7 +222,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_never_panics(bytes in vec(any::<u8>(), 0..200), target in any::<i64>()) {
+    fn lookups_in_random_bytes_never_panic(bytes in vec(any::<u8>(), 0..200), target in any::<i64>()) {
         let base = offset(BASE);
         let offsets = OffsetIndexBytes::new(base, &bytes);
         let at = Offset::from_wire(target).unwrap_or(base);

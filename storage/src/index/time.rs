@@ -7,7 +7,7 @@ use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
 use super::entry::IndexEntry;
 use super::list::ListSnapshot;
-use super::{IndexError, partition_point, relative};
+use super::{IndexError, partition_point, relative_offset};
 use crate::cursor::Cursor;
 use crate::ids::Offset;
 use crate::time::WallMillis;
@@ -33,7 +33,7 @@ impl IndexEntry for TimeEntry {
     }
 
     fn encode(self, base: Offset) -> impl Iterator<Item = u8> {
-        let offset = relative(base, self.offset).unwrap_or_default();
+        let offset = relative_offset(base, self.offset).unwrap_or_default();
         self.timestamp
             .as_millis()
             .to_be_bytes()
@@ -66,7 +66,7 @@ impl ActiveTimeIndex {
     /// [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the last entry.
     pub fn append(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         if self.is_full() {
-            return Err(self.full());
+            return Err(self.full_error());
         }
         self.append_last(entry)
     }

@@ -141,7 +141,7 @@ fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Faul
         .iter()
         .map(|(name, bytes)| (name.as_str(), bytes.as_slice()))
         .collect();
-    home.checksums.note(&files)?;
+    home.checksums.record_written(&files)?;
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)
 }
 
@@ -161,7 +161,11 @@ pub(super) fn load(
 ) -> io::Result<Option<AbortedIndex>> {
     let mut aborted = AbortedIndex::default();
     if !is_flagged(home)? {
-        return Ok(home.checksums.of(FLAG)?.is_none().then_some(aborted));
+        return Ok(home
+            .checksums
+            .expected_crc(FLAG)?
+            .is_none()
+            .then_some(aborted));
     }
     for (base, end) in segments_in(view, Offset::ZERO, end) {
         let bytes = read(home, base)?;

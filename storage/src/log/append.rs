@@ -378,7 +378,7 @@ impl PartitionLog {
         if let Some(now) = segment.home().now() {
             self.active
                 .written
-                .note(&segment.trust, position, self.bounds.log_end, now);
+                .record_write(&segment.trust, position, self.bounds.log_end, now);
         }
         let result = self.open_for_write(&segment).and_then(|file| {
             let written = write_slices_at(&*file, slices, position);
@@ -395,7 +395,7 @@ impl PartitionLog {
             if source.kind() == io::ErrorKind::NotFound {
                 // The log's directory was deleted from outside. Flag the segment for repair, which either recreates the directory or
                 // finds that the whole disk is gone.
-                segment.suspect(&source);
+                segment.mark_suspect(&source);
                 return WriteError::OutOfResources;
             }
             let fault = Fault::of_call(source);

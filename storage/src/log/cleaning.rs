@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::{ActiveSegmentState, PartitionLog, SegmentConfig};
 use crate::compact::deletes::Deletes;
-use crate::compact::mailbox::{MailboxState, Start};
-use crate::compact::swap::{Cleaned, Swap};
+use crate::compact::mailbox::{MailboxState, RoundSnapshot};
+use crate::compact::swap::{CleanedCopy, Swap};
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
 use crate::log::files::RemovedSegment;
@@ -44,7 +44,7 @@ impl PartitionLog {
         self.shared.mailbox.set_deletable_end(Offset::ZERO);
     }
 
-    fn begin_round(&mut self) -> Option<Box<Start>> {
+    fn begin_round(&mut self) -> Option<Box<RoundSnapshot>> {
         // A log that lacks records because of damage (a hole) is not cleaned. A missing record or marker may decide whether other
         // records must be kept.
         if !self.is_ready()
@@ -55,7 +55,7 @@ impl PartitionLog {
         }
         // Write the producer snapshot that a roll may have skipped before compaction was enabled.
         self.post_owed_snapshot(self.bounds.log_start);
-        Some(Box::new(Start {
+        Some(Box::new(RoundSnapshot {
             view: self.shared.view.load_full(),
             config: Arc::clone(&self.config),
             producers: self.producers.clone(),
@@ -63,11 +63,11 @@ impl PartitionLog {
     }
 
     /// Puts the cleaned copy into the view, and posts the job that swaps the files. Returns false if the copy is refused.
-    fn swap_in(&mut self, cleaned: Cleaned) -> bool {
+    fn swap_in(&mut self, cleaned: CleanedCopy) -> bool {
         let Some(at) = self.position_of(&cleaned).filter(|_| self.is_ready()) else {
             return false;
         };
-        let Cleaned {
+        let CleanedCopy {
             originals,
             base,
             end,
@@ -104,7 +104,7 @@ impl PartitionLog {
     }
 
     /// The index of the first segment that the cleaned copy replaces. Returns `None` if the log has changed so that the copy is outdated.
-    fn position_of(&self, cleaned: &Cleaned) -> Option<usize> {
+    fn position_of(&self, cleaned: &CleanedCopy) -> Option<usize> {
         if cleaned.generation != self.bounds.generation {
             return None;
         }
@@ -149,7 +149,7 @@ impl PartitionLog {
     /// Resets the cleaner's state after the log was truncated or restarted at `end`. Offsets from `end` on must be cleaned again, and a
     /// batch that made the log uncleanable may be gone.
     pub(super) fn forget_cleaned_above(&self, end: Offset) {
-        self.shared.mailbox.set_obstacle(None);
+        self.shared.mailbox.set_uncleanable_offset(None);
         self.shared.mailbox.set_idle_end(Offset::ZERO);
         let directory = &self.shared.directory;
         if directory.cleaned.get(self.shared.key) > Some(end) {

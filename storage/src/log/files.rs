@@ -309,7 +309,7 @@ fn replay(
     let mut recent = VecDeque::new();
     for at in view.segment_at(from)..view.segments.len() {
         let Some(visible) = view
-            .visible(at)
+            .visible_segment(at)
             .filter(|visible| visible.size > 0 && from < view.end_of(at))
         else {
             continue;
@@ -318,7 +318,7 @@ fn replay(
             doubts.push(CrossedHole::new(view.end_of(at), producers));
             continue;
         }
-        let fault = |source| visible.fault(source);
+        let fault = |source| visible.read_error(source);
         let file = visible.file().map_err(fault)?;
         let stat = file.stat().map_err(|source| {
             fault(ScanError::Io {
@@ -329,7 +329,7 @@ fn replay(
         let received = received_in(visible.segment.home(), stat.modified, expiry);
         producers.set_received(Received::by(received.latest));
         let mut reader = CheckedReader::new(
-            view.expected(at, visible),
+            view.expected_contents(at, visible),
             file,
             visible.anchor(from),
             1 << 20,

@@ -237,7 +237,7 @@ impl PartitionLog {
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
         let now = self.shared.directory.clock.wall();
         self.producers.set_received(Received::at(now));
-        self.producers.inherit(&earlier);
+        self.producers.add_missing_from(&earlier);
     }
 
     /// Forgets the producer state that came from a mirror's source. That state comes from batches with a producer id below `first_id` and a
@@ -246,7 +246,7 @@ impl PartitionLog {
         let mut epochs = self.epochs.entries().iter();
         let own = epochs.find(|it| it.epoch.get() >= first_epoch);
         self.producers
-            .forget_foreign(own.map_or(self.bounds.log_end, |it| it.start), first_id);
+            .forget_mirrored_batches(own.map_or(self.bounds.log_end, |it| it.start), first_id);
     }
 
     /// Returns the lowest base offset that the next batch may have, which is normally the log end. If the log is empty and its end lies

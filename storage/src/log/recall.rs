@@ -33,7 +33,8 @@ impl PartitionLog {
         }
         let view = self.view();
         let search = |offsets| Backwards::new(&view, offsets).take(BATCHES_MAX);
-        self.producers.recall(staged, append.id, search);
+        self.producers
+            .reload_recent_batches(staged, append.id, search);
         self.producers.check(staged, append, origin)
     }
 }
@@ -59,11 +60,11 @@ impl<'a> Backwards<'a> {
     /// Reads the last block of unread headers, which starts at the nearest index entry.
     fn read_more(&mut self) -> Result<(), ReadError> {
         let last = self.offsets.end.saturating_sub(1);
-        let Some(segment) = self.view.visible(self.view.segment_at(last)) else {
+        let Some(segment) = self.view.visible_segment(self.view.segment_at(last)) else {
             self.offsets.end = self.offsets.start;
             return Ok(());
         };
-        let headers = last_headers(segment, last).map_err(|error| segment.fault(error))?;
+        let headers = last_headers(segment, last).map_err(|error| segment.read_error(error))?;
         self.offsets.end = match headers.front() {
             Some(first) => first.base_offset(),
             None => segment.base().min(last),

@@ -21,16 +21,19 @@ impl PartitionLog {
 fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
     let view = log.view.load_full();
     for at in 0..view.segments.len().saturating_sub(1) {
-        let Some(visible) = view.visible(at) else {
+        let Some(visible) = view.visible_segment(at) else {
             continue;
         };
         let segment = visible.segment;
-        if log.is_closed() || !segment.has_bad_index() || segment.is_hole() || segment.is_disowned()
+        if log.is_closed()
+            || !segment.has_bad_index()
+            || segment.is_hole()
+            || segment.has_disowned_index_files()
         {
             continue;
         }
         let index = empty_index(segment.base(), &log.config().segment);
-        let written = match scan(view.expected(at, visible), index) {
+        let written = match scan(view.expected_contents(at, visible), index) {
             Ok(index) => {
                 log.recreating_missing_dir(|| write_index_files(&log.home, segment.base(), &index))
             }
@@ -62,7 +65,7 @@ fn scan(expected: Expected<'_>, mut index: SegmentIndex) -> Result<SegmentIndex,
         1 << 20,
     );
     loop {
-        let position = reader.place().position();
+        let position = reader.next_anchor().position();
         let Some(batch) = reader.next()? else { break };
         observe(&mut index, None, batch.header(), position);
     }

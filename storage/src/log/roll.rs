@@ -139,7 +139,7 @@ impl Sealed {
     fn finish(self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
         // The file names may no longer belong to this segment. A closed log may have been removed and replaced by another, and the cleaner
         // may have replaced the segment before a retry.
-        if directory.is_offline() || log.is_closed() || self.segment.is_disowned() {
+        if directory.is_offline() || log.is_closed() || self.segment.has_disowned_index_files() {
             return;
         }
         match log.recreating_missing_dir(|| self.write_files(log)) {

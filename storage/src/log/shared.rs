@@ -76,7 +76,7 @@ impl Tail {
     fn shorten_file(&self) -> Result<(), Fault> {
         match self.file.cut(self.size) {
             Err(Fault::Call(error) | Fault::OutOfResources(error))
-                if self.segment.is_gone(&error) =>
+                if self.segment.is_file_gone(&error) =>
             {
                 Ok(())
             }
@@ -451,7 +451,7 @@ impl LogShared {
             .load()
             .segments
             .iter()
-            .for_each(|segment| segment.suspect(&"the log's directory was removed"));
+            .for_each(|segment| segment.mark_suspect(&"the log's directory was removed"));
         work()
     }
 

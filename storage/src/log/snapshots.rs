@@ -88,7 +88,10 @@ impl SnapshotJob {
         // cleaned segments. Skipping it is safe, because a replay can start from an earlier snapshot.
         let is_out_of_order = is_retry
             || log.has_retries()
-            || view.segments.iter().any(|segment| segment.is_disowned());
+            || view
+                .segments
+                .iter()
+                .any(|segment| segment.has_disowned_index_files());
         let is_unsafe = is_out_of_order && aborted_files::are_in_use(home, view)?;
         if is_unsafe || view.transactions.is_partial {
             return Ok(());

@@ -150,7 +150,7 @@ impl PartitionLog {
         }
         let view = self.shared.view.load_full();
         let at = view.segment_at(target);
-        let Some(visible) = view.visible(at) else {
+        let Some(visible) = view.visible_segment(at) else {
             return Ok(self.bounds.log_end);
         };
         let fault = |source| {
@@ -160,7 +160,8 @@ impl PartitionLog {
                 source,
             }
         };
-        let (position, new_end) = find_cut(view.expected(at, visible), target).map_err(fault)?;
+        let (position, new_end) =
+            find_cut(view.expected_contents(at, visible), target).map_err(fault)?;
         if new_end <= self.bounds.log_start {
             // No batch at or above the log start remains, so the log restarts empty.
             let start = self.bounds.log_start;
@@ -261,7 +262,7 @@ impl PartitionLog {
         size: u64,
         end: Offset,
     ) -> Result<CutSegment, ScanError> {
-        let Some(visible) = view.visible(at) else {
+        let Some(visible) = view.visible_segment(at) else {
             return Err(ScanError::Corrupt { position: size });
         };
         let file = visible.file()?;
@@ -371,7 +372,7 @@ fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), Sca
     let mut reader =
         CheckedReader::new(expected, segment.file()?, segment.anchor(before), 16 << 10);
     loop {
-        let place = reader.place();
+        let place = reader.next_anchor();
         if reader
             .next()?
             .is_none_or(|batch| batch.header().last_offset() >= target)
@@ -477,7 +478,7 @@ impl Truncation {
         let mut bases: Vec<_> = self.removed.iter().map(RemovedSegment::base).collect();
         if let Some(cut) = cut.filter(|_| !bases.contains(&self.view.log_end)) {
             match cut.segment.file() {
-                Err(error) if cut.segment.is_gone(&error) => {}
+                Err(error) if cut.segment.is_file_gone(&error) => {}
                 file => {
                     let file = file.map_err(Fault::of_call)?;
                     aside::copy_tail(home, file, (cut.size, self.view.log_end), self.now)?;

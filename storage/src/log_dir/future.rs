@@ -193,7 +193,7 @@ impl FutureLog {
         self.copied.retain(|base, _| *base >= first);
         let mut bytes = 0;
         for at in 0..view.segments.len() {
-            let Some(visible) = view.visible(at) else {
+            let Some(visible) = view.visible_segment(at) else {
                 continue;
             };
             let is_sealed = at + 1 < view.segments.len();
@@ -271,7 +271,7 @@ impl FutureLog {
                 // Retention has deleted the segment since the view was taken, so the next view will not contain it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
                 // The cleaner has replaced the segment, so the path may already lead to the cleaned copy.
-                Ok(_) if segment.is_disowned() => return Ok(()),
+                Ok(_) if segment.has_disowned_index_files() => return Ok(()),
                 file => file.map_err(reading)?,
             }
         };
@@ -284,7 +284,7 @@ impl FutureLog {
             chunk.resize(len, 0);
             if source.read_at(&mut chunk, copied.size).map_err(reading)? < len {
                 // The name belongs to another file by now, or the file was shortened.
-                segment.suspect(&"the file is shorter than the segment");
+                segment.mark_suspect(&"the file is shorter than the segment");
                 return Err(MoveError::NotAsShown);
             }
             found.resize(if copied.size + bytes <= there { len } else { 0 }, 0);
@@ -352,7 +352,7 @@ impl FutureLog {
     pub fn finish(mut self, view: &LogView) -> Result<(), MoveError> {
         self.catch_up(view, &mut |_, _| true)?;
         let has_all_of = |at| {
-            let visible = view.visible(at);
+            let visible = view.visible_segment(at);
             let copied = visible.and_then(|visible| self.copied.get(&visible.base()));
             let is_last = at + 1 == view.segments.len();
             copied.is_some_and(|copied| {

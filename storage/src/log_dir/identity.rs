@@ -13,7 +13,7 @@ use ottla_platform::sync::Mutex;
 use super::LogDir;
 use crate::fs::Fs;
 use crate::ids::DirectoryId;
-use crate::meta_properties::guard::{self, Stored};
+use crate::meta_properties::guard::{self, MetaFiles};
 use crate::meta_properties::{MetaProperties, MetaPropertiesError};
 
 /// Why a directory can not be used by this node.
@@ -83,13 +83,17 @@ impl Identity {
         dir: &Path,
         node_id: i32,
     ) -> Result<MetaProperties, IdentityError> {
-        let stored = Stored::read(fs, dir).map_err(io_error(dir))?;
+        let stored = MetaFiles::read(fs, dir).map_err(io_error(dir))?;
         Self::decode(&stored, dir, node_id)
     }
 
-    fn decode(stored: &Stored, dir: &Path, node_id: i32) -> Result<MetaProperties, IdentityError> {
+    fn decode(
+        stored: &MetaFiles,
+        dir: &Path,
+        node_id: i32,
+    ) -> Result<MetaProperties, IdentityError> {
         let path = || dir.to_owned();
-        let properties = match stored.restored().as_ref().or(stored.file.as_ref()) {
+        let properties = match stored.restored_contents().as_ref().or(stored.file.as_ref()) {
             Some(bytes) => MetaProperties::decode(bytes).map_err(|source| match source {
                 MetaPropertiesError::Version { version } => IdentityError::Newer {
                     path: path(),
@@ -119,16 +123,16 @@ impl Identity {
         node_id: i32,
         new_id: DirectoryId,
     ) -> Result<Self, IdentityError> {
-        let stored = Stored::read(fs, dir).map_err(io_error(dir))?;
+        let stored = MetaFiles::read(fs, dir).map_err(io_error(dir))?;
         let mut properties = Self::decode(&stored, dir, node_id)?;
-        if stored.restored().is_some() {
+        if stored.restored_contents().is_some() {
             tracing::warn!(dir = %dir.display(), "meta.properties is damaged or missing, and is restored; nothing is lost");
         }
         let id = properties.directory_id.unwrap_or(new_id);
         let is_complete = properties.node_id.is_some() && properties.directory_id.is_some();
         properties.node_id = Some(node_id);
         properties.directory_id = Some(id);
-        match stored.renew(fs, dir, &properties) {
+        match stored.write_if_outdated(fs, dir, &properties) {
             // The identity is known, so a full disk need not prevent the start. The next start writes the files.
             Err(error)
                 if is_complete
@@ -190,8 +194,8 @@ impl LogDir {
 
     /// Reads `meta.properties` of a directory that is not started. Returns `None` on any error, which [`LogDir::start`] reports later.
     pub fn peek(fs: &dyn Fs, dir: &Path) -> Option<MetaProperties> {
-        let stored = Stored::read(fs, dir).ok()?;
-        MetaProperties::decode(&stored.restored().or(stored.file)?).ok()
+        let stored = MetaFiles::read(fs, dir).ok()?;
+        MetaProperties::decode(&stored.restored_contents().or(stored.file)?).ok()
     }
 
     /// Durably sets an extra key in `meta.properties`. Blocks for a sync, unless the key already has this value.

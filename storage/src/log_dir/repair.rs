@@ -19,7 +19,7 @@ use crate::log::PartitionLog;
 use crate::recovery::prepare_earlier_start;
 use crate::recovery::{LogContext, OpenError, Patch};
 use crate::segment::file::PathState;
-use crate::verify::stored_view;
+use crate::verify::view_of_closed_log;
 use crate::view::Scrubbed;
 use crate::write_ahead;
 
@@ -118,7 +118,7 @@ impl LogDir {
         let dir = self
             .path()
             .join(names::log_dir_name(&state.topic, key.partition));
-        let view = stored_view(&self.directory.fs, dir, &state)?;
+        let view = view_of_closed_log(&self.directory.fs, dir, &state)?;
         let scrubbed = view.scrub(from, bytes_max);
         (!scrubbed.is_damaged && view.holes().next().is_none()).then_some(scrubbed)
     }
@@ -237,7 +237,8 @@ impl Job {
                     .segments
                     .iter()
                     .filter(|segment| self.suspects.contains(&segment.base()));
-                unsalvaged.for_each(|segment| segment.suspect(&"it could not be salvaged yet"));
+                unsalvaged
+                    .for_each(|segment| segment.mark_suspect(&"it could not be salvaged yet"));
             }
             Ok(_) => {}
             Err(error) => {

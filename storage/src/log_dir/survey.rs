@@ -13,7 +13,7 @@ use super::start::{StartError, fault};
 use super::{LogDir, names};
 use crate::fs::{DirEntry, Fs};
 use crate::journal::{Journal, JournalError};
-use crate::meta_properties::guard::Stored;
+use crate::meta_properties::guard::MetaFiles;
 use crate::meta_properties::{self, MetaProperties, MetaPropertiesError};
 use crate::segment::FileKind;
 use crate::{clean_shutdown, partition_metadata};
@@ -61,8 +61,8 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(at)?,
     };
-    let stored = Stored::read(fs, path).map_err(at)?;
-    let identity = stored.restored().or(stored.file);
+    let stored = MetaFiles::read(fs, path).map_err(at)?;
+    let identity = stored.restored_contents().or(stored.file);
     if identity.as_deref().is_some_and(MetaProperties::is_of_ottla) {
         return Ok(());
     }

@@ -10,59 +10,59 @@ use super::{FILE, MetaProperties, MetaPropertiesError};
 use crate::fs::{Fs, read_all, replace};
 
 /// The name of the second copy.
-const COPY: &str = "meta.properties.copy";
-const BYTES_MAX: u64 = 64 << 10;
+const COPY_FILE: &str = "meta.properties.copy";
+const FILE_BYTES_MAX: u64 = 64 << 10;
 /// The name under which the last damaged file is kept.
-const ASIDE: &str = "meta.properties.aside";
+const DAMAGED_FILE: &str = "meta.properties.aside";
 /// The length of the line `#crc32=01234567`, with its newline.
 const CHECKSUM_LINE_SIZE: usize = 16;
 /// A readable file that differs from its copy in at most this many bits counts as damaged, unless the difference looks like an edit of
 /// `version` or `node.id`. For comparison, replacing a UUID changes about 60 bits.
 const FLIPPED_BITS_MAX: u32 = 8;
 /// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.
-const SEARCHED_SIZE_MAX: usize = 1 << 10;
+const BIT_FLIP_SEARCH_BYTES_MAX: usize = 1 << 10;
 
 /// The contents of a directory's `meta.properties` and of its copy.
 #[derive(Debug)]
-pub(crate) struct Stored {
+pub(crate) struct MetaFiles {
     pub(crate) file: Option<Vec<u8>>,
     copy: Option<Vec<u8>>,
 }
 
-impl Stored {
+impl MetaFiles {
     pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Self> {
-        let read = |name| match read_all(fs, &dir.join(name), BYTES_MAX) {
+        let read = |name| match read_all(fs, &dir.join(name), FILE_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             bytes => bytes.map(Some),
         };
         Ok(Self {
             file: read(FILE)?,
-            copy: read(COPY)?,
+            copy: read(COPY_FILE)?,
         })
     }
 
     /// Returns the original contents if `meta.properties` is damaged or missing and they can be recovered.
-    pub(crate) fn restored(&self) -> Option<Vec<u8>> {
+    pub(crate) fn restored_contents(&self) -> Option<Vec<u8>> {
         let copy = self.copy.as_ref().filter(|copy| is_intact(copy));
         match (&self.file, copy) {
             (Some(file), _) if is_intact(file) => None,
             (Some(file), Some(copy)) => is_damaged(file, copy).then(|| copy.clone()),
-            (Some(file), None) => without_flipped_bit(file),
+            (Some(file), None) => repair_flipped_bit(file),
             (None, copy) => copy.cloned(),
         }
     }
 
     /// If `meta.properties` or its copy is damaged or missing but can be restored, returns the name of that file.
     pub(crate) fn damaged_name(&self) -> Option<&'static str> {
-        if self.restored().is_some() {
+        if self.restored_contents().is_some() {
             return Some(FILE);
         }
         let has = |bytes: &Option<Vec<u8>>| bytes.as_deref().is_some_and(is_intact);
-        (has(&self.file) && !has(&self.copy)).then_some(COPY)
+        (has(&self.file) && !has(&self.copy)).then_some(COPY_FILE)
     }
 
     /// Writes `properties` with a checksum to `meta.properties` and its copy, unless both are already up to date.
-    pub(crate) fn renew(
+    pub(crate) fn write_if_outdated(
         &self,
         fs: &dyn Fs,
         dir: &Path,
@@ -72,8 +72,12 @@ impl Stored {
         if self.file == wanted && self.copy == wanted {
             return Ok(());
         }
-        if let Some(damaged) = self.file.as_ref().filter(|_| self.restored().is_some()) {
-            replace(fs, &dir.join(ASIDE), damaged)?;
+        if let Some(damaged) = self
+            .file
+            .as_ref()
+            .filter(|_| self.restored_contents().is_some())
+        {
+            replace(fs, &dir.join(DAMAGED_FILE), damaged)?;
         }
         write(fs, dir, properties)
     }
@@ -82,7 +86,7 @@ impl Stored {
 /// Writes `meta.properties` and its copy durably. The copy is written first, so that a crash cannot leave it older than the main file.
 pub(crate) fn write(fs: &dyn Fs, dir: &Path, properties: &MetaProperties) -> io::Result<()> {
     let bytes = with_checksum(properties.encode().as_bytes());
-    replace(fs, &dir.join(COPY), &bytes)?;
+    replace(fs, &dir.join(COPY_FILE), &bytes)?;
     replace(fs, &dir.join(FILE), &bytes)
 }
 
@@ -128,8 +132,8 @@ fn differs_only_in_numbers(file: &[u8], copy: &[u8]) -> bool {
 }
 
 /// Returns the repaired contents if flipping a single bit of `file` makes its checksum valid.
-fn without_flipped_bit(file: &[u8]) -> Option<Vec<u8>> {
-    if file.len() > SEARCHED_SIZE_MAX {
+fn repair_flipped_bit(file: &[u8]) -> Option<Vec<u8>> {
+    if file.len() > BIT_FLIP_SEARCH_BYTES_MAX {
         return None;
     }
     (0..file.len() * 8).find_map(|bit| {
@@ -146,58 +150,76 @@ mod tests {
     const TEXT: &str = "#\nversion=1\ncluster.id=vPeOCWypqUOSepEvx0cbog\nnode.id=1\n\
         directory.id=6vqwWuVFTgiWvyWXgV8mYg\nottla.quorum.log=begun\n";
 
-    fn intact() -> Vec<u8> {
+    fn intact_file() -> Vec<u8> {
         with_checksum(TEXT.as_bytes())
     }
 
-    fn restored(file: Option<Vec<u8>>, copy: Option<Vec<u8>>) -> Option<Vec<u8>> {
-        Stored { file, copy }.restored()
+    fn restored_contents(file: Option<Vec<u8>>, copy: Option<Vec<u8>>) -> Option<Vec<u8>> {
+        MetaFiles { file, copy }.restored_contents()
     }
 
     #[test]
     fn the_checksum_is_a_comment_that_earlier_releases_skip() {
         let line = format!("#crc32={:08x}\n", crc32fast::hash(TEXT.as_bytes()));
-        assert_eq!(intact(), [TEXT, &line].concat().as_bytes());
-        assert_eq!(MetaProperties::decode(&intact()).unwrap().encode(), TEXT);
-        assert_eq!(restored(Some(intact()), None), None);
+        assert_eq!(intact_file(), [TEXT, &line].concat().as_bytes());
+        assert_eq!(
+            MetaProperties::decode(&intact_file()).unwrap().encode(),
+            TEXT
+        );
+        assert_eq!(restored_contents(Some(intact_file()), None), None);
     }
 
     #[test]
-    fn no_flipped_bit_is_believed_with_or_without_the_copy() {
-        for bit in 0..intact().len() * 8 {
-            let mut file = intact();
+    fn a_flipped_bit_is_repaired_with_or_without_the_copy() {
+        for bit in 0..intact_file().len() * 8 {
+            let mut file = intact_file();
             file[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(restored(Some(file.clone()), Some(intact())), Some(intact()));
+            assert_eq!(
+                restored_contents(Some(file.clone()), Some(intact_file())),
+                Some(intact_file())
+            );
             if bit % 13 == 0 {
-                assert_eq!(restored(Some(file.clone()), None), Some(intact()));
+                assert_eq!(
+                    restored_contents(Some(file.clone()), None),
+                    Some(intact_file())
+                );
             }
-            assert_eq!(restored(Some(intact()), Some(file)), None);
+            assert_eq!(restored_contents(Some(intact_file()), Some(file)), None);
         }
     }
 
     #[test]
-    fn a_cut_zeroed_or_missing_file_is_restored() {
-        assert_eq!(restored(None, Some(intact())), Some(intact()));
-        for size in 0..intact().len() {
-            let mut file = intact()[..size].to_vec();
-            assert_eq!(restored(Some(file.clone()), Some(intact())), Some(intact()));
-            file.resize(intact().len(), 0);
-            assert_eq!(restored(Some(file), Some(intact())), Some(intact()));
+    fn a_truncated_zeroed_or_missing_file_is_restored() {
+        assert_eq!(
+            restored_contents(None, Some(intact_file())),
+            Some(intact_file())
+        );
+        for size in 0..intact_file().len() {
+            let mut file = intact_file()[..size].to_vec();
+            assert_eq!(
+                restored_contents(Some(file.clone()), Some(intact_file())),
+                Some(intact_file())
+            );
+            file.resize(intact_file().len(), 0);
+            assert_eq!(
+                restored_contents(Some(file), Some(intact_file())),
+                Some(intact_file())
+            );
         }
     }
 
     #[test]
     fn the_damaged_one_of_the_two_files_is_named() {
-        let name = |file, copy| Stored { file, copy }.damaged_name();
-        assert_eq!(name(Some(intact()), Some(intact())), None);
-        assert_eq!(name(None, Some(intact())), Some(FILE));
-        assert_eq!(name(Some(intact()), Some(Vec::new())), Some(COPY));
+        let name = |file, copy| MetaFiles { file, copy }.damaged_name();
+        assert_eq!(name(Some(intact_file()), Some(intact_file())), None);
+        assert_eq!(name(None, Some(intact_file())), Some(FILE));
+        assert_eq!(name(Some(intact_file()), Some(Vec::new())), Some(COPY_FILE));
         assert_eq!(name(Some(TEXT.into()), None), None, "an earlier release");
     }
 
     #[test]
-    fn a_file_that_was_edited_or_rewritten_by_an_earlier_release_is_believed() {
-        let text = String::from_utf8(intact()).unwrap();
+    fn an_edit_or_a_rewrite_by_an_earlier_release_is_not_treated_as_damage() {
+        let text = String::from_utf8(intact_file()).unwrap();
         for edited in [
             text.replace("node.id=1", "node.id=2"),
             text.replace("version=1", "version=2"),
@@ -205,7 +227,10 @@ mod tests {
             TEXT.replace("node.id=1", "node.id=3"),
             format!("{TEXT}later=key\n"),
         ] {
-            assert_eq!(restored(Some(edited.into_bytes()), Some(intact())), None);
+            assert_eq!(
+                restored_contents(Some(edited.into_bytes()), Some(intact_file())),
+                None
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
 /// A client may have five batches in flight, so a retry can be of any of the last five.
-const BATCHES_MAX: usize = 5;
+const REMEMBERED_BATCHES_MAX: usize = 5;
 
 /// The producer fields from the header of an idempotent batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,17 +156,17 @@ impl ProducerEntry {
 
     /// If this entry may lack recent batches because it was loaded from a snapshot, returns the offset below which to search the log for
     /// them.
-    pub(super) fn forgotten_below(&self) -> Option<Offset> {
+    pub(super) fn missing_batches_end(&self) -> Option<Offset> {
         let earliest = self.batches.first()?;
-        let has_room = self.batches.len() < BATCHES_MAX;
+        let has_room = self.batches.len() < REMEMBERED_BATCHES_MAX;
         (self.may_lack_batches && has_room).then_some(earliest.at.base_offset)
     }
 
-    /// Restores the batches that a snapshot left out. `earlier` yields this producer's batches below [`Self::forgotten_below`], newest
+    /// Restores the batches that a snapshot left out. `earlier` yields this producer's batches below [`Self::missing_batches_end`], newest
     /// first, and is consumed only as far as necessary.
-    pub(super) fn recall(&mut self, earlier: impl Iterator<Item = BatchHeader>) {
+    pub(super) fn reload_recent_batches(&mut self, earlier: impl Iterator<Item = BatchHeader>) {
         let mut appends = earlier.filter_map(|it| Some((ProducerAppend::of(&it)?, it)));
-        while self.forgotten_below().is_some()
+        while self.missing_batches_end().is_some()
             && let Some((append, header)) = appends.next()
             && Some(append.epoch) == self.epoch
         {
@@ -232,13 +232,13 @@ impl ProducerEntry {
             // Leaders reject a client's batch without a sequence. If the log has one anyway, still update the epoch, the timestamp and the
             // transaction.
             self.enter_epoch(header.producer_epoch());
-            self.touch(at, header.attributes().is_transactional());
+            self.update_timestamp_and_txn(at, header.attributes().is_transactional());
         }
     }
 
     pub(super) fn append_at(&mut self, append: &ProducerAppend, at: AppendedBatch) {
         self.enter_epoch(Some(append.epoch));
-        if self.batches.len() >= BATCHES_MAX {
+        if self.batches.len() >= REMEMBERED_BATCHES_MAX {
             self.batches.remove(0);
         }
         if self.batches.capacity() == 0 {
@@ -255,7 +255,7 @@ impl ProducerEntry {
             last_sequence,
             at,
         });
-        self.touch(at, append.is_transactional);
+        self.update_timestamp_and_txn(at, append.is_transactional);
     }
 
     /// Applies a marker. Returns the first offset of the transaction that it ends, if one was open.
@@ -279,7 +279,7 @@ impl ProducerEntry {
         }
     }
 
-    fn touch(&mut self, at: AppendedBatch, is_transactional: bool) {
+    fn update_timestamp_and_txn(&mut self, at: AppendedBatch, is_transactional: bool) {
         self.last_timestamp = at.timestamp;
         if is_transactional {
             self.txn_first_offset.get_or_insert(at.base_offset);

@@ -17,10 +17,10 @@ const VERSION: i16 = 1;
 /// The size of the version and CRC fields. The CRC covers all bytes after them.
 const CRC_END: usize = 6;
 /// The size of the version, CRC and entry count fields.
-const HEAD_SIZE: usize = 10;
+const HEADER_SIZE: usize = 10;
 const ENTRY_SIZE: usize = 46;
 /// The number of entries that are read at once.
-const CHUNK_COUNT: usize = 1024;
+const ENTRIES_PER_READ: usize = 1024;
 
 /// Why a snapshot file can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +67,7 @@ pub(crate) enum ReadSnapshotError {
 }
 
 pub(super) const fn size(count: usize) -> usize {
-    HEAD_SIZE + count * ENTRY_SIZE
+    HEADER_SIZE + count * ENTRY_SIZE
 }
 
 /// `entries` must yield exactly `count` producers, in ascending order of id.
@@ -111,10 +111,10 @@ pub(super) fn read(
     mut each: impl FnMut(ProducerId, ProducerEntry),
 ) -> Result<(), ReadSnapshotError> {
     let not_whole = SnapshotError::Size { size };
-    if size < HEAD_SIZE as u64 {
+    if size < HEADER_SIZE as u64 {
         return Err(not_whole.into());
     }
-    let mut head = [0; HEAD_SIZE];
+    let mut head = [0; HEADER_SIZE];
     source.read_exact(&mut head)?;
     let mut c = Cursor::new(&head);
     let version = c.i16().ok_or(not_whole)?;
@@ -126,17 +126,17 @@ pub(super) fn read(
     computed.update(c.rest());
     let count = c.i32().and_then(|count| usize::try_from(count).ok());
     let count = count.ok_or(not_whole)?;
-    if (HEAD_SIZE + count * ENTRY_SIZE) as u64 != size {
+    if (HEADER_SIZE + count * ENTRY_SIZE) as u64 != size {
         return Err(not_whole.into());
     }
-    let mut chunk = vec![0; ENTRY_SIZE * count.min(CHUNK_COUNT)];
+    let mut chunk = vec![0; ENTRY_SIZE * count.min(ENTRIES_PER_READ)];
     let mut invalid = None;
-    for first in (0..count).step_by(CHUNK_COUNT) {
+    for first in (0..count).step_by(ENTRIES_PER_READ) {
         chunk.truncate(ENTRY_SIZE * (count - first));
         source.read_exact(&mut chunk)?;
         computed.update(&chunk);
         let mut c = Cursor::new(&chunk);
-        for index in first..count.min(first + CHUNK_COUNT) {
+        for index in first..count.min(first + ENTRIES_PER_READ) {
             match read_entry(&mut c) {
                 Some((id, entry)) => each(id, entry),
                 None => invalid = invalid.or(Some(SnapshotError::Entry { index })),

@@ -37,7 +37,7 @@ impl Received {
         }
     }
 
-    pub(super) fn moment(self, timestamp: WallMillis) -> WallMillis {
+    pub(super) fn clamp_timestamp(self, timestamp: WallMillis) -> WallMillis {
         timestamp.max(self.earliest).min(self.latest)
     }
 }
@@ -79,7 +79,7 @@ impl Page {
     }
 
     /// If the page is full, moves its upper half into a new page and returns that page.
-    fn split(&mut self) -> Option<Self> {
+    fn split_if_full(&mut self) -> Option<Self> {
         if self.slots.len() < PAGE_SLOTS_MAX {
             return None;
         }
@@ -107,7 +107,7 @@ impl Page {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Table {
+pub(super) struct ProducerTable {
     pages: Vec<Page>,
     len: usize,
     /// When the batch that is being applied was received. Set it before calling [`Self::update`].
@@ -115,15 +115,15 @@ pub(super) struct Table {
 }
 
 /// The comparison ignores when producers were last seen, because those times differ between replicas.
-impl PartialEq for Table {
+impl PartialEq for ProducerTable {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl Eq for Table {}
+impl Eq for ProducerTable {}
 
-impl Table {
+impl ProducerTable {
     pub(super) const fn new() -> Self {
         Self {
             pages: Vec::new(),
@@ -200,9 +200,9 @@ impl Table {
         };
         let slot = &mut slots[at];
         let result = change(&mut slot.entry);
-        slot.seen = self.received.moment(slot.entry.last_timestamp);
+        slot.seen = self.received.clamp_timestamp(slot.entry.last_timestamp);
         page.idle_since = page.idle_since.min(slot.idle_since());
-        if let Some(upper) = page.split() {
+        if let Some(upper) = page.split_if_full() {
             self.pages.insert(index + 1, upper);
         }
         result
@@ -228,7 +228,7 @@ impl Table {
         let due = pages.filter(|page| is_expired(page.idle_since));
         let expire = |page: &mut Page| page.retain(|slot| !is_expired(slot.idle_since()));
         let removed = due.take(pages_max).map(expire).sum();
-        self.release(removed);
+        self.shrink_after_removal(removed);
         removed
     }
 
@@ -243,10 +243,10 @@ impl Table {
         let removed = below
             .map(|page| page.retain(|slot| slot.id.get() >= end || keeps(&mut slot.entry)))
             .sum();
-        self.release(removed);
+        self.shrink_after_removal(removed);
     }
 
-    fn release(&mut self, removed: usize) {
+    fn shrink_after_removal(&mut self, removed: usize) {
         if removed == 0 {
             return;
         }
@@ -268,13 +268,13 @@ mod tests {
         ProducerId::from_wire(raw).unwrap()
     }
 
-    fn ids(table: &Table) -> Vec<i64> {
+    fn ids(table: &ProducerTable) -> Vec<i64> {
         table.iter().map(|(id, _)| id.get()).collect()
     }
 
     /// Builds a table in which producer N was last seen at N milliseconds. The producers are added out of order.
-    fn filled() -> Table {
-        let mut table = Table::new();
+    fn filled_table() -> ProducerTable {
+        let mut table = ProducerTable::new();
         for raw in (1..=COUNT).map(|step| step * 2999 % COUNT) {
             table.received = Received::at(WallMillis::from_millis(raw));
             table.update(id(raw), |_| ());
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_copy_shares_all_pages_but_those_that_change() {
-        let mut table = filled();
+        let mut table = filled_table();
         let copy = table.clone();
         table.update(id(7), |entry| entry.coordinator_epoch = 3);
         let pages = table.pages.iter().zip(&copy.pages);
@@ -296,8 +296,8 @@ mod tests {
     }
 
     #[test]
-    fn expiry_goes_in_slices_and_frees_the_pages() {
-        let mut table = filled();
+    fn expiry_works_in_bounded_steps_and_frees_empty_pages() {
+        let mut table = filled_table();
         for last in [COUNT / 2, COUNT] {
             let now = WallMillis::from_millis(last);
             while table.idle_since() <= now {

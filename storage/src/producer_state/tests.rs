@@ -33,7 +33,7 @@ fn append(at_epoch: i16, first: i32, count: u32) -> ProducerAppend {
     }
 }
 
-fn placed(base: u32, count: u32) -> AppendedBatch {
+fn appended_at(base: u32, count: u32) -> AppendedBatch {
     AppendedBatch {
         base_offset: Offset::from(base),
         last_offset: Offset::from(base + count - 1),
@@ -81,7 +81,7 @@ fn check(states: &ProducerStates, append: &ProducerAppend) -> Result<Verdict, Pr
     states.check(&StagedProducers::new(), append, AppendOrigin::Client)
 }
 
-fn add(states: &mut ProducerStates, append: &ProducerAppend, at: AppendedBatch) {
+fn commit_append(states: &mut ProducerStates, append: &ProducerAppend, at: AppendedBatch) {
     let mut staged = StagedProducers::new();
     staged.add(states, append, at);
     states.commit(staged, at.last_offset.next());
@@ -92,7 +92,7 @@ fn replay(states: &mut ProducerStates, bytes: &[u8]) -> Option<CompletedTxn> {
 }
 
 #[test]
-fn an_unknown_producer_may_start_anywhere() {
+fn an_unknown_producer_may_start_at_any_sequence() {
     let states = ProducerStates::new(Offset::ZERO);
     assert_eq!(check(&states, &append(3, 99, 2)), Ok(Verdict::New));
 }
@@ -100,29 +100,29 @@ fn an_unknown_producer_may_start_anywhere() {
 #[test]
 fn a_new_epoch_starts_at_zero_and_fences_the_old_one() {
     let mut states = ProducerStates::new(Offset::ZERO);
-    add(&mut states, &append(3, 5, 2), placed(0, 2));
+    commit_append(&mut states, &append(3, 5, 2), appended_at(0, 2));
     let refused = check(&states, &append(4, 7, 1));
     assert!(matches!(
         refused,
         Err(ProducerError::OutOfOrderSequence { .. })
     ));
     assert_eq!(check(&states, &append(4, 0, 1)), Ok(Verdict::New));
-    add(&mut states, &append(4, 0, 1), placed(2, 1));
+    commit_append(&mut states, &append(4, 0, 1), appended_at(2, 1));
     let refused = check(&states, &append(3, 7, 1));
     assert!(matches!(refused, Err(ProducerError::InvalidEpoch { .. })));
 }
 
 #[test]
-fn the_last_five_batches_are_recognised() {
+fn retries_of_the_last_five_batches_are_duplicates() {
     let mut states = ProducerStates::new(Offset::ZERO);
     for i in 0..7 {
         let first = i32::try_from(i).unwrap() * 2;
-        add(&mut states, &append(0, first, 2), placed(i * 2, 2));
+        commit_append(&mut states, &append(0, first, 2), appended_at(i * 2, 2));
     }
     for i in 2..7 {
         let first = i32::try_from(i).unwrap() * 2;
         let found = check(&states, &append(0, first, 2));
-        assert_eq!(found, Ok(Verdict::Duplicate(placed(i * 2, 2))));
+        assert_eq!(found, Ok(Verdict::Duplicate(appended_at(i * 2, 2))));
     }
     let refused = check(&states, &append(0, 2, 2));
     assert!(matches!(
@@ -142,17 +142,17 @@ fn sequences_continue_after_wrapping() {
     let mut states = ProducerStates::new(Offset::ZERO);
     let across = append(0, i32::MAX - 1, 4);
     assert_eq!(across.last_sequence, sequence(1));
-    add(&mut states, &across, placed(0, 4));
+    commit_append(&mut states, &across, appended_at(0, 4));
     assert_eq!(
         check(&states, &across),
-        Ok(Verdict::Duplicate(placed(0, 4)))
+        Ok(Verdict::Duplicate(appended_at(0, 4)))
     );
     assert_eq!(check(&states, &append(0, 2, 1)), Ok(Verdict::New));
     let reloaded =
         ProducerStates::decode(&states.encode(), Offset::from(4_u32), WallMillis::ZERO, DAY);
     assert_eq!(
         check(&reloaded.unwrap(), &across),
-        Ok(Verdict::Duplicate(placed(0, 4)))
+        Ok(Verdict::Duplicate(appended_at(0, 4)))
     );
 }
 
@@ -162,10 +162,10 @@ fn sequences_continue_after_wrapping() {
 fn staged_batches_are_checked_but_apply_only_on_commit() {
     let mut states = ProducerStates::new(Offset::ZERO);
     let (first, second) = (append(0, 0, 2), append(0, 2, 3));
-    add(&mut states, &first, placed(0, 2));
+    commit_append(&mut states, &first, appended_at(0, 2));
     let before = states.clone();
     let mut staged = StagedProducers::new();
-    staged.add(&states, &second, placed(2, 3));
+    staged.add(&states, &second, appended_at(2, 3));
     let third = append(0, 5, 1);
     let check = |states: &ProducerStates, staged: &StagedProducers, append| {
         states.check(staged, append, AppendOrigin::Client)
@@ -173,7 +173,7 @@ fn staged_batches_are_checked_but_apply_only_on_commit() {
     assert_eq!(check(&states, &staged, &third), Ok(Verdict::New));
     assert_eq!(
         check(&states, &staged, &second),
-        Ok(Verdict::Duplicate(placed(2, 3)))
+        Ok(Verdict::Duplicate(appended_at(2, 3)))
     );
     assert!(check(&states, &StagedProducers::new(), &third).is_err());
     drop(staged.clone());
@@ -189,7 +189,7 @@ fn staged_batches_are_checked_but_apply_only_on_commit() {
 #[test]
 fn a_coordinator_append_skips_the_sequence_check() {
     let mut states = ProducerStates::new(Offset::ZERO);
-    add(&mut states, &append(3, 0, 1), placed(0, 1));
+    commit_append(&mut states, &append(3, 0, 1), appended_at(0, 1));
     let check = |append: &ProducerAppend| {
         states.check(&StagedProducers::new(), append, AppendOrigin::Coordinator)
     };
@@ -242,8 +242,8 @@ fn only_idle_producers_expire() {
         is_transactional: true,
         ..append(0, 0, 1)
     };
-    add(&mut states, &append(0, 0, 1), placed(0, 1));
-    add(&mut states, &open, placed(1, 1));
+    commit_append(&mut states, &append(0, 0, 1), appended_at(0, 1));
+    commit_append(&mut states, &open, appended_at(1, 1));
     let due = WallMillis::from_millis(1000).saturating_add(DAY);
     assert_eq!(
         states.expire(due.saturating_sub(Duration::from_millis(1)), DAY),
@@ -255,9 +255,9 @@ fn only_idle_producers_expire() {
 
 /// Checks each field against docs/formats/producer-snapshot.md.
 #[test]
-fn a_snapshot_is_kafkas_bytes() {
+fn the_snapshot_encoding_matches_kafka() {
     let mut states = ProducerStates::new(Offset::ZERO);
-    add(&mut states, &append(3, 5, 2), placed(40, 2));
+    commit_append(&mut states, &append(3, 5, 2), appended_at(40, 2));
     let bytes = states.encode();
     assert_eq!(bytes.len(), 6 + 4 + 46);
     assert_eq!(bytes[..2], [0, 1]);
@@ -275,7 +275,7 @@ fn a_snapshot_is_kafkas_bytes() {
 #[test]
 fn a_damaged_snapshot_is_refused() {
     let mut states = ProducerStates::new(Offset::ZERO);
-    add(&mut states, &append(3, 5, 2), placed(40, 2));
+    commit_append(&mut states, &append(3, 5, 2), appended_at(40, 2));
     let good = states.encode();
     let decode = |bytes: &[u8]| ProducerStates::decode(bytes, Offset::ZERO, WallMillis::ZERO, DAY);
     assert_eq!(decode(&good).unwrap().encode(), good);
@@ -340,7 +340,7 @@ impl Model {
     }
 
     fn add(&mut self, append: &ProducerAppend, count: u32) -> AppendedBatch {
-        let at = placed(self.end, count);
+        let at = appended_at(self.end, count);
         self.end += count;
         self.batches
             .entry(append.id.get())
@@ -350,7 +350,7 @@ impl Model {
     }
 }
 
-fn outcome(found: Result<Verdict, ProducerError>) -> Expected {
+fn to_expected(found: Result<Verdict, ProducerError>) -> Expected {
     match found {
         Ok(Verdict::New) => Expected::New,
         Ok(Verdict::Duplicate(at)) => Expected::Duplicate(at),
@@ -370,7 +370,7 @@ struct Attempt {
     count: u32,
 }
 
-fn attempt() -> impl Strategy<Value = Attempt> {
+fn any_attempt() -> impl Strategy<Value = Attempt> {
     let epoch_step = prop_oneof![8 => Just(0_i16), 1 => Just(1), 1 => Just(-1)];
     let skew = prop_oneof![8 => Just(0_u32), 1 => 1..3_u32];
     (0..3_i64, 0..8_usize, epoch_step, skew, 1..4_u32).prop_map(
@@ -385,7 +385,7 @@ fn attempt() -> impl Strategy<Value = Attempt> {
 }
 
 impl Attempt {
-    fn resolve(&self, model: &Model) -> (ProducerAppend, u32) {
+    fn to_append(&self, model: &Model) -> (ProducerAppend, u32) {
         let sent = model.batches.get(&self.producer).map_or(&[][..], |all| all);
         let count = self.count;
         if let Some((old, at)) = self
@@ -421,8 +421,8 @@ impl Attempt {
 proptest! {
     /// The checks agree with the model, even if the writes of some groups fail. The final state equals a replay of the log.
     #[test]
-    fn it_agrees_with_the_model(
-        groups in vec((vec(attempt(), 1..6), prop::bool::weighted(0.8)), 1..25),
+    fn producer_checks_match_a_model_that_keeps_every_batch(
+        groups in vec((vec(any_attempt(), 1..6), prop::bool::weighted(0.8)), 1..25),
     ) {
         let mut model = Model::default();
         let mut states = ProducerStates::new(Offset::ZERO);
@@ -430,8 +430,8 @@ proptest! {
         for (attempts, is_written) in groups {
             let (mut staged, mut ahead, mut bytes) = (StagedProducers::new(), model.clone(), vec![]);
             for attempt in attempts {
-                let (append, count) = attempt.resolve(&ahead);
-                let found = outcome(states.check(&staged, &append, AppendOrigin::Client));
+                let (append, count) = attempt.to_append(&ahead);
+                let found = to_expected(states.check(&staged, &append, AppendOrigin::Client));
                 prop_assert_eq!(&found, &ahead.check(&append));
                 if found == Expected::New {
                     let at = ahead.add(&append, count);

@@ -55,7 +55,7 @@ impl ProducerStates {
         context: TxnContext,
     ) -> Result<(), ProducerError> {
         let id = append.id;
-        let entry = self.latest(staged, id);
+        let entry = self.latest_entry(staged, id);
         if entry.is_some_and(|entry| entry.open_epoch() == Some(append.epoch)) {
             return Ok(());
         }
@@ -86,7 +86,7 @@ impl ProducerStates {
         append: &MarkerAppend,
     ) -> Result<(), ProducerError> {
         let (id, found) = (append.id, append.epoch);
-        let Some(entry) = self.latest(staged, id) else {
+        let Some(entry) = self.latest_entry(staged, id) else {
             return Ok(());
         };
         // A version 2 marker carries the epoch after that of its transaction. A transaction that is open in the marker's epoch is therefore

@@ -95,7 +95,7 @@ pub(crate) fn write_if_changed(home: &SegmentDir, epochs: &EpochCache) -> Result
     let text = encode_epochs(epochs);
     let files = [(LEADER_EPOCH_FILE, text.as_bytes())];
     match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
-        Ok(bytes) if bytes == text.as_bytes() => home.checksums.note(&files),
+        Ok(bytes) if bytes == text.as_bytes() => home.checksums.record_written(&files),
         _ => home.checksums.write(&files),
     }
 }

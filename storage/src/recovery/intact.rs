@@ -101,7 +101,9 @@ fn read_runs(
         size,
         index: None,
     });
-    let index_crc = home.checksums.of(&FileKind::OffsetIndex.name(base));
+    let index_crc = home
+        .checksums
+        .expected_crc(&FileKind::OffsetIndex.name(base));
     // Drop a batch that contradicts the index only if the index has a checksum. Without one, the index itself may be damaged.
     let is_index_guarded = index_crc
         .map_err(|source| ScanError::Io {

@@ -1,7 +1,7 @@
 //! Lists a log's files, after completing or removing the leftovers of operations that a crash interrupted.
 
 use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir};
-use crate::compact::swap::{CLEANED, INDEX_KINDS, SWAP};
+use crate::compact::swap::{CLEANED_SUFFIX, INDEX_KINDS, SWAP_SUFFIX};
 use crate::fs::OpenMode;
 use crate::log::aside;
 use crate::log::files::{DELETED, ignore_missing};
@@ -38,11 +38,11 @@ pub(super) fn tidy(home: &SegmentDir) -> Result<Listing, OpenError> {
             continue;
         };
         match suffix {
-            SWAP => match FileKind::parse(name) {
+            SWAP_SUFFIX => match FileKind::parse(name) {
                 Some((base, FileKind::Log)) => swaps.push(base),
                 _ => remove(home, &entry.name)?,
             },
-            DELETED | CLEANED | "tmp" => remove(home, &entry.name)?,
+            DELETED | CLEANED_SUFFIX | "tmp" => remove(home, &entry.name)?,
             aside::SUFFIX => set_aside.push(entry.name),
             _ => files.extend(FileKind::parse(&entry.name)),
         }
@@ -74,7 +74,7 @@ fn finish_swap(
     files: &mut Vec<(Offset, FileKind)>,
 ) -> Result<(), OpenError> {
     let path = home.path(base, FileKind::Log);
-    let swap = path.with_added_extension(SWAP);
+    let swap = path.with_added_extension(SWAP_SUFFIX);
     let file = home
         .fs
         .open(&swap, OpenMode::Read)

@@ -90,7 +90,7 @@ pub(crate) fn load_segments(
         }
         let home = Arc::clone(&site.home);
         segments.push(Arc::new(
-            Segment::found(base, home, size).map_err(Fault::of_call)?,
+            Segment::sealed_or_hole(base, home, size).map_err(Fault::of_call)?,
         ));
     }
     let growing = open_active(site, state, active.as_ref())?;
@@ -113,7 +113,7 @@ pub(crate) fn load_segments(
 /// Checks that each segment ends where the next one begins, and the last one at the log end.
 fn check_ends(view: &LogView) -> Result<(), ReadError> {
     for at in view.segment_at(view.log_start)..view.segments.len() {
-        let Some(segment) = view.visible(at) else {
+        let Some(segment) = view.visible_segment(at) else {
             continue;
         };
         let (base, end) = (segment.base(), view.end_of(at));
@@ -132,7 +132,7 @@ fn check_ends(view: &LogView) -> Result<(), ReadError> {
             // Verify the active segment's last batches in full, because the writer's index and timestamps come from their headers.
             segment.file().and_then(|file| {
                 let mut reader = CheckedReader::new(
-                    view.expected(at, segment),
+                    view.expected_contents(at, segment),
                     file,
                     segment.anchor(end),
                     16 << 10,

@@ -12,10 +12,10 @@ use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, SegmentDir,
     epochs, leftovers, load,
 };
-use crate::batch::{HEADER_SIZE, SPAN_MAX, placeholder};
-use crate::compact::swap::SWAP;
+use crate::batch::{HEADER_SIZE, OFFSET_SPAN_MAX, placeholder};
+use crate::compact::swap::SWAP_SUFFIX;
 use crate::epoch_cache::EpochCache;
-use crate::fs::{File, OpenMode, bypass_cache, open_if_there, write_all_at};
+use crate::fs::{File, OpenMode, bypass_cache, open_if_exists, write_all_at};
 use crate::log::files::ignore_missing;
 use crate::log::{aborted_files, aside};
 use crate::segment::reader::BatchReader;
@@ -140,7 +140,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
 }
 
 fn open(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
-    open_if_there(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
+    open_if_exists(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
         .map_err(Fault::of_call)
 }
 
@@ -191,7 +191,7 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
             .find(|next| *next > start);
         let end = offsets
             .end
-            .min(start.saturating_add(SPAN_MAX))
+            .min(start.saturating_add(OFFSET_SPAN_MAX))
             .min(next_epoch.unwrap_or(Offset::MAX));
         parts.push((
             start,
@@ -216,7 +216,7 @@ fn put_in_place(
     let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
     let base = intact.start;
     let path = home.path(base, FileKind::Log);
-    let swap = path.with_added_extension(SWAP);
+    let swap = path.with_added_extension(SWAP_SUFFIX);
     parts.sort_by_key(|(start, _)| std::cmp::Reverse(*start));
     for (start, part) in &parts {
         if *start >= intact.end {

@@ -329,7 +329,7 @@ fn apply(
         set_aside: Vec::new(),
     };
     let sealed = |base, size| {
-        Segment::found(base, Arc::clone(home), size)
+        Segment::sealed_or_hole(base, Arc::clone(home), size)
             .map(Arc::new)
             .map_err(Fault::of_call)
     };
@@ -392,7 +392,7 @@ fn cut(
     let path = site.home.path(base, FileKind::Log);
     let is_longer = size < file.stat().map_err(Fault::of_call)?.len;
     if (is_longer || is_active)
-        && linked::names(&*file, &path).map_err(Fault::of_call)? != HardLinks::Own
+        && linked::hard_links(&*file, &path).map_err(Fault::of_call)? != HardLinks::Own
     {
         return linked::replace_with_copy(&*site.home.fs, &path, &*file, size);
     }

@@ -85,10 +85,10 @@ impl<'a> IndexCursor<'a> {
 /// Reads and verifies the batches of a segment, starting at a known batch boundary.
 pub(crate) struct CheckedReader<'a> {
     batches: BatchReader<'a>,
-    order: Order<'a>,
+    order: OrderChecker<'a>,
 }
 
-struct Order<'a> {
+struct OrderChecker<'a> {
     expected: Expected<'a>,
     next: Anchor,
     /// The position and the last offset of the batch that was read last.
@@ -109,7 +109,7 @@ impl<'a> CheckedReader<'a> {
         let index = IndexCursor::new(expected.segment);
         Self {
             batches,
-            order: Order {
+            order: OrderChecker {
                 expected,
                 next: from,
                 previous: None,
@@ -123,7 +123,7 @@ impl<'a> CheckedReader<'a> {
     }
 
     /// Where the next batch begins.
-    pub(crate) fn place(&self) -> Anchor {
+    pub(crate) fn next_anchor(&self) -> Anchor {
         self.order.next
     }
 
@@ -149,7 +149,7 @@ impl<'a> CheckedReader<'a> {
     pub(crate) fn finish(&mut self) -> Result<(), ScanError> {
         let position = self.batches.position();
         let is_right = if self.batches.is_at_end() {
-            self.order.is_complete()
+            self.order.is_at_expected_end()
         } else {
             let base = self.batches.peek()?.base_offset();
             self.order.may_follow(base)
@@ -162,23 +162,23 @@ impl<'a> CheckedReader<'a> {
     }
 }
 
-impl Order<'_> {
+impl OrderChecker<'_> {
     fn check(&mut self, position: u64, header: Option<&BatchHeader>) -> Result<(), ScanError> {
         let is_right = match header {
-            Some(header) => self.pass(position, header),
-            None => self.is_complete(),
+            Some(header) => self.check_and_advance(position, header),
+            None => self.is_at_expected_end(),
         };
         is_right
             .then_some(())
             .ok_or(ScanError::Corrupt { position })
     }
 
-    fn pass(&mut self, position: u64, header: &BatchHeader) -> bool {
+    fn check_and_advance(&mut self, position: u64, header: &BatchHeader) -> bool {
         let (base, last) = (header.base_offset(), header.last_offset());
         let is_in_place = match self.next {
             Anchor::Indexed(entry) => entry.offset == last,
             Anchor::After(_, next) => {
-                self.may_follow(base) && (base == next || self.is_as_indexed((position, last)))
+                self.may_follow(base) && (base == next || self.agrees_with_index((position, last)))
             }
         };
         self.previous = Some((position, last));
@@ -197,16 +197,16 @@ impl Order<'_> {
             || (base > next
                 && self
                     .previous
-                    .is_none_or(|previous| self.is_as_indexed(previous)))
+                    .is_none_or(|previous| self.agrees_with_index(previous)))
     }
 
-    fn is_as_indexed(&mut self, (position, last): (u64, Offset)) -> bool {
+    fn agrees_with_index(&mut self, (position, last): (u64, Offset)) -> bool {
         self.index
             .last_offset_at(position)
             .is_none_or(|indexed| indexed == last)
     }
 
-    fn is_complete(&self) -> bool {
+    fn is_at_expected_end(&self) -> bool {
         matches!(self.next, Anchor::After(_, next) if next == self.expected.end)
     }
 }

@@ -26,7 +26,7 @@ use crate::time::WallMillis;
 /// only a few such ranges fit in a response.
 const SENDFILE_BYTES_MIN: u64 = 64 << 10;
 /// The `Arc` count of a `SegmentFile` that no `FileRange` refers to. One reference is the segment's, and the other is the caller's.
-const OWN_REFERENCES: usize = 2;
+const REFERENCES_WITHOUT_RANGES: usize = 2;
 
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
@@ -43,7 +43,7 @@ pub(crate) struct SegmentFile {
 struct State {
     open: Option<Arc<dyn File>>,
     /// The file's inode and length when it was last closed.
-    closed_as: Option<Identity>,
+    closed_as: Option<FileIdentity>,
     /// Whether the file was used since `close_if_idle` last examined it.
     is_used: bool,
     name: PathState,
@@ -63,13 +63,13 @@ pub(crate) enum PathState {
 
 /// Distinguishes a file from another file that has replaced it at the same path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Identity {
+struct FileIdentity {
     /// `None` for an in-memory file.
     inode: Option<u64>,
     len: u64,
 }
 
-impl Identity {
+impl FileIdentity {
     fn of(file: &dyn File) -> io::Result<Self> {
         let (inode, len) = match file.fd() {
             Some(fd) => {
@@ -98,7 +98,7 @@ impl SegmentFile {
         });
         if let Some(open) = open {
             file.make_room();
-            file.keep(&mut file.lock(), open);
+            file.store_descriptor(&mut file.lock(), open);
         }
         file
     }
@@ -107,25 +107,25 @@ impl SegmentFile {
         self.state.lock()
     }
 
-    fn table(&self) -> Option<&OpenFiles> {
+    fn open_files(&self) -> Option<&OpenFiles> {
         self.home.open_files()
     }
 
     /// Closes idle files if the data directory has too many open. Returns false if the directory is still at its limit.
     fn make_room(&self) -> bool {
-        self.table().is_none_or(OpenFiles::make_room)
+        self.open_files().is_none_or(OpenFiles::make_room)
     }
 
-    fn keep(&self, state: &mut State, file: Arc<dyn File>) {
+    fn store_descriptor(&self, state: &mut State, file: Arc<dyn File>) {
         state.open = Some(file);
         state.is_used = true;
-        if let Some(table) = self.table() {
+        if let Some(table) = self.open_files() {
             table.add(Weak::clone(&self.this));
         }
     }
 
     /// The descriptor, if the file is open. It is not closed while the caller holds it.
-    pub(super) fn if_open(&self) -> Option<Arc<dyn File>> {
+    pub(super) fn descriptor_if_open(&self) -> Option<Arc<dyn File>> {
         self.lock().open.clone()
     }
 
@@ -142,7 +142,7 @@ impl SegmentFile {
 
     /// Returns the descriptor, and opens the file if necessary. Readers may exceed the limit on open files, because their files can be
     /// closed again without a sync.
-    pub(super) fn hold(&self) -> io::Result<Arc<dyn File>> {
+    pub(super) fn get_or_open(&self) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.use_if_open() {
             return Ok(file);
         }
@@ -152,7 +152,7 @@ impl SegmentFile {
 
     /// The descriptor for the segment's writer, and whether the file may have been created just now. The writer must call
     /// [`SegmentFile::mark_unsynced`] before it drops the descriptor.
-    pub(super) fn hold_for_write(&self) -> io::Result<(Arc<dyn File>, bool)> {
+    pub(super) fn get_or_open_for_write(&self) -> io::Result<(Arc<dyn File>, bool)> {
         if let Some(file) = self.use_if_open() {
             return Ok((file, false));
         }
@@ -171,12 +171,15 @@ impl SegmentFile {
 
     /// Returns the file handle for a `FileRange` of `len` bytes. A small range keeps a descriptor only if plenty are available, because a
     /// response may have more small ranges than the process has descriptors. Otherwise it reopens the file when needed.
-    pub(super) fn for_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
+    pub(super) fn handle_for_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
         // Clone the `Arc` before opening the file. A concurrent `prepare_for_unlink` then either sees the extra reference and keeps the
-        // file open, or finishes before `hold` checks the file.
+        // file open, or finishes before `get_or_open` checks the file.
         let reference: Arc<dyn File> = Arc::<Self>::clone(self);
-        let descriptor = self.hold()?;
-        let keeps_it = len >= SENDFILE_BYTES_MIN || self.table().is_none_or(OpenFiles::has_plenty);
+        let descriptor = self.get_or_open()?;
+        let keeps_it = len >= SENDFILE_BYTES_MIN
+            || self
+                .open_files()
+                .is_none_or(OpenFiles::has_spare_descriptors);
         Ok(if keeps_it { descriptor } else { reference })
     }
 
@@ -189,9 +192,9 @@ impl SegmentFile {
         if state.name == PathState::Lost {
             return Err(Errno::AGAIN.into());
         }
-        match self.open_same(state.closed_as, mode) {
+        match self.open_and_check_identity(state.closed_as, mode) {
             Ok(file) => {
-                self.keep(state, Arc::clone(&file));
+                self.store_descriptor(state, Arc::clone(&file));
                 Ok(file)
             }
             Err(error)
@@ -203,11 +206,15 @@ impl SegmentFile {
         }
     }
 
-    fn open_same(&self, known: Option<Identity>, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+    fn open_and_check_identity(
+        &self,
+        known: Option<FileIdentity>,
+        mode: OpenMode,
+    ) -> io::Result<Arc<dyn File>> {
         let path = self.home.path(self.base, FileKind::Log);
         let file = self.home.fs.open(&path, mode)?;
         match known {
-            Some(known) if known != Identity::of(&*file)? => Err(io::Error::new(
+            Some(known) if known != FileIdentity::of(&*file)? => Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 "the file was replaced or resized while it was closed",
             )),
@@ -220,7 +227,8 @@ impl SegmentFile {
     pub(crate) fn prepare_for_unlink(self: Arc<Self>, name: PathState) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(PathState::Unguarded);
-        if Arc::strong_count(&self) > OWN_REFERENCES && self.table().is_none_or(OpenFiles::can_pin)
+        if Arc::strong_count(&self) > REFERENCES_WITHOUT_RANGES
+            && self.open_files().is_none_or(OpenFiles::can_pin)
         {
             match self.open(&mut state, OpenMode::Existing) {
                 // The file has already been removed, so it cannot be kept open.
@@ -253,10 +261,13 @@ impl SegmentFile {
             }
             return false;
         }
-        if is_held || (state.name != PathState::Kept && Arc::strong_count(&self) > OWN_REFERENCES) {
+        if is_held
+            || (state.name != PathState::Kept
+                && Arc::strong_count(&self) > REFERENCES_WITHOUT_RANGES)
+        {
             return false;
         }
-        let Some(Ok(identity)) = state.open.as_deref().map(Identity::of) else {
+        let Some(Ok(identity)) = state.open.as_deref().map(FileIdentity::of) else {
             return false;
         };
         state.closed_as = Some(identity);
@@ -278,9 +289,9 @@ impl SegmentFile {
 
     /// Truncates the file to `size`. A file with another hard link is replaced by a shorter copy instead. On the I/O thread only.
     pub(crate) fn cut(&self, size: u64) -> Result<(), Fault> {
-        let file = self.hold().map_err(Fault::of_call)?;
+        let file = self.get_or_open().map_err(Fault::of_call)?;
         let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));
-        match linked::names(&*file, &path).map_err(Fault::of_call)? {
+        match linked::hard_links(&*file, &path).map_err(Fault::of_call)? {
             HardLinks::Own => self.set_len(size).map_err(Fault::of_call),
             HardLinks::Others => Ok(()),
             HardLinks::Shared => {
@@ -292,8 +303,8 @@ impl SegmentFile {
         }
     }
 
-    fn change<T>(&self, change: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {
-        let file = self.hold()?;
+    fn modify_file<T>(&self, change: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {
+        let file = self.get_or_open()?;
         let result = change(&*file);
         self.mark_unsynced();
         result
@@ -302,11 +313,11 @@ impl SegmentFile {
 
 impl File for SegmentFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.hold()?.read_at(buf, position)
+        self.get_or_open()?.read_at(buf, position)
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.change(|file| file.write_at(bufs, position))
+        self.modify_file(|file| file.write_at(bufs, position))
     }
 
     /// Does nothing unless there were writes since the last sync.
@@ -324,24 +335,24 @@ impl File for SegmentFile {
 
     /// Does nothing unless there were writes since the last sync.
     fn start_sync(&self) -> io::Result<()> {
-        let file = self.if_open().filter(|_| self.is_unsynced());
+        let file = self.descriptor_if_open().filter(|_| self.is_unsynced());
         file.map_or(Ok(()), |file| file.start_sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(|file| file.set_len(len))
+        self.modify_file(|file| file.set_len(len))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.change(|file| file.allocate(len))
+        self.modify_file(|file| file.allocate(len))
     }
 
     fn stat(&self) -> io::Result<FileStat> {
-        self.hold()?.stat()
+        self.get_or_open()?.stat()
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
-        self.hold()?.set_modified(modified)
+        self.get_or_open()?.set_modified(modified)
     }
 
     /// Always `None`, because the descriptor may be closed at any moment.
@@ -352,7 +363,10 @@ impl File for SegmentFile {
 
 impl Drop for SegmentFile {
     fn drop(&mut self) {
-        if let Some(table) = self.table().filter(|_| self.if_open().is_some()) {
+        if let Some(table) = self
+            .open_files()
+            .filter(|_| self.descriptor_if_open().is_some())
+        {
             table.note_closed();
         }
     }

@@ -15,13 +15,13 @@ use crate::fs::{File, OpenMode};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 
 /// The number of entries that a lookup reads at once. They fit in one 4 KiB page.
-const BLOCK_COUNT: usize = 340;
+const LOOKUP_BLOCK_ENTRIES: usize = 340;
 /// The number of entries that are read at once while a whole file is verified.
-const WIDE_BLOCK_COUNT: usize = 64 * BLOCK_COUNT;
+const VERIFY_BLOCK_ENTRIES: usize = 64 * LOOKUP_BLOCK_ENTRIES;
 
 /// The results of verifying a segment's index files.
 #[derive(Debug, Default)]
-pub(super) struct Checked {
+pub(super) struct IndexChecks {
     /// Whether the offset index has been verified. Once is enough, because each entry that is used is also checked against its batch.
     are_offsets_good: AtomicBool,
     /// Whether one of the files is missing or damaged. Neither is used until both are rebuilt.
@@ -79,19 +79,19 @@ impl<'a> IndexFiles<'a> {
                 self.segment
                     .home
                     .checksums
-                    .of(&kind.name(self.segment.base))
+                    .expected_crc(&kind.name(self.segment.base))
             };
-            let is_good = is_known_good || file.is_good(crc()?, is_good_end)?;
+            let is_good = is_known_good || file.is_intact(crc()?, is_good_end)?;
             Ok((file, is_good))
         });
         // The file's name may have passed to another segment, such as a compacted copy. Checking that after opening the file guarantees
         // that the opened file belongs to this segment.
-        if self.segment.is_disowned() {
+        if self.segment.has_disowned_index_files() {
             return None;
         }
         let reason = match opened {
             Ok((file, true)) => return Some(file),
-            Ok((_, false)) => crate::checksums::mismatch(),
+            Ok((_, false)) => crate::checksums::mismatch_error(),
             // The error is expected, because a reader with an old view may still use a segment that retention has removed.
             Err(_) if self.segment.file.is_detached() => return None,
             Err(error) => error,
@@ -116,7 +116,7 @@ impl Entries for IndexFiles<'_> {
     }
 
     fn offset_at(&self, at: usize) -> Option<OffsetEntry> {
-        self.offsets()?.get(at, BLOCK_COUNT).ok()?
+        self.offsets()?.get(at, LOOKUP_BLOCK_ENTRIES).ok()?
     }
 
     fn time_count(&self) -> usize {
@@ -124,7 +124,7 @@ impl Entries for IndexFiles<'_> {
     }
 
     fn time_at(&self, at: usize) -> Option<TimeEntry> {
-        self.times()?.get(at, BLOCK_COUNT).ok()?
+        self.times()?.get(at, LOOKUP_BLOCK_ENTRIES).ok()?
     }
 }
 
@@ -162,17 +162,17 @@ impl<E: IndexEntry> EntryFile<E> {
 
     /// Whether the file consists of complete entries in ascending order, matches `crc` if that is given, and has a last entry that
     /// satisfies `is_good_end`.
-    fn is_good(&self, crc: Option<u32>, is_good_end: impl Fn(E) -> bool) -> io::Result<bool> {
+    fn is_intact(&self, crc: Option<u32>, is_good_end: impl Fn(E) -> bool) -> io::Result<bool> {
         let mut last: Option<E> = None;
         let mut hasher = crc32fast::Hasher::new();
         for at in 0..self.count {
-            match self.get(at, WIDE_BLOCK_COUNT)? {
+            match self.get(at, VERIFY_BLOCK_ENTRIES)? {
                 Some(entry) if last.is_none_or(|last| entry.rises_above(last)) => {
                     last = Some(entry);
                 }
                 _ => return Ok(false),
             }
-            if at % WIDE_BLOCK_COUNT == 0 {
+            if at % VERIFY_BLOCK_ENTRIES == 0 {
                 hasher.update(&self.block.borrow().bytes);
             }
         }

@@ -1,8 +1,8 @@
 //! Limits the number of segment files that a directory's logs keep open.
 //!
-//! - Below the *target*, which is two thirds of the limit, no file is closed. Above it, a thread that opens a file first visits a few other
-//!   files in round-robin order, and closes those that were not used since their previous visit. Using an open file never involves this
-//!   table.
+//! - Below the *eviction threshold*, which is two thirds of the limit, no file is closed. Above it, a thread that opens a file first visits
+//!   a few other files in round-robin order, and closes those that were not used since their previous visit. Using an open file never
+//!   involves this table.
 //! - An idle file with unsynced writes is flushed, and closed at a later visit. The last third of the limit leaves time for such flushes.
 //!   At the limit, a writer that needs another descriptor gets an error until a flush has completed.
 //! - Readers are never refused. They exceed the limit by a few percent at most, plus the large ranges that are being sent.
@@ -16,11 +16,11 @@ use ottla_platform::sync::Mutex;
 use super::file::SegmentFile;
 
 /// The maximum number of open files that are examined for closing before another file is opened. A file that was written to is closed only
-/// at the third such visit. The number of open files therefore exceeds the target by a fraction of 3 / `VISITS_MAX`, even if the disk keeps
-/// up.
-const VISITS_MAX: usize = 64;
+/// at the third such visit. The number of open files therefore exceeds the eviction threshold by a fraction of 3 / `EVICTION_VISITS_MAX`,
+/// even if the disk keeps up.
+const EVICTION_VISITS_MAX: usize = 64;
 /// While fewer than this many files are open, a file may be kept open (*pinned*) for a reader, however low the limit on open files is.
-const PINNED_MIN: usize = 16;
+const PIN_LIMIT_MIN: usize = 16;
 
 /// Lets a node watch and change how many descriptors a directory's segments use. No call waits for the disk.
 #[derive(Clone, Debug)]
@@ -72,13 +72,13 @@ impl OpenFiles {
     }
 
     /// The number of open files at which idle files start to be closed.
-    fn target(&self) -> usize {
+    fn eviction_threshold(&self) -> usize {
         let limit = self.limit();
         limit - limit / 3
     }
 
     /// Whether so few files are open that even a small `FileRange` may keep its descriptor open.
-    pub(super) fn has_plenty(&self) -> bool {
+    pub(super) fn has_spare_descriptors(&self) -> bool {
         self.count() < self.limit() / 3
     }
 
@@ -86,7 +86,7 @@ impl OpenFiles {
     /// writers.
     pub(super) fn can_pin(&self) -> bool {
         let limit = self.limit();
-        self.count() < PINNED_MIN.max(limit - limit / 6)
+        self.count() < PIN_LIMIT_MIN.max(limit - limit / 6)
     }
 
     /// How close the number of open files is to its limit, which shows how far flushes lag behind. The result is 0 up to five sixths of the
@@ -100,7 +100,7 @@ impl OpenFiles {
     pub(super) fn add(&self, file: Weak<SegmentFile>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let mut turns = self.eviction_queue.lock();
-        if turns.len() > 2 * count + VISITS_MAX {
+        if turns.len() > 2 * count + EVICTION_VISITS_MAX {
             turns.retain(|file| file.strong_count() > 0);
         }
         turns.push_back(file);
@@ -119,18 +119,20 @@ impl OpenFiles {
     }
 
     /// Removes the next file to visit from the queue.
-    fn next(&self) -> Option<Arc<SegmentFile>> {
+    fn next_eviction_candidate(&self) -> Option<Arc<SegmentFile>> {
         let mut turns = self.eviction_queue.lock();
         std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())
     }
 
     /// Closes idle files if too many are open. Returns whether another one fits below the limit.
     pub(super) fn make_room(&self) -> bool {
-        for _ in 0..VISITS_MAX.min(self.count()) {
-            if self.count() < self.target() {
+        for _ in 0..EVICTION_VISITS_MAX.min(self.count()) {
+            if self.count() < self.eviction_threshold() {
                 break;
             }
-            let Some(file) = self.next() else { break };
+            let Some(file) = self.next_eviction_candidate() else {
+                break;
+            };
             let turn = Arc::downgrade(&file);
             if file.close_if_idle(self.count() < self.limit()) {
                 self.note_closed();

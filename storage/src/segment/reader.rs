@@ -4,7 +4,7 @@
 
 use crate::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
 use crate::crc::Crc32c;
-use crate::fs::{File, read_from_disk};
+use crate::fs::{File, read_direct_at};
 use crate::segment::scan::ScanError;
 
 /// The buffer grows to hold a batch of up to this size without a prior check. A larger batch has its CRC verified first, because its length
@@ -86,9 +86,11 @@ impl<'a> BatchReader<'a> {
         }
         let position = self.position;
         let corrupt = ScanError::Corrupt { position };
-        let size = match self.whole_size() {
+        let size = match self.buffered_batch_size() {
             Some(size) => size,
-            None => self.read_more()?.ok_or(ScanError::Corrupt { position })?,
+            None => self
+                .buffer_next_batch()?
+                .ok_or(ScanError::Corrupt { position })?,
         };
         match BatchView::parse(self.advance(size)) {
             Ok(batch) if batch.is_crc_valid() => Ok(Some(batch)),
@@ -98,7 +100,7 @@ impl<'a> BatchReader<'a> {
 
     /// Checks the next batch like [`Self::next`], but piece by piece, so that the buffer never grows. Returns its header.
     pub(crate) fn skip(&mut self) -> Result<Option<BatchHeader>, ScanError> {
-        if self.is_at_end() || self.whole_size().is_some() {
+        if self.is_at_end() || self.buffered_batch_size().is_some() {
             return Ok(self.next()?.map(|batch| *batch.header()));
         }
         if self.end - self.start < HEADER_SIZE {
@@ -106,7 +108,7 @@ impl<'a> BatchReader<'a> {
         }
         let (position, header) = (self.position, self.peek()?);
         let is_valid = header.size() as u64 <= self.size - position
-            && self.pass(header.size())? == Some(header.crc());
+            && self.checksum_and_skip(header.size())? == Some(header.crc());
         if is_valid {
             Ok(Some(header))
         } else {
@@ -115,7 +117,7 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Advances past a batch whose header is in the buffer. Returns its computed CRC, or `None` if the file ends inside the batch.
-    fn pass(&mut self, size: usize) -> Result<Option<u32>, ScanError> {
+    fn checksum_and_skip(&mut self, size: usize) -> Result<Option<u32>, ScanError> {
         let (mut crc, mut left) = (Crc32c::new(), size - CRC_START);
         self.advance(CRC_START);
         while left > 0 {
@@ -140,16 +142,16 @@ impl<'a> BatchReader<'a> {
     }
 
     /// The size of the next batch if all of it is in the buffer.
-    fn whole_size(&self) -> Option<usize> {
+    fn buffered_batch_size(&self) -> Option<usize> {
         let unread = self.buffer.get(self.start..self.end)?;
         let header = BatchHeader::decode(unread).ok()?;
         (header.size() <= unread.len()).then_some(header.size())
     }
 
     /// Reads the next batch into the buffer. Returns its size, or `None` if the batch is incomplete.
-    fn read_more(&mut self) -> Result<Option<usize>, ScanError> {
+    fn buffer_next_batch(&mut self) -> Result<Option<usize>, ScanError> {
         self.refill()?;
-        if let Some(size) = self.whole_size() {
+        if let Some(size) = self.buffered_batch_size() {
             return Ok(Some(size));
         }
         let (position, needed) = (self.position, self.peek()?.size());
@@ -162,7 +164,7 @@ impl<'a> BatchReader<'a> {
             self.seek(position);
         }
         self.fill(needed)?;
-        Ok(self.whole_size())
+        Ok(self.buffered_batch_size())
     }
 
     fn refill(&mut self) -> Result<(), ScanError> {
@@ -172,7 +174,7 @@ impl<'a> BatchReader<'a> {
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> Result<usize, ScanError> {
         let read = if self.is_direct {
-            read_from_disk(self.file, buffer, position)
+            read_direct_at(self.file, buffer, position)
         } else {
             self.file.read_at(buffer, position)
         };
@@ -220,7 +222,7 @@ mod tests {
         builder.build().unwrap()
     }
 
-    fn bases(path: &Path, bytes: &[u8]) -> Result<Vec<i64>, ScanError> {
+    fn read_base_offsets(path: &Path, bytes: &[u8]) -> Result<Vec<i64>, ScanError> {
         let file = StdFs.open(path, OpenMode::Create).unwrap();
         file.set_len(0).unwrap();
         write_all_at(&*file, bytes, 0).unwrap();
@@ -247,15 +249,18 @@ mod tests {
             .zip(sizes)
             .flat_map(|(base, size)| batch(base, size))
             .collect();
-        assert_eq!(bases(&path, &bytes).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(
+            read_base_offsets(&path, &bytes).unwrap(),
+            [0, 1, 2, 3, 4, 5, 6, 7]
+        );
         for at in [3, 9, 16, 40, 200, 9000, 90_000, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x40;
             // The CRC does not cover the base offset and the leader epoch.
             if at > 7 {
-                assert!(bases(&path, &damaged).is_err(), "byte {at}");
+                assert!(read_base_offsets(&path, &damaged).is_err(), "byte {at}");
             }
         }
-        assert!(bases(&path, &bytes[..bytes.len() - 1]).is_err());
+        assert!(read_base_offsets(&path, &bytes[..bytes.len() - 1]).is_err());
     }
 }

@@ -83,7 +83,7 @@ impl<'a> HeaderScan<'a> {
 
     fn header_at(&mut self, position: u64) -> Result<BatchHeader, ScanError> {
         if let Some(header) = self
-            .chunk_at(position)
+            .buffered_from(position)
             .and_then(|bytes| BatchHeader::decode(bytes).ok())
         {
             return Ok(header);
@@ -99,7 +99,7 @@ impl<'a> HeaderScan<'a> {
     }
 
     /// The buffered bytes from `position` on, if they include a complete header.
-    fn chunk_at(&self, position: u64) -> Option<&[u8]> {
+    fn buffered_from(&self, position: u64) -> Option<&[u8]> {
         let skip = usize::try_from(position.checked_sub(self.chunk_at)?).ok()?;
         self.chunk
             .get(skip..self.chunk_len)

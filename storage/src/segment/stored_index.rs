@@ -36,12 +36,12 @@ pub(crate) trait Entries {
     }
 
     /// The last entry of the time index. In an index file, it holds the highest timestamp of the whole segment.
-    fn last_time(&self) -> Option<TimeEntry> {
+    fn last_time_entry(&self) -> Option<TimeEntry> {
         self.time_at(self.time_count().checked_sub(1)?)
     }
 
     /// Builds an appendable index from the entries below `end`, for the segment at `base`. Returns `None` if the entries are damaged.
-    fn below(&self, base: Offset, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
+    fn index_below(&self, base: Offset, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
         let relative = |offset: Offset| u32::try_from(offset.since(base)?).ok();
         let mut offsets = Vec::new();
         for entry in (0..)

@@ -20,7 +20,7 @@ const TRUST_PERIOD: Duration = Duration::from_secs(10);
 /// The time at which some bytes were known to be intact. The stamp becomes invalid when `Trust::revoke` raises the segment's count above
 /// `revocations`.
 #[derive(Clone, Copy, Debug)]
-struct Stamp {
+struct TrustStamp {
     at: MonoMillis,
     revocations: u64,
 }
@@ -29,12 +29,12 @@ struct Stamp {
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     revocations: AtomicU64,
-    verified: ArcSwapOption<(Verified, Stamp)>,
+    verified: ArcSwapOption<(VerifiedRange, TrustStamp)>,
 }
 
 /// The most recently verified byte range of a segment.
 #[derive(Clone, Debug)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedRange {
     pub(crate) bytes: Range<u64>,
     /// Offsets that the verification covers. If the segment has a record at such an offset, that record lies within `bytes`.
     pub(crate) offsets: Range<Offset>,
@@ -44,13 +44,13 @@ pub(crate) struct Verified {
 /// written no earlier than the mark's time. Once the newer mark is `TRUST_PERIOD / 2` old or revoked, the next write adds a mark and drops
 /// the older one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Written([Option<Mark>; 2]);
+pub(crate) struct RecentWrites([Option<WriteMark>; 2]);
 
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct WriteMark {
     position: u64,
     offset: Offset,
-    stamp: Stamp,
+    stamp: TrustStamp,
 }
 
 impl Trust {
@@ -58,37 +58,43 @@ impl Trust {
         self.revocations.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn stamp(&self, at: MonoMillis) -> Stamp {
-        Stamp {
+    fn stamp(&self, at: MonoMillis) -> TrustStamp {
+        TrustStamp {
             at,
             revocations: self.revocations.load(Ordering::Relaxed),
         }
     }
 
-    fn holds(&self, stamp: Stamp, now: MonoMillis, period: Duration) -> bool {
+    fn is_stamp_valid(&self, stamp: TrustStamp, now: MonoMillis, period: Duration) -> bool {
         now.since(stamp.at) < period
             && stamp.revocations == self.revocations.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn verified(&self, now: MonoMillis) -> Option<Verified> {
+    pub(crate) fn recently_verified(&self, now: MonoMillis) -> Option<VerifiedRange> {
         let last = self.verified.load();
         let (verified, stamp) = last.as_deref()?;
-        self.holds(*stamp, now, TRUST_PERIOD)
+        self.is_stamp_valid(*stamp, now, TRUST_PERIOD)
             .then(|| verified.clone())
     }
 
-    pub(crate) fn note_verified(&self, verified: Verified, now: MonoMillis) {
+    pub(crate) fn note_verified(&self, verified: VerifiedRange, now: MonoMillis) {
         self.verified
             .store(Some(Arc::new((verified, self.stamp(now)))));
     }
 }
 
-impl Written {
+impl RecentWrites {
     /// Records a write that begins at `position`, with `offset` as its first offset.
-    pub(crate) fn note(&mut self, trust: &Trust, position: u64, offset: Offset, now: MonoMillis) {
+    pub(crate) fn record_write(
+        &mut self,
+        trust: &Trust,
+        position: u64,
+        offset: Offset,
+        now: MonoMillis,
+    ) {
         let [_, newer] = self.0;
-        if !newer.is_some_and(|mark| trust.holds(mark.stamp, now, TRUST_PERIOD / 2)) {
-            let mark = Mark {
+        if !newer.is_some_and(|mark| trust.is_stamp_valid(mark.stamp, now, TRUST_PERIOD / 2)) {
+            let mark = WriteMark {
                 position,
                 offset,
                 stamp: trust.stamp(now),
@@ -100,12 +106,16 @@ impl Written {
     /// Whether all bytes from `position` on were written so recently that they need no verification.
     pub(crate) fn covers(&self, trust: &Trust, position: u64, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
-        marks.any(|mark| mark.position <= position && trust.holds(mark.stamp, now, TRUST_PERIOD))
+        marks.any(|mark| {
+            mark.position <= position && trust.is_stamp_valid(mark.stamp, now, TRUST_PERIOD)
+        })
     }
 
     /// Whether all records from `offset` on were written so recently that they need no verification.
     pub(crate) fn covers_offset(&self, trust: &Trust, offset: Offset, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
-        marks.any(|mark| mark.offset <= offset && trust.holds(mark.stamp, now, TRUST_PERIOD))
+        marks.any(|mark| {
+            mark.offset <= offset && trust.is_stamp_valid(mark.stamp, now, TRUST_PERIOD)
+        })
     }
 }

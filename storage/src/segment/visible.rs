@@ -37,7 +37,7 @@ impl<'a> VisibleSegment<'a> {
     }
 
     /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect.
-    pub(crate) fn fault(&self, source: ScanError) -> ReadError {
+    pub(crate) fn read_error(&self, source: ScanError) -> ReadError {
         self.segment.mark_suspect_if_damaged(&source);
         ReadError::Segment {
             base: self.base(),
@@ -51,7 +51,7 @@ impl<'a> VisibleSegment<'a> {
 
     /// A batch boundary at or before the batch that holds `offset`.
     pub(crate) fn anchor(&self, offset: Offset) -> Anchor {
-        self.search(|index| index.floor(offset))
+        self.search_index(|index| index.floor(offset))
             .map_or_else(|| self.start(), Anchor::Indexed)
     }
 
@@ -68,13 +68,13 @@ impl<'a> VisibleSegment<'a> {
 
     /// Builds an appendable index from this segment's index entries below `end`.
     pub(crate) fn index_below(&self, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
-        self.search(|index| index.below(self.base(), end, limits))
+        self.search_index(|index| index.index_below(self.base(), end, limits))
     }
 
-    fn search<T>(&self, search: impl Fn(&dyn Entries) -> Option<T>) -> Option<T> {
+    fn search_index<T>(&self, search: impl Fn(&dyn Entries) -> Option<T>) -> Option<T> {
         match self.index {
             Some(index) => search(index),
-            None => self.segment.search(search),
+            None => self.segment.search_index(search),
         }
     }
 
@@ -85,7 +85,7 @@ impl<'a> VisibleSegment<'a> {
 
     /// The byte position of the last indexed batch that begins at or before `position`.
     pub(crate) fn indexed_boundary(&self, position: u64) -> Option<u64> {
-        self.search(|index| index.floor_position(position))
+        self.search_index(|index| index.floor_position(position))
             .map(|entry| u64::from(entry.position))
     }
 
@@ -98,7 +98,7 @@ impl<'a> VisibleSegment<'a> {
             return Ok(None);
         }
         let floor = self
-            .search(|index| index.floor(offset))
+            .search_index(|index| index.floor(offset))
             .map_or(0, |entry| u64::from(entry.position));
         match self.scan_to(floor, offset) {
             // The index pointed at no valid batch, or past the target. Ignore it and scan from the start of the segment.
@@ -150,24 +150,24 @@ impl<'a> VisibleSegment<'a> {
 
     /// The starting point of a search for `timestamp`. All records before that point are older.
     pub(crate) fn anchor_before(&self, timestamp: WallMillis) -> Anchor {
-        let early = self.search(|index| index.last_before(timestamp));
+        let early = self.search_index(|index| index.last_before(timestamp));
         early.map_or_else(|| self.start(), |early| self.anchor(early.offset))
     }
 
     /// The highest timestamp of a sealed segment. Uses the cached value, or else the last time index entry, or else a scan of the batch
     /// headers.
     pub(crate) fn sealed_max_timestamp(&self) -> Result<Option<MaxTimestamp>, ScanError> {
-        if let Some(known) = self.segment.known_max_timestamp() {
+        if let Some(known) = self.segment.cached_max_timestamp() {
             return Ok(*known);
         }
-        let found = match self.search(|index| index.last_time()) {
+        let found = match self.search_index(|index| index.last_time_entry()) {
             Some(entry) => Some(MaxTimestamp {
                 timestamp: entry.timestamp,
                 offset: entry.offset,
             }),
             None => self.scan_max_timestamp()?,
         };
-        Ok(self.segment.learn_max_timestamp(found))
+        Ok(self.segment.cache_max_timestamp(found))
     }
 
     fn scan_max_timestamp(&self) -> Result<Option<MaxTimestamp>, ScanError> {

@@ -7,14 +7,14 @@ use super::error::{RejectReason, RejectedRecord, ValidateError};
 use super::{Check, Checked, Policy, TimestampType, check_size};
 use crate::batch::{
     BatchView, BuildError, CompressError, Compression, Compressor, DecompressError, HEADER_SIZE,
-    Outline, WalkError, WalkLimits, seal, walk,
+    Outline, WalkError, WalkLimits, finish_batch, walk,
 };
 use crate::time::WallMillis;
 
 /// The maximum number of invalid records that are reported. Without a limit, a small request could cause a very large response.
-const REJECTED_MAX: usize = 1000;
+const RECORD_ERRORS_MAX: usize = 1000;
 /// The typical compression ratio of clients' batches, which is used to estimate the work in advance.
-const USUAL_EXPANSION: usize = 4;
+const TYPICAL_COMPRESSION_RATIO: usize = 4;
 
 /// Checks every record, and recompresses the batch from the codec `source` to `target` if they differ. Returns `Check::Longer` if that
 /// takes more than `work_left`.
@@ -26,14 +26,14 @@ pub(super) fn check(
     work_left: &mut usize,
 ) -> Result<Check, ValidateError> {
     let work_per_byte = if source == target {
-        source.work_to_read()
+        source.decompression_cost()
     } else {
-        source.work_to_read() + target.work_to_write()
+        source.decompression_cost() + target.compression_cost()
     };
     let affordable = work_left.checked_div(work_per_byte).unwrap_or(usize::MAX);
     let expected = match source {
         Compression::None => batch.body().len(),
-        _ => batch.body().len().saturating_mul(USUAL_EXPANSION),
+        _ => batch.body().len().saturating_mul(TYPICAL_COMPRESSION_RATIO),
     };
     if expected > affordable {
         return Ok(Check::Longer);
@@ -48,7 +48,7 @@ pub(super) fn check(
     } else {
         Some(Recompressor::new(target, policy)?)
     };
-    let mut verdict = Verdict::default();
+    let mut verdict = RecordFindings::default();
     let out = copy.as_mut().map(|copy| copy as &mut dyn Write);
     let walked = walk(batch, source, &limits, out, |record| {
         verdict.add(&record, policy, now);
@@ -67,9 +67,9 @@ pub(super) fn check(
         Err(WalkError::Decompress(error)) => return Err(error.into()),
         Err(WalkError::Copy(source)) => {
             if let Some(copy) = copy {
-                check_size(copy.packer.written(), policy)?;
+                check_size(copy.packer.output_size(), policy)?;
             }
-            return Err(cannot_compress(target, source));
+            return Err(compression_error(target, source));
         }
     }
     let max_timestamp = verdict.into_result()?;
@@ -79,13 +79,13 @@ pub(super) fn check(
 
 /// The results for the records checked so far.
 #[derive(Debug)]
-struct Verdict {
+struct RecordFindings {
     max_timestamp: WallMillis,
     rejected: Vec<RejectedRecord>,
     is_time_wrong: bool,
 }
 
-impl Default for Verdict {
+impl Default for RecordFindings {
     fn default() -> Self {
         Self {
             max_timestamp: WallMillis::NONE,
@@ -95,13 +95,13 @@ impl Default for Verdict {
     }
 }
 
-impl Verdict {
+impl RecordFindings {
     #[inline]
     fn add(&mut self, record: &Outline, policy: &Policy, now: WallMillis) {
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
-        if let Some(reason) = reject(record, policy, now) {
+        if let Some(reason) = reject_reason(record, policy, now) {
             self.is_time_wrong |= matches!(reason, RejectReason::Timestamp { .. });
-            if self.rejected.len() < REJECTED_MAX {
+            if self.rejected.len() < RECORD_ERRORS_MAX {
                 let index = record.index;
                 self.rejected.push(RejectedRecord { index, reason });
             }
@@ -119,7 +119,7 @@ impl Verdict {
 }
 
 #[inline]
-fn reject(record: &Outline, policy: &Policy, now: WallMillis) -> Option<RejectReason> {
+fn reject_reason(record: &Outline, policy: &Policy, now: WallMillis) -> Option<RejectReason> {
     let delta = record.offset_delta;
     if u32::try_from(delta) != Ok(record.index) {
         return Some(RejectReason::OffsetDelta { delta });
@@ -155,7 +155,7 @@ impl Recompressor {
         let packer = Compressor::new(codec, &policy.levels, vec![0; HEADER_SIZE]);
         Ok(Self {
             codec,
-            packer: packer.map_err(|source| cannot_compress(codec, source))?,
+            packer: packer.map_err(|source| compression_error(codec, source))?,
             size_max: policy.message_size_max,
         })
     }
@@ -163,16 +163,16 @@ impl Recompressor {
     fn finish(self, batch: &BatchView<'_>, policy: &Policy) -> Result<Vec<u8>, ValidateError> {
         let codec = self.codec;
         let out = self.packer.finish();
-        let out = out.map_err(|source| cannot_compress(codec, source))?;
+        let out = out.map_err(|source| compression_error(codec, source))?;
         check_size(out.len(), policy)?;
-        Ok(seal(*batch.header(), out, codec)?)
+        Ok(finish_batch(*batch.header(), out, codec)?)
     }
 }
 
 impl Write for Recompressor {
     /// Fails as soon as the output exceeds the size limit, so that an oversized batch is never buffered in full.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.packer.written() > self.size_max {
+        if self.packer.output_size() > self.size_max {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         self.packer.write(bytes)
@@ -183,6 +183,6 @@ impl Write for Recompressor {
     }
 }
 
-fn cannot_compress(codec: Compression, source: io::Error) -> ValidateError {
+fn compression_error(codec: Compression, source: io::Error) -> ValidateError {
     BuildError::from(CompressError { codec, source }).into()
 }

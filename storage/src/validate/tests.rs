@@ -31,31 +31,31 @@ fn builder(codec: Compression) -> BatchBuilder {
     builder
 }
 
-fn good() -> Vec<u8> {
+fn valid_batch() -> Vec<u8> {
     builder(Compression::None).build().unwrap()
 }
 
 /// Returns a valid batch with `bytes` written at position `at`, and with the CRC recomputed.
-fn patched(at: usize, bytes: &[u8]) -> Vec<u8> {
-    rehashed(good(), at, bytes)
+fn patched_batch(at: usize, bytes: &[u8]) -> Vec<u8> {
+    patch_and_fix_crc(valid_batch(), at, bytes)
 }
 
-fn rehashed(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
+fn patch_and_fix_crc(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
     let crc = crc32c::crc32c(&batch[21..]).to_be_bytes();
     batch[17..21].copy_from_slice(&crc);
     batch
 }
 
-fn run(records: &mut [u8], policy: &Policy) -> Result<Validated, ValidateError> {
+fn validate_with(records: &mut [u8], policy: &Policy) -> Result<Validated, ValidateError> {
     validate(records, policy, ARRIVAL)
 }
 
-fn refusal(mut records: Vec<u8>) -> ValidateError {
-    run(&mut records, &Policy::default()).unwrap_err()
+fn validation_error(mut records: Vec<u8>) -> ValidateError {
+    validate_with(&mut records, &Policy::default()).unwrap_err()
 }
 
-fn append_time(policy: Policy) -> Policy {
+fn with_log_append_time(policy: Policy) -> Policy {
     let timestamps = TimestampPolicy {
         kind: TimestampType::LogAppendTime,
         ..policy.timestamps
@@ -66,18 +66,18 @@ fn append_time(policy: Policy) -> Policy {
     }
 }
 
-macro_rules! refuses {
+macro_rules! assert_refused {
     ($records:expr, $error:pat) => {
-        let error = refusal($records);
+        let error = validation_error($records);
         assert!(matches!(error, $error), "{error:?}");
     };
 }
 
 #[test]
-fn a_good_batch_is_not_touched() {
-    let before = good();
+fn a_valid_batch_is_accepted_unchanged() {
+    let before = valid_batch();
     let mut records = before.clone();
-    let mut validated = run(&mut records, &Policy::default()).unwrap();
+    let mut validated = validate_with(&mut records, &Policy::default()).unwrap();
     assert_eq!(validated.bytes(&mut records), before);
     assert_eq!(validated.offset_count(), 3);
     assert_eq!(validated.max_timestamp().as_millis(), NOW.as_millis() - 10);
@@ -89,60 +89,75 @@ fn a_good_batch_is_not_touched() {
 }
 
 #[test]
-fn framing_is_refused_first() {
-    refuses!(Vec::new(), ValidateError::NoBatch { size: 0 });
-    refuses!(good()[..70].to_vec(), ValidateError::NoBatch { size: 70 });
-    refuses!(patched(16, &[1]), ValidateError::OldMagic { magic: 1 });
-    refuses!(patched(16, &[3]), ValidateError::Corrupt);
-    refuses!(patched(8, &[0xff; 4]), ValidateError::Corrupt);
-    refuses!(patched(8, &48_i32.to_be_bytes()), ValidateError::Corrupt);
-    refuses!(
-        [good(), good()].concat(),
+fn invalid_framing_or_a_nonzero_base_offset_is_refused() {
+    assert_refused!(Vec::new(), ValidateError::NoBatch { size: 0 });
+    assert_refused!(
+        valid_batch()[..70].to_vec(),
+        ValidateError::NoBatch { size: 70 }
+    );
+    assert_refused!(
+        patched_batch(16, &[1]),
+        ValidateError::OldMagic { magic: 1 }
+    );
+    assert_refused!(patched_batch(16, &[3]), ValidateError::Corrupt);
+    assert_refused!(patched_batch(8, &[0xff; 4]), ValidateError::Corrupt);
+    assert_refused!(
+        patched_batch(8, &48_i32.to_be_bytes()),
+        ValidateError::Corrupt
+    );
+    assert_refused!(
+        [valid_batch(), valid_batch()].concat(),
         ValidateError::SeveralBatches { .. }
     );
-    refuses!(patched(7, &[1]), ValidateError::BaseOffset { offset: 1 });
-    refuses!(patched(0, &[0xff]), ValidateError::BaseOffset { .. });
+    assert_refused!(
+        patched_batch(7, &[1]),
+        ValidateError::BaseOffset { offset: 1 }
+    );
+    assert_refused!(patched_batch(0, &[0xff]), ValidateError::BaseOffset { .. });
 }
 
 /// A flipped bit is a transmission error, so it must cause the retriable CRC error. An error about an invalid header would be fatal for the
 /// client.
 #[test]
-fn a_flipped_bit_is_corruption_and_nothing_else() {
-    let (good, crc_end) = (good(), 21);
+fn a_flipped_bit_is_reported_as_a_crc_error() {
+    let (good, crc_end) = (valid_batch(), 21);
     for at in crc_end..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 0x10;
-        refuses!(bad, ValidateError::Crc { .. });
+        assert_refused!(bad, ValidateError::Crc { .. });
     }
 }
 
 #[test]
 fn an_invalid_header_is_rejected() {
-    refuses!(
-        patched(57, &2_i32.to_be_bytes()),
+    assert_refused!(
+        patched_batch(57, &2_i32.to_be_bytes()),
         ValidateError::OffsetRange { count: 2, .. }
     );
-    refuses!(
-        patched(23, &(-1_i32).to_be_bytes()),
+    assert_refused!(
+        patched_batch(23, &(-1_i32).to_be_bytes()),
         ValidateError::OffsetRange { .. }
     );
-    refuses!(
-        patched(57, &i32::MIN.to_be_bytes()),
+    assert_refused!(
+        patched_batch(57, &i32::MIN.to_be_bytes()),
         ValidateError::OffsetRange {
             count: i32::MIN,
             ..
         }
     );
-    refuses!(patched(22, &[0x20]), ValidateError::ControlBatch);
-    refuses!(
-        patched(22, &[0x10]),
+    assert_refused!(patched_batch(22, &[0x20]), ValidateError::ControlBatch);
+    assert_refused!(
+        patched_batch(22, &[0x10]),
         ValidateError::TransactionWithoutProducer
     );
-    refuses!(patched(22, &[0x40]), ValidateError::DeleteHorizon);
-    refuses!(patched(22, &[0x08]), ValidateError::LogAppendTime);
-    refuses!(patched(22, &[0x05]), ValidateError::UnknownCompression(_));
-    refuses!(
-        patched(43, &7_i64.to_be_bytes()),
+    assert_refused!(patched_batch(22, &[0x40]), ValidateError::DeleteHorizon);
+    assert_refused!(patched_batch(22, &[0x08]), ValidateError::LogAppendTime);
+    assert_refused!(
+        patched_batch(22, &[0x05]),
+        ValidateError::UnknownCompression(_)
+    );
+    assert_refused!(
+        patched_batch(43, &7_i64.to_be_bytes()),
         ValidateError::MissingSequence { .. }
     );
     let stamp = ProducerStamp {
@@ -151,27 +166,27 @@ fn an_invalid_header_is_rejected() {
         base_sequence: Some(Sequence::ZERO),
     };
     let idempotent = builder(Compression::None).producer(stamp).build().unwrap();
-    refuses!(
-        rehashed(idempotent, 51, &[0xff, 0xff]),
+    assert_refused!(
+        patch_and_fix_crc(idempotent, 51, &[0xff, 0xff]),
         ValidateError::MissingEpoch { .. }
     );
 }
 
 #[test]
 fn malformed_records_are_rejected() {
-    refuses!(
-        patched(HEADER_SIZE, &[2]),
+    assert_refused!(
+        patched_batch(HEADER_SIZE, &[2]),
         ValidateError::Malformed(RecordError::Malformed { index: 0 })
     );
     let header = Policy {
         records: RecordChecks::Header,
         ..Policy::default()
     };
-    run(&mut patched(HEADER_SIZE, &[2]), &header).unwrap();
+    validate_with(&mut patched_batch(HEADER_SIZE, &[2]), &header).unwrap();
     // Give the second record the offset delta of the third. The delta is the fourth byte of a record.
-    let record_size = good()[HEADER_SIZE..].len() / 3;
-    let lie = patched(HEADER_SIZE + record_size + 3, &[4]);
-    let ValidateError::InvalidRecords { records } = refusal(lie) else {
+    let record_size = valid_batch()[HEADER_SIZE..].len() / 3;
+    let lie = patched_batch(HEADER_SIZE + record_size + 3, &[4]);
+    let ValidateError::InvalidRecords { records } = validation_error(lie) else {
         panic!("not refused for its records")
     };
     let reason = RejectReason::OffsetDelta { delta: 2 };
@@ -179,26 +194,26 @@ fn malformed_records_are_rejected() {
 }
 
 #[test]
-fn sizes_have_three_limits() {
-    let size = good().len();
+fn message_segment_and_decompressed_size_limits_are_enforced() {
+    let size = valid_batch().len();
     let mut policy = Policy {
         message_size_max: size - 1,
         ..Policy::default()
     };
-    let error = run(&mut good(), &policy).unwrap_err();
+    let error = validate_with(&mut valid_batch(), &policy).unwrap_err();
     assert!(matches!(error, ValidateError::TooLarge { .. }));
     policy = Policy {
         segment_size_max: size - 1,
         ..Policy::default()
     };
-    let error = run(&mut good(), &policy).unwrap_err();
+    let error = validate_with(&mut valid_batch(), &policy).unwrap_err();
     assert!(matches!(error, ValidateError::LargerThanSegment { .. }));
     policy = Policy {
         decompressed_size_max: 40,
         ..Policy::default()
     };
     let mut packed = builder(Compression::Lz4).build().unwrap();
-    let error = run(&mut packed, &policy).unwrap_err();
+    let error = validate_with(&mut packed, &policy).unwrap_err();
     assert!(matches!(
         error,
         ValidateError::DecompressedTooLarge { size_max: 40 }
@@ -206,7 +221,7 @@ fn sizes_have_three_limits() {
 }
 
 #[test]
-fn a_compacted_topic_needs_every_key() {
+fn a_compacted_topic_refuses_a_record_without_a_key() {
     let policy = Policy {
         is_compacted: true,
         ..Policy::default()
@@ -220,7 +235,7 @@ fn a_compacted_topic_needs_every_key() {
                 ..NewRecord::default()
             })
             .unwrap();
-        let error = run(&mut keyless.build().unwrap(), &policy).unwrap_err();
+        let error = validate_with(&mut keyless.build().unwrap(), &policy).unwrap_err();
         let ValidateError::InvalidRecords { records } = error else {
             panic!("{error:?}")
         };
@@ -231,7 +246,7 @@ fn a_compacted_topic_needs_every_key() {
                 reason: RejectReason::NoKey
             }]
         );
-        run(&mut builder(codec).build().unwrap(), &policy).unwrap();
+        validate_with(&mut builder(codec).build().unwrap(), &policy).unwrap();
     }
 }
 
@@ -245,13 +260,13 @@ fn a_time_out_of_range_fails_the_batch() {
         },
         ..Policy::default()
     };
-    run(&mut good(), &policy(30, 0)).unwrap();
-    let error = run(&mut good(), &policy(19, 0)).unwrap_err();
+    validate_with(&mut valid_batch(), &policy(30, 0)).unwrap();
+    let error = validate_with(&mut valid_batch(), &policy(19, 0)).unwrap_err();
     let ValidateError::InvalidTimestamps { records } = error else {
         panic!("{error:?}")
     };
     assert_eq!(records.iter().map(|r| r.index).collect::<Vec<_>>(), [0, 2]);
-    run(&mut good(), &append_time(policy(19, 0))).unwrap();
+    validate_with(&mut valid_batch(), &with_log_append_time(policy(19, 0))).unwrap();
 
     let mut late = BatchBuilder::new();
     let timestamp = WallMillis::from_millis(NOW.as_millis() + 60);
@@ -260,12 +275,12 @@ fn a_time_out_of_range_fails_the_batch() {
         ..NewRecord::default()
     })
     .unwrap();
-    run(&mut late.clone().build().unwrap(), &policy(0, 60)).unwrap();
+    validate_with(&mut late.clone().build().unwrap(), &policy(0, 60)).unwrap();
     for codec in Compression::ALL {
         let late = late
             .clone()
             .compression(codec, CompressionLevels::default());
-        let error = run(&mut late.build().unwrap(), &policy(0, 59)).unwrap_err();
+        let error = validate_with(&mut late.build().unwrap(), &policy(0, 59)).unwrap_err();
         assert!(matches!(error, ValidateError::InvalidTimestamps { .. }));
     }
     let mut timeless = BatchBuilder::new();
@@ -275,13 +290,14 @@ fn a_time_out_of_range_fails_the_batch() {
             ..NewRecord::default()
         })
         .unwrap();
-    run(&mut timeless.build().unwrap(), &policy(0, 0)).unwrap();
+    validate_with(&mut timeless.build().unwrap(), &policy(0, 0)).unwrap();
 }
 
 #[test]
 fn log_append_time_is_stamped_without_a_copy() {
-    let mut records = good();
-    let mut validated = run(&mut records, &append_time(Policy::default())).unwrap();
+    let mut records = valid_batch();
+    let mut validated =
+        validate_with(&mut records, &with_log_append_time(Policy::default())).unwrap();
     assert_eq!(validated.append_time(), Some(NOW));
     assert_eq!(validated.max_timestamp(), NOW);
     let stored = BatchView::parse(validated.bytes(&mut records)).unwrap();
@@ -290,17 +306,20 @@ fn log_append_time_is_stamped_without_a_copy() {
         stored.header().attributes().timestamp_type(),
         TimestampType::LogAppendTime
     );
-    assert_eq!(stored.body(), BatchView::parse(&good()).unwrap().body());
+    assert_eq!(
+        stored.body(),
+        BatchView::parse(&valid_batch()).unwrap().body()
+    );
 }
 
 /// Some clients send compressed batches with -1 as the maximum timestamp. Unless it is corrected, timestamp lookups skip those batches, and
 /// retention cannot tell their age.
 #[test]
-fn a_missing_maximum_is_found_even_in_a_compressed_batch() {
+fn a_missing_max_timestamp_is_computed_even_in_a_compressed_batch() {
     for codec in Compression::ALL {
         let packed = builder(codec).build().unwrap();
-        let mut records = rehashed(packed, 35, &(-1_i64).to_be_bytes());
-        let validated = run(&mut records, &Policy::default()).unwrap();
+        let mut records = patch_and_fix_crc(packed, 35, &(-1_i64).to_be_bytes());
+        let validated = validate_with(&mut records, &Policy::default()).unwrap();
         assert_eq!(
             validated.max_timestamp().as_millis(),
             NOW.as_millis() - 10,
@@ -311,10 +330,10 @@ fn a_missing_maximum_is_found_even_in_a_compressed_batch() {
 }
 
 #[test]
-fn a_claimed_maximum_is_recomputed_where_records_are_read() {
+fn a_wrong_max_timestamp_is_corrected_from_the_records() {
     let lie = (NOW.as_millis() + 5).to_be_bytes();
-    let mut records = patched(35, &lie);
-    let validated = run(&mut records, &Policy::default()).unwrap();
+    let mut records = patched_batch(35, &lie);
+    let validated = validate_with(&mut records, &Policy::default()).unwrap();
     assert_eq!(validated.max_timestamp().as_millis(), NOW.as_millis() - 10);
     assert!(BatchView::parse(&records).unwrap().is_crc_valid());
 }
@@ -328,15 +347,15 @@ fn zstd_is_rejected_in_old_produce_versions() {
     };
     let error = validate(&mut records, &Policy::default(), early).unwrap_err();
     assert!(matches!(error, ValidateError::ZstdTooEarly));
-    run(&mut records, &Policy::default()).unwrap();
+    validate_with(&mut records, &Policy::default()).unwrap();
 }
 
 /// Regression: a batch with invalid compressed data was acknowledged, and no consumer could read past it.
 #[test]
-fn garbage_under_a_codec_is_refused() {
+fn invalid_compressed_data_is_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
         let id = u8::try_from(codec.id()).unwrap();
-        let error = refusal(patched(22, &[id]));
+        let error = validation_error(patched_batch(22, &[id]));
         let is_expected = matches!(
             error,
             ValidateError::Decompress(_) | ValidateError::Malformed(_)
@@ -347,7 +366,7 @@ fn garbage_under_a_codec_is_refused() {
                 records,
                 ..Policy::default()
             };
-            run(&mut patched(22, &[id]), &policy).unwrap();
+            validate_with(&mut patched_batch(22, &[id]), &policy).unwrap();
         }
     }
 }
@@ -361,7 +380,7 @@ fn a_compressed_section_that_is_cut_anywhere_is_refused() {
             let mut batch = whole[..whole.len() - cut].to_vec();
             let length = i32::try_from(batch.len() - 12).unwrap();
             batch[8..12].copy_from_slice(&length.to_be_bytes());
-            let error = refusal(rehashed(batch, 22, &whole[22..23]));
+            let error = validation_error(patch_and_fix_crc(batch, 22, &whole[22..23]));
             let is_expected = matches!(
                 error,
                 ValidateError::Decompress(_) | ValidateError::Malformed(_)
@@ -377,7 +396,7 @@ fn lz4_that_java_does_not_read_is_refused() {
     use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
     use std::io::Write;
 
-    let plain = good();
+    let plain = valid_batch();
     let pack = |mode, bodies: &[&[u8]]| {
         let mut batch = plain[..HEADER_SIZE].to_vec();
         for body in bodies {
@@ -388,11 +407,11 @@ fn lz4_that_java_does_not_read_is_refused() {
         }
         let length = i32::try_from(batch.len() - 12).unwrap();
         batch[8..12].copy_from_slice(&length.to_be_bytes());
-        rehashed(batch, 22, &[3])
+        patch_and_fix_crc(batch, 22, &[3])
     };
     let body = &plain[HEADER_SIZE..];
     let (one, other) = body.split_at(body.len() / 3);
-    run(
+    validate_with(
         &mut pack(BlockMode::Independent, &[body]),
         &Policy::default(),
     )
@@ -401,7 +420,7 @@ fn lz4_that_java_does_not_read_is_refused() {
         pack(BlockMode::Linked, &[body]),
         pack(BlockMode::Independent, &[one, other]),
     ] {
-        refuses!(batch.clone(), ValidateError::Decompress(_));
+        assert_refused!(batch.clone(), ValidateError::Decompress(_));
         // An existing log may hold such a batch, so the broker must still be able to read it.
         let stored = BatchView::parse(&batch).unwrap();
         assert_eq!(stored.records(1 << 20).unwrap().body(), body);
@@ -411,15 +430,15 @@ fn lz4_that_java_does_not_read_is_refused() {
 /// The limit applies to each record, not to the sum of all records.
 #[test]
 fn the_decompressed_size_of_each_record_is_limited() {
-    let size = good()[HEADER_SIZE..].len() / 3 - 1;
+    let size = valid_batch()[HEADER_SIZE..].len() / 3 - 1;
     for (record_size_max, is_taken) in [(size, true), (size - 1, false)] {
         let policy = Policy {
             record_size_max,
             ..Policy::default()
         };
-        run(&mut good(), &policy).unwrap();
+        validate_with(&mut valid_batch(), &policy).unwrap();
         for codec in Compression::ALL.into_iter().skip(1) {
-            let result = run(&mut builder(codec).build().unwrap(), &policy);
+            let result = validate_with(&mut builder(codec).build().unwrap(), &policy);
             let is_refused = matches!(
                 result,
                 Err(ValidateError::Malformed(RecordError::TooLarge {
@@ -477,7 +496,7 @@ fn a_check_stops_when_its_budget_is_exhausted() {
 }
 
 #[test]
-fn a_topics_codec_replaces_the_clients() {
+fn a_batch_is_recompressed_with_the_codec_of_its_topic() {
     for source in Compression::ALL {
         for target in Compression::ALL {
             let policy = Policy {
@@ -491,7 +510,7 @@ fn a_topics_codec_replaces_the_clients() {
             };
             let mut records = builder(source).producer(stamp).build().unwrap();
             let before = records.clone();
-            let mut validated = run(&mut records, &append_time(policy)).unwrap();
+            let mut validated = validate_with(&mut records, &with_log_append_time(policy)).unwrap();
             assert_eq!(validated.rewritten.is_some(), source != target);
             let header = *validated.header();
             let stored = BatchView::parse(validated.bytes(&mut records)).unwrap();
@@ -513,15 +532,15 @@ fn a_topics_codec_replaces_the_clients() {
 }
 
 #[test]
-fn a_batch_that_grows_over_the_limit_is_refused() {
+fn a_batch_that_exceeds_the_size_limit_after_recompression_is_refused() {
     let packed = builder(Compression::Gzip).build().unwrap();
     let policy = Policy {
-        message_size_max: good().len() - 1,
+        message_size_max: valid_batch().len() - 1,
         compression: Some(Compression::None),
         ..Policy::default()
     };
-    assert!(packed.len() < good().len());
-    let error = run(&mut packed.clone(), &policy).unwrap_err();
+    assert!(packed.len() < valid_batch().len());
+    let error = validate_with(&mut packed.clone(), &policy).unwrap_err();
     assert!(matches!(error, ValidateError::TooLarge { .. }));
 }
 
@@ -539,7 +558,7 @@ proptest! {
         let mut records = builder(codec).build().unwrap();
         for (at, byte) in damage {
             if at < records.len() {
-                records = rehashed(records, at, &[byte]);
+                records = patch_and_fix_crc(records, at, &[byte]);
             }
         }
         let policy = Policy {
@@ -548,8 +567,8 @@ proptest! {
             decompressed_size_max: 1 << 20,
             ..Policy::default()
         };
-        let policy = if is_append_time { append_time(policy) } else { policy };
-        if let Ok(mut validated) = run(&mut records, &policy) {
+        let policy = if is_append_time { with_log_append_time(policy) } else { policy };
+        if let Ok(mut validated) = validate_with(&mut records, &policy) {
             let count = validated.offset_count();
             let stored = BatchView::parse(validated.bytes(&mut records)).unwrap();
             let mut order = crate::batch::LogOrder::new(Offset::ZERO, None);
@@ -566,7 +585,7 @@ proptest! {
 /// By default, a timestamp more than an hour in the future is rejected. A record dated next year would keep its segment from expiring until
 /// then, and later records in the segment would get no time index entries.
 #[test]
-fn records_of_the_future_are_refused() {
+fn timestamps_more_than_an_hour_ahead_are_refused() {
     let hour = 3_600_000;
     for (ahead, is_taken) in [(hour, true), (hour + 1, false), (hour * 24 * 365, false)] {
         for codec in Compression::ALL {
@@ -578,7 +597,7 @@ fn records_of_the_future_are_refused() {
                 };
                 batch.append(&record).unwrap();
             }
-            let result = run(&mut batch.build().unwrap(), &Policy::default());
+            let result = validate_with(&mut batch.build().unwrap(), &Policy::default());
             let is_refused = matches!(result, Err(ValidateError::InvalidTimestamps { .. }));
             assert_eq!(
                 (result.is_ok(), is_refused),

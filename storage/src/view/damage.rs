@@ -39,7 +39,7 @@ impl LogView {
         Some(segment.base().max(self.log_start)..self.end_of(at)).filter(|hole| !hole.is_empty())
     }
 
-    pub(super) fn refuse_hole(&self, at: usize) -> Result<(), ReadError> {
+    pub(super) fn fail_if_hole(&self, at: usize) -> Result<(), ReadError> {
         self.hole_at(at).map_or(Ok(()), |hole| {
             let last = Offset::from_wire(hole.end.get() - 1).unwrap_or_default();
             Err(ReadError::Lost {
@@ -73,7 +73,7 @@ impl LogView {
             is_unread: false,
         };
         let segment = self
-            .visible(at)
+            .visible_segment(at)
             .filter(|segment| from < self.log_end && !segment.segment.is_hole());
         if let Some(segment) = segment {
             // Report damage only while the I/O thread has no jobs pending for this log. Until they finish, the segment's paths may refer to
@@ -91,13 +91,13 @@ impl LogView {
             } else {
                 segment.anchor(from)
             };
-            match read_from_disk(self.expected(at, segment), anchor, from, bytes_max) {
+            match verify_on_disk(self.expected_contents(at, segment), anchor, from, bytes_max) {
                 Ok(reached) => {
                     scrubbed.bytes = reached.position() - anchor.position();
                     scrubbed.next = Some(reached.offset());
                 }
                 Err(error) if error.is_damage() && was_settled && is_settled() => {
-                    segment.segment.suspect(&error);
+                    segment.segment.mark_suspect(&error);
                     scrubbed.is_damaged = true;
                 }
                 Err(error) => {
@@ -119,13 +119,13 @@ impl LogView {
         let home = segment.home();
         home.log.get().is_none()
             && is_small(self.log_start, count, self.size_bytes())
-            && matches!(home.checksums.of(&name), Ok(None))
+            && matches!(home.checksums.expected_crc(&name), Ok(None))
     }
 }
 
 /// Verifies batches from `anchor` on, until it has passed the offset `through` and read `bytes_max` bytes, or the segment ends. Returns
 /// where it stopped.
-fn read_from_disk(
+fn verify_on_disk(
     expected: Expected<'_>,
     anchor: Anchor,
     through: Offset,
@@ -147,13 +147,13 @@ fn read_from_disk(
         reader.batches().set_direct();
     }
     while reader.skip()? {
-        let place = reader.place();
+        let place = reader.next_anchor();
         if place.offset() > through && place.position() - anchor.position() >= bytes_max {
             break;
         }
     }
     reader.finish()?;
-    Ok(reader.place())
+    Ok(reader.next_anchor())
 }
 
 /// Verifies the segment's offset index and time index against their checksums. If one is missing or damaged, requests a rebuild and returns

@@ -20,7 +20,7 @@ use crate::segment::{Segment, SegmentDir};
 use crate::time::WallMillis;
 
 /// The last bytes of an excerpt: the format version, and the magic.
-const ENDING: [u8; 6] = *b"\0\x01OTCK";
+const VERSION_AND_MAGIC: [u8; 6] = *b"\0\x01OTCK";
 
 /// Consecutive batches of one segment, encoded so that they can be stored in an object store and read without the log.
 #[derive(Clone, Debug)]
@@ -53,13 +53,13 @@ pub struct SegmentOutline {
 impl Excerpt {
     /// Returns the part of an encoded excerpt that holds the batches, or `None` if `bytes` is not an excerpt.
     pub fn records(bytes: &[u8]) -> Option<&[u8]> {
-        Some(split(bytes)?.0)
+        Some(split_excerpt(bytes)?.0)
     }
 }
 
 /// Splits the bytes of an excerpt into its batches and its encoded aborted transactions.
-fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (rest, length) = bytes.strip_suffix(&ENDING)?.split_last_chunk()?;
+fn split_excerpt(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (rest, length) = bytes.strip_suffix(&VERSION_AND_MAGIC)?.split_last_chunk()?;
     rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
 }
 
@@ -79,7 +79,7 @@ impl LogView {
             },
         )?;
         let aborted = AbortedTransaction::encode_all(self.aborted_in(base, &range)?.into_iter());
-        let trailer = [&aborted[..], &range.len.to_be_bytes(), &ENDING].concat();
+        let trailer = [&aborted[..], &range.len.to_be_bytes(), &VERSION_AND_MAGIC].concat();
         let position = range.position;
         let length = usize::try_from(range.len).unwrap_or_default();
         let mut bytes = vec![0; length + trailer.len()];
@@ -126,7 +126,7 @@ impl LogView {
                 "the object does not hold records in a known format",
             )
         };
-        let (records, entries) = split(bytes).ok_or_else(invalid)?;
+        let (records, entries) = split_excerpt(bytes).ok_or_else(invalid)?;
         let first = Batches::new(records)
             .next()
             .and_then(Result::ok)
@@ -174,7 +174,7 @@ impl LogView {
     /// `offsets.start` to the last batch below `offsets.end`. Returns `None` if a batch is lost or cannot be read.
     pub fn measure(&self, offsets: Range<Offset>) -> Option<(u64, usize)> {
         let (mut bytes, mut segments) = (0, 0);
-        for range in self.ranges(offsets) {
+        for range in self.locate_ranges(offsets) {
             (bytes, segments) = (bytes + range.ok()?.len, segments + 1);
         }
         Some((bytes, segments))
@@ -186,7 +186,7 @@ impl LogView {
     /// A segment cannot be read.
     pub fn has_gaps(&self, offsets: Range<Offset>) -> Result<bool, ReadError> {
         let mut next = offsets.start;
-        for range in self.ranges(offsets.clone()) {
+        for range in self.locate_ranges(offsets.clone()) {
             match range {
                 Err(ReadError::Lost { first, last }) if first <= next => next = last.next(),
                 Err(ReadError::Lost { .. }) => break,
@@ -204,7 +204,10 @@ impl LogView {
     }
 
     /// Locates the batches in `offsets` without verifying them. Returns one file range for each segment.
-    fn ranges(&self, offsets: Range<Offset>) -> impl Iterator<Item = Result<FileRange, ReadError>> {
+    fn locate_ranges(
+        &self,
+        offsets: Range<Offset>,
+    ) -> impl Iterator<Item = Result<FileRange, ReadError>> {
         let limits = ReadLimits {
             bytes_max: u64::MAX,
             upper_bound: offsets.end,

@@ -4,14 +4,14 @@ use super::{FileRange, LogView};
 use crate::ids::Offset;
 use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
-use crate::segment::trust::Verified;
+use crate::segment::trust::VerifiedRange;
 
 /// The size of one read. It is small enough for the bytes to stay in the CPU cache until their CRC has been computed.
 const CHUNK_BYTES: u64 = 256 << 10;
 
 /// The batch at which a read begins, according to headers that are not verified.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Start {
+pub(super) struct ReadStart {
     pub(super) position: u64,
     pub(super) base: Offset,
     pub(super) is_at_tail: bool,
@@ -33,10 +33,10 @@ impl LogView {
 
     /// Whether `range`, which was located for `offset`, is known to be intact. If it is not trusted yet and `verifies` is set, reads and
     /// verifies it.
-    pub(super) fn check(
+    pub(super) fn check_range(
         &self,
         expected: Expected<'_>,
-        (offset, start): (Offset, Start),
+        (offset, start): (Offset, ReadStart),
         range: &FileRange,
         verifies: bool,
     ) -> Result<bool, ScanError> {
@@ -59,7 +59,7 @@ impl LogView {
         if start.base <= offset && now.is_some_and(is_written) {
             return Ok(true);
         }
-        let known = now.and_then(|now| trust.verified(now));
+        let known = now.and_then(|now| trust.recently_verified(now));
         let known = known
             .filter(|known| known.offsets.start <= offset && known.bytes.start <= start.position);
         if known.as_ref().is_some_and(|known| end <= known.bytes.end) {
@@ -74,7 +74,7 @@ impl LogView {
             }
             _ => segment.anchor(offset),
         };
-        let verified = verify(expected, from, start.position, end)?;
+        let verified = verify_batches(expected, from, start.position, end)?;
         if let Some(now) = now {
             trust.note_verified(verified, now);
         }
@@ -83,19 +83,19 @@ impl LogView {
 }
 
 /// Verifies the batches between `from` and the byte position `end`. Fails unless one of them begins at the byte position `start`.
-fn verify(
+fn verify_batches(
     expected: Expected<'_>,
     from: Anchor,
     start: u64,
     end: u64,
-) -> Result<Verified, ScanError> {
+) -> Result<VerifiedRange, ScanError> {
     let file = expected.segment.file()?;
     let wanted = end.saturating_sub(from.position()) + crate::batch::HEADER_SIZE as u64;
     let capacity = usize::try_from(wanted.min(CHUNK_BYTES)).unwrap_or_default();
     let mut reader = CheckedReader::new(expected, file, from, capacity);
     let mut has_met_start = false;
-    while reader.place().position() < end {
-        has_met_start |= reader.place().position() == start;
+    while reader.next_anchor().position() < end {
+        has_met_start |= reader.next_anchor().position() == start;
         if !reader.skip()? {
             break;
         }
@@ -104,8 +104,8 @@ fn verify(
     if !has_met_start {
         return Err(ScanError::Corrupt { position: start });
     }
-    let to = reader.place();
-    Ok(Verified {
+    let to = reader.next_anchor();
+    Ok(VerifiedRange {
         bytes: from.position()..to.position(),
         offsets: from.offset()..to.offset(),
     })

@@ -15,7 +15,7 @@ use super::format::{self, Entry, FILE_BYTES_MAX, FileName};
 use crate::directory::flush::LOGS_PER_THREAD;
 use crate::directory::group::Threads;
 use crate::directory::{Directory, Fault};
-use crate::fs::{DirEntry, File, Fs, OpenMode, open_if_there, read_exact_at, write_all_at};
+use crate::fs::{DirEntry, File, Fs, OpenMode, open_if_exists, read_exact_at, write_all_at};
 use crate::ids::Offset;
 use crate::journal::{JournalError, LogKey, LogState};
 use crate::log_dir::names::log_dir_name;
@@ -182,7 +182,7 @@ impl<'a> WriteAheadFiles<'a> {
 
     /// Reads a whole file. A missing file reads as empty, and so decodes as damaged.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let Some(file) = open_if_there(self.fs, path, OpenMode::Read)? else {
+        let Some(file) = open_if_exists(self.fs, path, OpenMode::Read)? else {
             return Ok(Vec::new());
         };
         let len = file.stat()?.len.min(FILE_BYTES_MAX);
@@ -232,7 +232,8 @@ impl<'a> WriteAheadFiles<'a> {
 impl SegmentEntries<'_> {
     /// Writes the entries to the segment even if it seems to have them: after a failed sync, they may be only in the page cache.
     fn apply(&self, fs: &dyn Fs) -> Result<(), Fault> {
-        let found = open_if_there(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;
+        let found =
+            open_if_exists(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;
         let file = match found {
             Some(file) => file,
             None if self.should_exist(fs).map_err(Fault::of_call)? => self.recreate(fs)?,
@@ -266,7 +267,7 @@ impl SegmentEntries<'_> {
     }
 
     fn differs(&self, fs: &dyn Fs) -> io::Result<bool> {
-        let Some(file) = open_if_there(fs, &self.segment, OpenMode::Read)? else {
+        let Some(file) = open_if_exists(fs, &self.segment, OpenMode::Read)? else {
             return self.should_exist(fs);
         };
         let mut found = Vec::new();
