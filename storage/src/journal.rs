@@ -136,7 +136,7 @@ struct Inner {
     file: Arc<dyn File>,
     len: u64,
     /// The new file of a rewrite, until its rename is durable. Meanwhile every record is written to both files.
-    successor: Option<Successor>,
+    successor: Option<RewrittenFile>,
     /// The records that arrive while a rewrite fills its new file. They are appended to that file afterwards.
     records_during_rewrite: Option<Vec<u8>>,
     logs: BTreeMap<LogKey, LogState>,
@@ -149,7 +149,7 @@ struct Inner {
 }
 
 #[derive(Debug)]
-struct Successor {
+struct RewrittenFile {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
@@ -479,7 +479,7 @@ impl Journal {
         let path = self.dir.join(FILE_NAME);
         let aside = path.with_added_extension("tmp");
         if self.lock().successor.is_none() {
-            let written = self.write_successor(&aside, format).and_then(|()| {
+            let written = self.write_new_file(&aside, format).and_then(|()| {
                 let renamed = self.fs.rename(&aside, &path);
                 renamed.map_err(Fault::of_call)
             });
@@ -501,7 +501,7 @@ impl Journal {
     }
 
     /// Writes the current state of all logs to the new file `aside`, and syncs it. Later records are appended to that file too.
-    fn write_successor(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
+    fn write_new_file(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
         let mut bytes = format.header().to_vec();
         {
             let mut inner = self.lock();
@@ -521,7 +521,7 @@ impl Journal {
             let mut inner = self.lock();
             let late = inner.records_during_rewrite.take().unwrap_or_default();
             write_all_at(&*file, &late, bytes.len() as u64).map_err(Fault::of_call)?;
-            inner.successor = Some(Successor {
+            inner.successor = Some(RewrittenFile {
                 format,
                 file: Arc::clone(&file),
                 len: (bytes.len() + late.len()) as u64,

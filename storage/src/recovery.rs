@@ -63,7 +63,7 @@ pub(crate) fn recover(
         .transpose()?
         .flatten();
     // If the journal has lost the record that moved the log start, it may have lost a later recovery point too.
-    site.doubt_if(start.is_some())?;
+    site.mark_in_doubt_if(start.is_some())?;
     let log_start = start.unwrap_or(state.log_start);
     let state = &LogState {
         log_start,
@@ -256,7 +256,7 @@ impl LogContext {
     }
 
     /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this before removing the evidence of that.
-    fn doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
+    fn mark_in_doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
             self.doubts.raise([self.key])
         } else {
@@ -282,7 +282,7 @@ fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
     let (home, expected) = (&site.home, site.key.log);
     let problem = match read_metadata(&*home.fs, &home.dir) {
         Ok(Some(found)) if found == expected => return Ok(()),
-        Ok(Some(found)) if !is_garbled(found, expected) => {
+        Ok(Some(found)) if !is_damaged_copy_of(found, expected) => {
             return Err(OpenError::WrongTopic { expected, found });
         }
         Ok(Some(found)) => OpenError::WrongTopic { expected, found },
@@ -301,7 +301,7 @@ fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
 }
 
 /// Whether the ids differ in exactly one character, which indicates damage. The random ids of two topics differ in nearly all of them.
-pub(crate) fn is_garbled(found: LogId, expected: LogId) -> bool {
+pub(crate) fn is_damaged_copy_of(found: LogId, expected: LogId) -> bool {
     let (found, expected) = (found.to_string(), expected.to_string());
     found
         .chars()

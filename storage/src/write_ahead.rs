@@ -35,7 +35,7 @@ pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
 /// The approximate size limit of one write to the write-ahead log. It bounds the buffer, and how long the first log waits for its sync.
 pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
 /// If at least this many logs need a flush and no write-ahead file exists, creating one is faster than syncing each log's segment.
-const LOGS_WORTH_A_FILE: usize = 16;
+const LOGS_TO_CREATE_FILE_INLINE: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct WriteAhead {
@@ -98,7 +98,7 @@ impl Files {
     }
 
     /// Syncs a few of the segments that have entries in an old file, and removes the file once all of them are synced.
-    fn retire_some(&mut self, directory: &Directory) -> Result<(), Fault> {
+    fn advance_old_file_removal(&mut self, directory: &Directory) -> Result<(), Fault> {
         let Some(old) = self.old.last_mut() else {
             return Ok(());
         };
@@ -125,7 +125,7 @@ impl Files {
             }
         }
         while !self.old.is_empty() {
-            self.retire_some(directory)?;
+            self.advance_old_file_removal(directory)?;
         }
         Ok(())
     }
@@ -149,7 +149,7 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
     let mut files = directory.write_ahead.files.lock();
     if files.current.is_none() {
         files.is_new_wanted = true;
-        if waiting.len() >= LOGS_WORTH_A_FILE {
+        if waiting.len() >= LOGS_TO_CREATE_FILE_INLINE {
             upkeep::step(directory, &mut files);
         } else {
             upkeep::wake(directory);

@@ -21,12 +21,12 @@ const NONE: &str = "00000000000000000000009bffffffff021b50c634000000000002000001
      02680100008a0100f40302017c7468652073616d6520776f7264732c207468652073616d6520776f7264\
      732c207468652073616d6520776f7264732c207468652073616d6520776f726473000c000104000100";
 
-const IDEM: &str = "00000000000000000000009bffffffff0236e23e1b0010000000020000018bcfe568000000018bcfe568\
+const TRANSACTIONAL: &str = "00000000000000000000009bffffffff0236e23e1b0010000000020000018bcfe568000000018bcfe568\
      fa000000000000109200077ffffffe00000003360000000a6b65792d310e76616c75652d310602680261\
      02680100008a0100f40302017c7468652073616d6520776f7264732c207468652073616d6520776f7264\
      732c207468652073616d6520776f7264732c207468652073616d6520776f726473000c000104000100";
 
-const LAT: &str = "00000000000000000000009bffffffff02c3a556720008000000020000018bcfe568000000018bcfe569\
+const LOG_APPEND_TIME: &str = "00000000000000000000009bffffffff02c3a556720008000000020000018bcfe568000000018bcfe569\
      f4ffffffffffffffffffffffffffff00000003360000000a6b65792d310e76616c75652d310602680261\
      02680100008a0100f40302017c7468652073616d6520776f7264732c207468652073616d6520776f7264\
      732c207468652073616d6520776f7264732c207468652073616d6520776f726473000c000104000100";
@@ -149,14 +149,14 @@ fn batches_are_written_as_the_java_client_writes_them() {
         .transactional(true)
         .build()
         .unwrap();
-    assert_eq!(idempotent, unhex(IDEM));
+    assert_eq!(idempotent, unhex(TRANSACTIONAL));
     let last = BatchView::parse(&idempotent)
         .unwrap()
         .header()
         .last_sequence();
     assert_eq!(last, Some(Sequence::ZERO));
     let appended = builder().build_at(at(1_700_000_000_500)).unwrap();
-    assert_eq!(appended, unhex(LAT));
+    assert_eq!(appended, unhex(LOG_APPEND_TIME));
     let view = BatchView::parse(&appended).unwrap();
     assert_eq!(
         view.header().attributes().timestamp_type(),
@@ -182,7 +182,7 @@ fn batches_are_written_as_the_java_client_writes_them() {
 }
 
 #[test]
-fn markers_are_kafkas() {
+fn a_transaction_marker_matches_kafkas_bytes() {
     let marker = EndTxnMarker {
         is_commit: true,
         coordinator_epoch: 9,
@@ -198,7 +198,7 @@ fn markers_are_kafkas() {
 
 /// The snapshot has three producers: one without a transaction, one with an open transaction, and one that has only a marker.
 #[test]
-fn a_producer_snapshot_is_kafkas() {
+fn a_producer_snapshot_matches_kafkas_bytes() {
     let bytes = unhex(SNAPSHOT);
     let end = Offset::from(62_u32);
     let states = ProducerStates::decode(&bytes, end, at(2000), Duration::from_hours(1)).unwrap();
@@ -218,7 +218,7 @@ fn a_producer_snapshot_is_kafkas() {
 }
 
 #[test]
-fn indexes_are_kafkas() {
+fn indexes_match_kafkas_bytes() {
     let (offsets, times) = (unhex(OFFSET_INDEX), unhex(TIME_INDEX));
     let base = Offset::from(1000_u32);
     let index = OffsetIndexBytes::new(base, &offsets);

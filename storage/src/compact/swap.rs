@@ -105,7 +105,7 @@ impl Swap {
             Err(fault) => {
                 // Every step is idempotent, so the whole swap can be retried after a transient fault.
                 if fault.is_passing() {
-                    log.post_again(move |directory, log| self.run(directory, log));
+                    log.post_retry(move |directory, log| self.run(directory, log));
                 } else {
                     log.mailbox.answer(MailboxState::Refused);
                 }

@@ -12,7 +12,7 @@ use crate::fs::{Fs, OpenMode, write_all_at};
 
 const FILE_NAME: &str = ".ballast";
 /// A full disk must regain at least this much free space before appends are accepted again, even if the reserve file is tiny.
-const ROOM_BYTES_MIN: u64 = 1 << 20;
+const FREE_BYTES_MIN: u64 = 1 << 20;
 /// How often a full disk is checked for free space.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 1 << 20;
@@ -40,7 +40,7 @@ pub(crate) fn create_at_start(
 
 /// How many bytes must be free before a full directory with a ballast of `bytes` accepts writes again.
 pub(crate) fn room_needed(bytes: u64) -> u64 {
-    bytes.saturating_mul(2).max(ROOM_BYTES_MIN)
+    bytes.saturating_mul(2).max(FREE_BYTES_MIN)
 }
 
 fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {

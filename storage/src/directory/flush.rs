@@ -29,22 +29,24 @@ pub(crate) const LOGS_PER_THREAD: usize = 8;
 
 /// Flushes the logs, one group after the other, and reports the outcome to each log's owner.
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Threads) {
-    let mut logs = flush_small(directory, logs).into_iter().peekable();
+    let mut logs = flush_via_write_ahead(directory, logs)
+        .into_iter()
+        .peekable();
     while logs.peek().is_some() {
         let mut load = GroupSize::default();
         let group = std::iter::from_fn(|| logs.next_if(|log| load.admit(log.unsynced_bytes())));
-        run(directory, group.collect(), false, threads);
+        flush_group(directory, group.collect(), false, threads);
     }
 }
 
 /// Flushes the logs that can use the write-ahead log, and returns the others.
-fn flush_small(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Vec<Arc<LogShared>> {
+fn flush_via_write_ahead(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Vec<Arc<LogShared>> {
     let is_allowed = directory.write_ahead.is_allowed();
     let mut others = Vec::new();
     let mut group = Vec::new();
     let mut bytes = 0;
     for log in logs.into_iter().filter(|log| !log.is_closed()) {
-        let is_sync_due = log.take_for_flush();
+        let is_sync_due = log.begin_flush();
         if is_allowed
             && !is_sync_due
             && let Some(extension) = log.extension(&log.view.load())
@@ -66,9 +68,9 @@ fn flush_small(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Vec<Arc<LogS
 /// Flushes the logs with one sync of the write-ahead log. Returns the logs that must sync their own files instead.
 fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogShared>> {
     let (taken, refused) = write_ahead::append(directory, group);
-    sync_marks(directory, taken.iter().map(|(log, _)| &**log));
+    sync_dirty_marks(directory, taken.iter().map(|(log, _)| &**log));
     for (log, extension) in taken {
-        announce(directory, &log, || log.finish_extension(&extension));
+        report_flush_outcome(directory, &log, || log.finish_extension(&extension));
     }
     refused.into_iter().map(|(log, _)| log).collect()
 }
@@ -89,7 +91,7 @@ pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads
         }
         group.push(log);
     }
-    run(directory, group, true, threads);
+    flush_group(directory, group, true, threads);
 }
 
 /// Starts the write-back of every log's active segment without waiting for it, so that the syncs that follow finish sooner.
@@ -102,30 +104,30 @@ fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
 }
 
 /// Syncs a log, and returns the view that is now durable. The error says whether a retry may succeed.
-fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, Failed> {
+fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFailure> {
     let view = log.view.load_full();
     if directory.is_offline() {
-        return Err(Failed::Finally);
+        return Err(SyncFailure::Finally);
     }
     let Err(fault) = log.sync(&view) else {
         return Ok(view);
     };
     let failed = if fault.is_passing() {
-        Failed::ForNow
+        SyncFailure::ForNow
     } else {
-        Failed::Finally
+        SyncFailure::Finally
     };
     // Report the fault to the directory at once, so that no thread goes on to another log after a failed sync (S7).
     directory.handle(fault);
     Err(failed)
 }
 
-enum Failed {
+enum SyncFailure {
     ForNow,
     Finally,
 }
 
-fn run(
+fn flush_group(
     directory: &Arc<Directory>,
     mut logs: Vec<Arc<LogShared>>,
     is_settling: bool,
@@ -141,19 +143,19 @@ fn run(
         match result {
             Ok(view) => synced.push((log, view)),
             // A temporary failure loses no data, so the flush is retried.
-            Err(Failed::ForNow) if is_settling => {
+            Err(SyncFailure::ForNow) if is_settling => {
                 let due = directory.now().saturating_add(RETRY_AFTER);
                 directory
                     .queue
                     .at(due, TimerAction::Settle(Arc::downgrade(&log)));
             }
-            Err(Failed::ForNow) => log.request_flush_later(),
-            Err(Failed::Finally) => directory.events.partition(log.key, LogEvent::FlushFailed),
+            Err(SyncFailure::ForNow) => log.request_flush_later(),
+            Err(SyncFailure::Finally) => directory.events.partition(log.key, LogEvent::FlushFailed),
         }
     }
-    sync_marks(directory, synced.iter().map(|(log, _)| &**log));
+    sync_dirty_marks(directory, synced.iter().map(|(log, _)| &**log));
     for (log, view) in synced {
-        announce(directory, &log, || {
+        report_flush_outcome(directory, &log, || {
             // If this fails, the data is still durable. The journal keeps an older recovery point, so recovery only scans more.
             if let Err(error) = log.finish_flush(&view, is_settling) {
                 directory.handle(Fault::of_call(error));
@@ -163,8 +165,8 @@ fn run(
 }
 
 /// Syncs the journal records that mark these logs as dirty, so that recovery scans the logs after a crash.
-fn sync_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'a LogShared>) {
-    if logs.any(LogShared::is_mark_unsynced)
+fn sync_dirty_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'a LogShared>) {
+    if logs.any(LogShared::is_dirty_mark_unsynced)
         && let Err(source) = directory.journal.sync()
     {
         directory.handle(Fault::Sync(source));
@@ -172,7 +174,7 @@ fn sync_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'a LogS
 }
 
 /// Tells the log's owner the outcome of a flush. `finish` raises the flushed end, unless the directory has failed meanwhile.
-fn announce(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
+fn report_flush_outcome(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
     if directory.is_offline() {
         directory.events.partition(log.key, LogEvent::FlushFailed);
         return;

@@ -16,9 +16,9 @@ use super::queue::Job;
 use crate::journal::LogKey;
 
 /// The most logs in a group. A rotating disk needs about half a second to write to that many files.
-const LOGS_MAX: usize = 64;
+const GROUP_LOGS_MAX: usize = 64;
 /// The most unsynced bytes in a group of several logs. A disk of 32 MB/s needs about half a second to write them.
-const BYTES_MAX: u64 = 16 << 20;
+const GROUP_BYTES_MAX: u64 = 16 << 20;
 /// The most threads that work on a group, including the I/O thread.
 const THREADS_MAX: usize = 8;
 /// The number of jobs that justifies another thread. It is low because a [`LogJob`] typically makes three or more syncs.
@@ -35,7 +35,7 @@ impl GroupSize {
     /// Adds a log to the group, or returns false if the log would exceed the group's limits. The first log always fits.
     pub(crate) fn admit(&mut self, unsynced_bytes: u64) -> bool {
         let bytes = self.bytes.saturating_add(unsynced_bytes);
-        let fits = self.logs == 0 || (self.logs < LOGS_MAX && bytes <= BYTES_MAX);
+        let fits = self.logs == 0 || (self.logs < GROUP_LOGS_MAX && bytes <= GROUP_BYTES_MAX);
         if fits {
             self.logs += 1;
             self.bytes = bytes;
@@ -68,7 +68,7 @@ impl Threads {
         let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
         let waiting = Mutex::new(items.into_iter().zip(&mut results));
         let next = || waiting.lock().next();
-        on_threads(count, &|| {
+        run_on_threads(count, &|| {
             while let Some((item, result)) = next() {
                 *result = Some(work(item));
             }
@@ -79,7 +79,7 @@ impl Threads {
 }
 
 /// Runs `work` on `count` threads, including the calling thread.
-fn on_threads(count: usize, work: &(dyn Fn() + Sync)) {
+fn run_on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     if count <= 1 {
         return work();
     }
@@ -147,8 +147,8 @@ mod tests {
             let mut load = GroupSize::default();
             sizes.iter().take_while(|size| load.admit(**size)).count()
         };
-        assert_eq!(admitted(&[1; 1000]), LOGS_MAX);
-        assert_eq!(admitted(&[BYTES_MAX / 2; 3]), 2);
+        assert_eq!(admitted(&[1; 1000]), GROUP_LOGS_MAX);
+        assert_eq!(admitted(&[GROUP_BYTES_MAX / 2; 3]), 2);
         assert_eq!(admitted(&[u64::MAX, 1]), 1);
         assert_eq!(admitted(&[1, u64::MAX]), 1);
     }

@@ -20,7 +20,7 @@ use crate::log::LogShared;
 use crate::time::MonoMillis;
 
 /// The most low-priority flushes that join one group of flushes. The limit keeps them from delaying acknowledgements.
-const UNHURRIED_PER_TURN: usize = 64;
+const LOW_PRIORITY_FLUSHES_PER_TURN: usize = 64;
 
 /// A task that runs on the I/O thread.
 pub(crate) type Job = Box<dyn FnOnce(&Arc<Directory>) + Send>;
@@ -220,16 +220,19 @@ impl State {
             self.others_until = now.saturating_add(now.since(began));
         }
         if flush_began.is_some() || now < self.others_until {
-            self.take_other(now).or_else(|| self.take_flushes(now))
+            self.take_jobs_or_timer(now)
+                .or_else(|| self.take_flushes(now))
         } else {
-            self.take_flushes(now).or_else(|| self.take_other(now))
+            self.take_flushes(now)
+                .or_else(|| self.take_jobs_or_timer(now))
         }
     }
 
     fn take_flushes(&mut self, now: MonoMillis) -> Option<Work> {
         let unhurried = std::iter::from_fn(|| self.unhurried.pop_front());
         let unhurried = unhurried.filter(|log| log.promote_unhurried_flush());
-        self.flushes.extend(unhurried.take(UNHURRIED_PER_TURN));
+        self.flushes
+            .extend(unhurried.take(LOW_PRIORITY_FLUSHES_PER_TURN));
         if self.flushes.is_empty() {
             return None;
         }
@@ -237,7 +240,7 @@ impl State {
         Some(Work::Flush(std::mem::take(&mut self.flushes)))
     }
 
-    fn take_other(&mut self, now: MonoMillis) -> Option<Work> {
+    fn take_jobs_or_timer(&mut self, now: MonoMillis) -> Option<Work> {
         let timer = if self.is_timers_turn {
             self.take_timer(now)
         } else {

@@ -24,7 +24,7 @@ use crate::time::WallMillis;
 const BYTES_PER_MILLISECOND: u64 = 32_000;
 /// The longest grace period before a call's duration counts towards the hung-disk timeout. It is capped, because the kernel may have
 /// written most bytes of a large sync long ago, and a hung disk must still be noticed.
-const ALLOWANCE_MAX: Duration = Duration::from_secs(10);
+const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10);
 /// The bytes that may be queued ahead of a read, which determine its grace period: 64 other threads that each read a megabyte.
 const BYTES_AHEAD_OF_READ: u64 = 64_000_000;
 
@@ -61,7 +61,7 @@ impl Watcher {
         bytes: u64,
         call: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
-        let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(ALLOWANCE_MAX);
+        let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(GRACE_PERIOD_MAX);
         let due = self.clock.mono().saturating_add(allowance);
         self.check_disk_error(self.watch.during(due, call))
     }
@@ -93,7 +93,7 @@ impl WatchedFs {
         Self { inner, watcher }
     }
 
-    fn file(&self, inner: Arc<dyn File>) -> Arc<dyn File> {
+    fn wrap_file(&self, inner: Arc<dyn File>) -> Arc<dyn File> {
         Arc::new(WatchedFile {
             inner,
             unsynced: AtomicU64::new(0),
@@ -155,7 +155,7 @@ impl File for WatchedFile {
 
 impl Fs for WatchedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(self.file(self.watcher.during(|| self.inner.open(path, mode))?))
+        Ok(self.wrap_file(self.watcher.during(|| self.inner.open(path, mode))?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -179,7 +179,7 @@ impl Fs for WatchedFs {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(self.file(self.watcher.during(|| self.inner.lock(path))?))
+        Ok(self.wrap_file(self.watcher.during(|| self.inner.lock(path))?))
     }
 
     fn space(&self, dir: &Path) -> io::Result<Space> {

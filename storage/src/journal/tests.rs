@@ -61,7 +61,7 @@ fn open(dir: &Path) -> Journal {
 }
 
 #[test]
-fn format_1_is_what_it_always_was() {
+fn format_1_matches_the_golden_file() {
     assert_eq!(encoded(&golden_entries()), GOLDEN);
     let body = decode_header(GOLDEN).unwrap();
     assert_eq!(Records::new(body).collect::<Vec<_>>(), golden_entries());
@@ -86,7 +86,7 @@ fn the_last_record_of_a_log_is_its_state_after_a_restart() {
 }
 
 #[test]
-fn a_record_is_synced_when_the_journal_says_so() {
+fn a_record_counts_as_synced_only_after_a_sync() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let first = journal.put(key(0), state(1, true)).unwrap();
@@ -113,7 +113,7 @@ fn records_of_a_killed_process_count_as_unsynced() {
 }
 
 #[test]
-fn the_size_of_the_state_follows_new_renamed_and_removed_logs() {
+fn live_bytes_accounts_for_new_renamed_and_removed_logs() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     for partition in 0..3 {

@@ -28,7 +28,7 @@ pub(crate) struct Saved {
     end: Offset,
 }
 
-fn is_flagged(home: &SegmentDir) -> io::Result<bool> {
+fn has_flag_file(home: &SegmentDir) -> io::Result<bool> {
     match home.fs.open(&home.dir.join(FLAG), OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         opened => opened.map(|_| true),
@@ -79,7 +79,7 @@ pub(crate) fn collect(
 }
 
 /// The base and end offset of each segment, starting with the segment that holds `from`. The ranges are clipped at `end`.
-fn segments_in(
+fn segment_ranges(
     view: &LogView,
     from: Offset,
     end: Offset,
@@ -91,7 +91,7 @@ fn segments_in(
 
 /// Whether the log has an aborted transaction, according to either `view` or the flag file on disk.
 pub(super) fn are_in_use(home: &SegmentDir, view: &LogView) -> Result<bool, Fault> {
-    Ok(!view.transactions.aborted.is_empty() || is_flagged(home).map_err(Fault::of_call)?)
+    Ok(!view.transactions.aborted.is_empty() || has_flag_file(home).map_err(Fault::of_call)?)
 }
 
 /// Durably writes the aborted transactions of `view` to the index files in `home`.
@@ -104,7 +104,7 @@ pub(crate) fn save(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
 pub(super) fn save_new(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     let saved = home.aborted_saved.lock().take();
     let from = match saved.filter(|saved| saved.generation == view.generation) {
-        Some(saved) if is_flagged(home).map_err(Fault::of_call)? => saved.end,
+        Some(saved) if has_flag_file(home).map_err(Fault::of_call)? => saved.end,
         _ => Offset::ZERO,
     };
     save_from(home, view, from)?;
@@ -123,7 +123,7 @@ fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Faul
         return ignore_missing(home.fs.remove(&flag)).map_err(Fault::of_call);
     }
     let mut files = vec![(FLAG.to_owned(), Vec::new())];
-    for (base, end) in segments_in(view, from, view.log_end) {
+    for (base, end) in segment_ranges(view, from, view.log_end) {
         let bytes = AbortedTransaction::encode_all(aborted.ending_in(base, end));
         if read(home, base).map_err(Fault::of_call)?.as_ref() != Some(&bytes) {
             replace_file(
@@ -134,7 +134,7 @@ fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Faul
         }
         files.push((FileKind::TransactionIndex.name(base), bytes));
     }
-    if !is_flagged(home).map_err(Fault::of_call)? {
+    if !has_flag_file(home).map_err(Fault::of_call)? {
         replace_file(&*home.fs, &flag, &[])?;
     }
     let files: Vec<_> = files
@@ -147,7 +147,7 @@ fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Faul
 
 /// Writes an empty transaction index for a cleaned segment, if the log uses such indexes. The cleaner leaves no aborted records.
 pub(crate) fn save_cleaned(home: &SegmentDir, base: Offset) -> Result<(), Fault> {
-    if is_flagged(home).map_err(Fault::of_call)? {
+    if has_flag_file(home).map_err(Fault::of_call)? {
         write_file(home, base, FileKind::TransactionIndex, &[])?;
     }
     Ok(())
@@ -160,14 +160,14 @@ pub(super) fn load(
     end: Offset,
 ) -> io::Result<Option<AbortedIndex>> {
     let mut aborted = AbortedIndex::default();
-    if !is_flagged(home)? {
+    if !has_flag_file(home)? {
         return Ok(home
             .checksums
             .expected_crc(FLAG)?
             .is_none()
             .then_some(aborted));
     }
-    for (base, end) in segments_in(view, Offset::ZERO, end) {
+    for (base, end) in segment_ranges(view, Offset::ZERO, end) {
         let bytes = read(home, base)?;
         let Some(entries) = bytes.and_then(|bytes| AbortedTransaction::decode_all(&bytes)) else {
             return Ok(None);

@@ -249,7 +249,7 @@ impl PartitionLog {
             self.producers
                 .check_in_transaction(&group.staged, &producer, txn)?;
         }
-        let marker = marker_in(&header, batch, txn.version);
+        let marker = parse_txn_marker(&header, batch, txn.version);
         if let Some(marker) = &marker {
             self.producers.check_marker(&group.staged, marker)?;
         }
@@ -270,7 +270,7 @@ impl PartitionLog {
         }
         let log_append_time = valid.as_ref().and_then(Validated::append_time);
         let rewritten = valid.and_then(Validated::into_rewritten);
-        let (bytes, header) = stamped(batch, rewritten, base, leader_epoch)?;
+        let (bytes, header) = stamp_offset_and_epoch(batch, rewritten, base, leader_epoch)?;
         let at = AppendedBatch::of(&header);
         if let Some(producer) = &producer {
             group.staged.add(&self.producers, producer, at);
@@ -419,7 +419,7 @@ impl PartitionLog {
         self.bounds.writes = self.shared.begin_write()?;
         let (file, is_new) = segment.file_or_create()?;
         if is_new {
-            self.shared.names_changed();
+            self.shared.mark_dir_unsynced();
         }
         Ok(file)
     }
@@ -490,7 +490,11 @@ impl PartitionLog {
 }
 
 /// Parses the transaction marker in `batch`. Returns `None` for any other kind of batch.
-fn marker_in(header: &BatchHeader, batch: &[u8], version: TxnVersion) -> Option<MarkerAppend> {
+fn parse_txn_marker(
+    header: &BatchHeader,
+    batch: &[u8],
+    version: TxnVersion,
+) -> Option<MarkerAppend> {
     if !header.attributes().is_control() {
         return None;
     }
@@ -520,7 +524,7 @@ fn write_slices_at(
 }
 
 /// Writes the base offset and leader epoch into `rewritten` if validation made such a copy, or else into the sender's buffer.
-fn stamped(
+fn stamp_offset_and_epoch(
     batch: &mut [u8],
     rewritten: Option<Vec<u8>>,
     base: Offset,

@@ -16,12 +16,12 @@ use crate::segment::open_files::OpenFiles;
 use crate::view::LogView;
 
 /// Writers are not throttled while a log has at most this many pending file jobs. One roll and one deletion are normal at any time.
-const JOBS_FREE: usize = 2;
+const UNTHROTTLED_JOBS_MAX: usize = 2;
 /// With this many pending jobs, a log refuses appends that would start a new segment.
 const JOBS_MAX: usize = 64;
-/// The pause per byte, which is multiplied by the square of the number of jobs above [`JOBS_FREE`]. One extra job limits a writer to 1
-/// GB/s, and ten limit it to 10 MB/s.
-const PAUSE_NANOS: u64 = 1;
+/// The pause per byte, which is multiplied by the square of the number of jobs above [`UNTHROTTLED_JOBS_MAX`]. One extra job
+/// limits a writer to 1 GB/s, and ten limit it to 10 MB/s.
+const PAUSE_NANOS_PER_BYTE: u64 = 1;
 /// The longest pause. It is far below the timeouts of clients.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
@@ -51,8 +51,8 @@ impl LogView {
             return Duration::ZERO;
         };
         let jobs = segment.home().jobs.load(Ordering::Relaxed);
-        let excess = jobs.min(JOBS_MAX).saturating_sub(JOBS_FREE) as u64;
-        Duration::from_nanos((PAUSE_NANOS * excess * excess).saturating_mul(bytes as u64))
+        let excess = jobs.min(JOBS_MAX).saturating_sub(UNTHROTTLED_JOBS_MAX) as u64;
+        Duration::from_nanos((PAUSE_NANOS_PER_BYTE * excess * excess).saturating_mul(bytes as u64))
             .min(PAUSE_MAX)
             .max(pause_before_opening(segment))
     }

@@ -54,7 +54,7 @@ impl PartitionLog {
             return None;
         }
         // Write the producer snapshot that a roll may have skipped before compaction was enabled.
-        self.post_owed_snapshot(self.bounds.log_start);
+        self.post_postponed_snapshot(self.bounds.log_start);
         Some(Box::new(RoundSnapshot {
             view: self.shared.view.load_full(),
             config: Arc::clone(&self.config),
@@ -64,7 +64,10 @@ impl PartitionLog {
 
     /// Puts the cleaned copy into the view, and posts the job that swaps the files. Returns false if the copy is refused.
     fn swap_in(&mut self, cleaned: CleanedCopy) -> bool {
-        let Some(at) = self.position_of(&cleaned).filter(|_| self.is_ready()) else {
+        let Some(at) = self
+            .first_original_index(&cleaned)
+            .filter(|_| self.is_ready())
+        else {
             return false;
         };
         let CleanedCopy {
@@ -104,7 +107,7 @@ impl PartitionLog {
     }
 
     /// The index of the first segment that the cleaned copy replaces. Returns `None` if the log has changed so that the copy is outdated.
-    fn position_of(&self, cleaned: &CleanedCopy) -> Option<usize> {
+    fn first_original_index(&self, cleaned: &CleanedCopy) -> Option<usize> {
         if cleaned.generation != self.bounds.generation {
             return None;
         }

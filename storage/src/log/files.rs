@@ -27,20 +27,20 @@ use crate::write_ahead;
 pub(crate) const DELETED: &str = "deleted";
 
 /// A log up to this size can be read completely in less time than one sync takes.
-const SMALL_BYTES_MAX: u64 = 64 << 10;
+const SMALL_LOG_BYTES_MAX: u64 = 64 << 10;
 
 /// A producer that is loaded from a file is kept for at least this long after the file was written. Files do not record when a batch
 /// arrived, so the producer otherwise expires by its batch's timestamp. An hour is enough for a client's retry, but too short for
 /// repeated restarts to keep producer ids alive.
-const RETRY_TIME: Duration = Duration::from_hours(1);
-/// The number of batches at the end of a replayed log whose producers have their expiry postponed by `RETRY_TIME`. A segment
+const PRODUCER_RETRY_WINDOW: Duration = Duration::from_hours(1);
+/// The number of batches at the end of a replayed log whose producers have their expiry postponed by `PRODUCER_RETRY_WINDOW`. A segment
 /// may span many days, so its modification time says little about older batches.
 const RECENT_BATCHES_MAX: usize = 10_000;
 
 /// Whether a log is cheap to open without an index and a snapshot. It must still have its first record, because only a snapshot
 /// remembers the producers of deleted records.
 pub(crate) fn is_small(log_start: Offset, segment_count: usize, active_size: u64) -> bool {
-    log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_BYTES_MAX
+    log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_LOG_BYTES_MAX
 }
 
 /// A segment that has left its log, and whose files are still to be deleted.
@@ -149,7 +149,7 @@ pub(crate) fn remove_later(
 }
 
 /// The offsets of the producer snapshots in a log's directory, in ascending order.
-fn snapshots(home: &SegmentDir) -> io::Result<Vec<Offset>> {
+fn snapshot_offsets(home: &SegmentDir) -> io::Result<Vec<Offset>> {
     let mut found: Vec<_> = home
         .fs
         .list(&home.dir)?
@@ -163,7 +163,7 @@ fn snapshots(home: &SegmentDir) -> io::Result<Vec<Offset>> {
 
 /// Deletes the producer snapshots whose offset is above `end`.
 pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(), Fault> {
-    for offset in snapshots(home)
+    for offset in snapshot_offsets(home)
         .map_err(Fault::of_call)?
         .into_iter()
         .filter(|offset| *offset > end)
@@ -214,7 +214,7 @@ pub(crate) fn rebuild_producers(
             source,
         },
     };
-    let snapshots = snapshots(home).map_err(fault)?;
+    let snapshots = snapshot_offsets(home).map_err(fault)?;
     let mut used = None;
     for offset in snapshots.iter().copied().rev() {
         // A snapshot exactly at the log start is usable. It has the producers whose records are all deleted or in the object store.
@@ -248,7 +248,7 @@ pub(crate) fn rebuild_producers(
         let producers = ProducerStates::new(view.log_start);
         (view.log_start, producers, AbortedIndex::default())
     });
-    let doubts = replay(view, &mut producers, &mut aborted, from, expiry)?;
+    let doubts = replay_batches(view, &mut producers, &mut aborted, from, expiry)?;
     remove_stray_snapshots(home, view, &snapshots, from);
     let transactions = Transactions::new(aborted, &producers, doubts);
     Ok(Rebuilt {
@@ -267,15 +267,15 @@ fn read_snapshot(
     let path = home.path(offset, FileKind::ProducerSnapshot);
     let file = home.fs.open(&path, OpenMode::Read)?;
     let stat = file.stat()?;
-    let received = received_in(home, stat.modified, expiry);
+    let received = last_seen_bounds(home, stat.modified, expiry);
     let source = SequentialReader::of(&*file);
     ProducerStates::read((source, stat.len), offset, received, now, expiry)
 }
 
 /// The bounds for the last-seen time of producers that are read from a file with the modification time `modified`.
-fn received_in(home: &SegmentDir, modified: WallMillis, expiry: Duration) -> Received {
+fn last_seen_bounds(home: &SegmentDir, modified: WallMillis, expiry: Duration) -> Received {
     Received {
-        earliest: modified.saturating_sub(expiry.saturating_sub(RETRY_TIME)),
+        earliest: modified.saturating_sub(expiry.saturating_sub(PRODUCER_RETRY_WINDOW)),
         // Take the later of the two times, because either may come from a clock that was behind.
         latest: home.wall().map_or(WallMillis::MAX, |now| now.max(modified)),
     }
@@ -298,7 +298,7 @@ pub(super) fn remove_snapshot(home: &SegmentDir, offset: Offset) {
     }
 }
 
-fn replay(
+fn replay_batches(
     view: &LogView,
     producers: &mut ProducerStates,
     aborted: &mut AbortedIndex,
@@ -326,7 +326,7 @@ fn replay(
                 source,
             })
         })?;
-        let received = received_in(visible.segment.home(), stat.modified, expiry);
+        let received = last_seen_bounds(visible.segment.home(), stat.modified, expiry);
         producers.set_received(Received::by(received.latest));
         let mut reader = CheckedReader::new(
             view.expected_contents(at, visible),
@@ -366,7 +366,7 @@ impl PartitionLog {
         let result = write_ahead::release(&shared.directory, shared.key)
             .and_then(|()| shared.recreating_missing_dir(|| self.write_last_state()));
         // Even after a failure, pending jobs must not touch the files any more, because the log may be reopened.
-        self.abandon();
+        self.stop_file_work();
         result
     }
 
@@ -381,11 +381,11 @@ impl PartitionLog {
             segment.forgo_sync();
             segment.prepare_for_unlink(PathState::Lost);
         }
-        self.abandon();
+        self.stop_file_work();
     }
 
     /// Stops all work on the log's files, so that their next owner may rename or remove them.
-    fn abandon(self) {
+    fn stop_file_work(self) {
         self.shared.close();
         for segment in self.segments.iter() {
             segment.prepare_for_unlink(PathState::Unguarded);

@@ -22,10 +22,10 @@ use crate::time::WallMillis;
 /// The size limit of one write, so that one partition does not occupy a data core for long.
 const RUN_BYTES_MAX: usize = 1 << 20;
 /// The most offsets that one empty filler batch covers. Fillers bridge an offset gap that is too wide for a segment's index.
-const BRIDGE_SPAN: u64 = i32::MAX as u64 - 1;
+const FILLER_OFFSETS_MAX: u64 = i32::MAX as u64 - 1;
 /// The widest offset gap that is bridged with filler batches, which takes about 500 segments. A wider gap may come from a damaged
 /// base offset, because the CRC does not cover that field.
-const GAP_MAX: u64 = 1 << 40;
+const OFFSET_GAP_MAX: u64 = 1 << 40;
 
 /// The result of appending fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub enum FollowerAppendError {
 
 /// Consecutive fetched batches that have been checked, and are written to one segment with one call.
 #[derive(Debug, Default)]
-struct Run {
+struct BatchRun {
     headers: Vec<BatchHeader>,
     bytes: usize,
 }
@@ -138,7 +138,7 @@ impl PartitionLog {
                         self.roll(now);
                         continue;
                     }
-                    None => match self.bridge_to(rest) {
+                    None => match self.gap_filler_before(rest) {
                         Some(bridge) => {
                             appended += self.append_fetched(&bridge, now, received)?.bytes;
                             continue;
@@ -167,8 +167,8 @@ impl PartitionLog {
         records: &[u8],
         end: Offset,
         now: WallMillis,
-    ) -> (Run, Option<FollowerAppendError>) {
-        let mut run = Run::default();
+    ) -> (BatchRun, Option<FollowerAppendError>) {
+        let mut run = BatchRun::default();
         let mut order = LogOrder::new(end, self.epochs.latest().map(|latest| latest.epoch));
         for batch in Batches::new(records) {
             let log_end = order.next_offset();
@@ -201,7 +201,7 @@ impl PartitionLog {
         })
     }
 
-    fn append_run(&mut self, bytes: &[u8], run: &Run) -> Result<(), FollowerAppendError> {
+    fn append_run(&mut self, bytes: &[u8], run: &BatchRun) -> Result<(), FollowerAppendError> {
         let first_offset = self.bounds.log_end;
         let tail = self.active.size;
         self.write_slices(&mut [IoSlice::new(bytes)])?;
@@ -223,12 +223,12 @@ impl PartitionLog {
 
     /// Builds a filler batch for part of the offset gap before `records`, if their first batch is too far ahead for the empty active
     /// segment. Kafka's cleaner leaves such gaps between segments, but in ottla a segment must begin where the previous one ends.
-    fn bridge_to(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
+    fn gap_filler_before(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
         let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
         let gap = batch.header().base_offset().since(end)?;
-        let offsets = end..end.saturating_add(gap.min(BRIDGE_SPAN));
+        let offsets = end..end.saturating_add(gap.min(FILLER_OFFSETS_MAX));
         let fits = self.active.index.can_express(offsets.end);
-        ((1..=GAP_MAX).contains(&gap) && fits && batch.is_crc_valid())
+        ((1..=OFFSET_GAP_MAX).contains(&gap) && fits && batch.is_crc_valid())
             .then(|| filler(&offsets, batch.header().leader_epoch()))
     }
 

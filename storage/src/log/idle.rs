@@ -18,7 +18,7 @@ impl LogConfig {
 
 impl PartitionLog {
     /// If the log is idle, rolls it and lets the cleaner process all its records.
-    pub(super) fn finish_if_idle(&mut self, now: WallMillis) {
+    pub(super) fn roll_and_clean_if_idle(&mut self, now: WallMillis) {
         let confirmed = now.min(self.shared.directory.clock.confirmed());
         let is_idle = matches!(self.idle_due(), Ok(Some(due)) if due <= confirmed);
         if !is_idle || self.is_backlogged() {

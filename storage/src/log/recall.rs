@@ -17,7 +17,7 @@ use crate::segment::visible::VisibleSegment;
 use crate::view::{LogView, ReadError};
 
 /// The most batches that a search reads. A producer's in-flight batches lie close together, with only concurrent writes between them.
-const BATCHES_MAX: usize = 10_000;
+const SEARCH_BATCHES_MAX: usize = 10_000;
 
 impl PartitionLog {
     /// Checks a producer's batch against the last five that it has written.
@@ -32,7 +32,7 @@ impl PartitionLog {
             return verdict;
         }
         let view = self.view();
-        let search = |offsets| Backwards::new(&view, offsets).take(BATCHES_MAX);
+        let search = |offsets| ReverseHeaders::new(&view, offsets).take(SEARCH_BATCHES_MAX);
         self.producers
             .reload_recent_batches(staged, append.id, search);
         self.producers.check(staged, append, origin)
@@ -40,7 +40,7 @@ impl PartitionLog {
 }
 
 /// Iterates over the batch headers in a range of offsets, newest first. The iteration stops at a read error.
-struct Backwards<'a> {
+struct ReverseHeaders<'a> {
     view: &'a LogView,
     /// The offsets that have not been read yet.
     offsets: Range<Offset>,
@@ -48,7 +48,7 @@ struct Backwards<'a> {
     pending: VecDeque<BatchHeader>,
 }
 
-impl<'a> Backwards<'a> {
+impl<'a> ReverseHeaders<'a> {
     fn new(view: &'a LogView, offsets: Range<Offset>) -> Self {
         Self {
             view,
@@ -74,7 +74,7 @@ impl<'a> Backwards<'a> {
     }
 }
 
-impl Iterator for Backwards<'_> {
+impl Iterator for ReverseHeaders<'_> {
     type Item = BatchHeader;
 
     fn next(&mut self) -> Option<BatchHeader> {
@@ -106,7 +106,7 @@ fn last_headers(
     while let Some((_, header)) = scan.next()?
         && header.last_offset() <= last
     {
-        if headers.len() == BATCHES_MAX {
+        if headers.len() == SEARCH_BATCHES_MAX {
             headers.pop_front();
         }
         headers.push_back(header);

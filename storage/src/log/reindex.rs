@@ -33,7 +33,7 @@ fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
             continue;
         }
         let index = empty_index(segment.base(), &log.config().segment);
-        let written = match scan(view.expected_contents(at, visible), index) {
+        let written = match index_segment(view.expected_contents(at, visible), index) {
             Ok(index) => {
                 log.recreating_missing_dir(|| write_index_files(&log.home, segment.base(), &index))
             }
@@ -49,7 +49,7 @@ fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
             Ok(()) => segment.accept_index(),
             Err(fault) => {
                 if fault.is_passing() {
-                    log.post_again(rebuild);
+                    log.post_retry(rebuild);
                 }
                 return directory.handle(fault);
             }
@@ -57,7 +57,10 @@ fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
     }
 }
 
-fn scan(expected: Expected<'_>, mut index: SegmentIndex) -> Result<SegmentIndex, ScanError> {
+fn index_segment(
+    expected: Expected<'_>,
+    mut index: SegmentIndex,
+) -> Result<SegmentIndex, ScanError> {
     let mut reader = CheckedReader::new(
         expected,
         expected.segment.file()?,

@@ -56,7 +56,7 @@ impl PartitionLog {
         if to <= self.bounds.log_start {
             return false;
         }
-        self.snapshot_before_losing(to);
+        self.snapshot_before_deleting_below(to);
         self.bounds.log_start = to;
         Arc::make_mut(&mut self.epochs).truncate_from_start(to);
         if self.view().transactions.is_partial {
@@ -81,7 +81,7 @@ impl PartitionLog {
     /// Removes the segments that are below the log start, have expired or exceed the size limit, up to `high_watermark`.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
         let config = Arc::clone(&self.config);
-        let removed = self.remove_due(&config.retention, now, high_watermark);
+        let removed = self.remove_due_segments(&config.retention, now, high_watermark);
         let postdated = postdated(&config.retention, &self.view(), 0, now);
         // A segment with a timestamp far in the future never rolls by age. Seal it, so that it can be deleted without later records.
         let is_active = postdated.is_some() && self.segments.len() == 1;
@@ -126,10 +126,10 @@ impl PartitionLog {
             is_enabled: false,
             ..self.config.retention
         };
-        self.remove_due(&limits, now, self.bounds.log_start)
+        self.remove_due_segments(&limits, now, self.bounds.log_start)
     }
 
-    fn remove_due(
+    fn remove_due_segments(
         &mut self,
         limits: &RetentionConfig,
         now: WallMillis,
@@ -140,7 +140,7 @@ impl PartitionLog {
             return Removed::default();
         }
         self.roll_if_overdue(now);
-        self.finish_if_idle(now);
+        self.roll_and_clean_if_idle(now);
         let view = self.shared.view.load_full();
         let expiry = now.min(self.shared.directory.clock.confirmed());
         let due = removable(limits, &view, expiry, high_watermark);
@@ -150,9 +150,9 @@ impl PartitionLog {
         if count == 0 || (is_all && self.is_backlogged()) {
             return Removed::default();
         }
-        self.snapshot_before_losing(view.end_of(count - 1));
+        self.snapshot_before_deleting_below(view.end_of(count - 1));
         let removed = view.segments.get(..count).unwrap_or_default();
-        self.shared.add_leaving(removed);
+        self.shared.track_removed_segments(removed);
         let next = is_all.then(|| self.next_segment(now).0);
         let kept = view.segments.iter().skip(count).cloned();
         self.segments = kept.chain(next).collect();
@@ -330,7 +330,7 @@ fn remove_segment_files(
         Ok(()) => files::remove_later(directory, &log.home, removed, delay),
         Err(fault) => {
             if fault.is_passing() {
-                log.post_again(move |directory, log| {
+                log.post_retry(move |directory, log| {
                     remove_segment_files(directory, log, removed, delay)
                 });
             }

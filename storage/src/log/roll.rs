@@ -70,7 +70,7 @@ impl PartitionLog {
         };
         if segment.base() == next.base() {
             // The old segment is empty and has the same base offset, so the new one simply replaces it.
-            self.replace_last(next);
+            self.replace_active_segment(next);
             return;
         }
         let saving = self.snapshot_at_roll(view);
@@ -90,7 +90,7 @@ impl PartitionLog {
         (Arc::new(Segment::growing(base, home, None)), old)
     }
 
-    fn replace_last(&mut self, next: Arc<Segment>) {
+    fn replace_active_segment(&mut self, next: Arc<Segment>) {
         let kept = self.segments.len().saturating_sub(1);
         self.segments = self
             .segments
@@ -115,7 +115,7 @@ impl PartitionLog {
                 segment; no records are affected, but please report this as a bug");
         }
         segment.seal(growing.size, &growing.index);
-        let sealed = Sealed {
+        let sealed = SealJob {
             is_retry: false,
             segment: Arc::clone(segment),
             index: growing.index,
@@ -127,7 +127,7 @@ impl PartitionLog {
 }
 
 /// A segment whose index and snapshot files are to be written.
-struct Sealed {
+struct SealJob {
     segment: Arc<Segment>,
     index: SegmentIndex,
     saving: SnapshotJob,
@@ -135,7 +135,7 @@ struct Sealed {
     is_retry: bool,
 }
 
-impl Sealed {
+impl SealJob {
     fn finish(self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
         // The file names may no longer belong to this segment. A closed log may have been removed and replaced by another, and the cleaner
         // may have replaced the segment before a retry.
@@ -155,7 +155,7 @@ impl Sealed {
                         is_retry: true,
                         ..self
                     };
-                    log.post_again(move |directory, log| retry.finish(directory, log));
+                    log.post_retry(move |directory, log| retry.finish(directory, log));
                 }
                 directory.handle(fault);
             }
@@ -166,7 +166,7 @@ impl Sealed {
         let home = self.segment.home();
         write_index_files(home, self.segment.base(), &self.index)?;
         self.saving.write(log, self.is_retry)?;
-        log.names_changed();
+        log.mark_dir_unsynced();
         Ok(())
     }
 }

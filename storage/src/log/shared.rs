@@ -41,7 +41,7 @@ pub(crate) struct LogShared {
     /// The state through which the cleaner and the writer exchange requests and answers.
     pub(crate) mailbox: CleanerMailbox,
     config: ArcSwap<LogConfig>,
-    durable: Mutex<Durable>,
+    durable: Mutex<DurabilityState>,
     is_flush_queued: AtomicBool,
     /// Whether the next flush must sync the log's own files, instead of using the write-ahead log.
     is_sync_due: AtomicBool,
@@ -87,7 +87,7 @@ impl Tail {
 
 /// How much of the log is on stable storage, and how much of that the journal has recorded.
 #[derive(Debug)]
-struct Durable {
+struct DurabilityState {
     /// How far the log is durable, in its own files or in the write-ahead log. Acknowledgements wait for this.
     flushed: FlushPosition,
     /// How far the log is durable in its own files. The recovery point never exceeds this.
@@ -168,7 +168,7 @@ impl LogShared {
             end: opened.flushed,
             ..FlushPosition::of(&opened.view)
         };
-        let durable = Durable {
+        let durable = DurabilityState {
             flushed: synced,
             synced,
             generation: opened.view.generation,
@@ -225,7 +225,7 @@ impl LogShared {
     }
 
     /// Registers segments that retention removes, so that the next sync still covers them. Call this before publishing the new view.
-    pub(crate) fn add_leaving(&self, segments: &[Arc<Segment>]) {
+    pub(crate) fn track_removed_segments(&self, segments: &[Arc<Segment>]) {
         let unsynced = segments.iter().filter(|segment| segment.is_unsynced());
         self.removed_unsynced.lock().extend(unsynced.cloned());
     }
@@ -247,7 +247,7 @@ impl LogShared {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Durable> {
+    fn lock(&self) -> MutexGuard<'_, DurabilityState> {
         self.durable.lock()
     }
 
@@ -283,11 +283,11 @@ impl LogShared {
     }
 
     /// Notes that a file in the log's directory was created or renamed, so that the next flush syncs the directory.
-    pub(crate) fn names_changed(&self) {
+    pub(crate) fn mark_dir_unsynced(&self) {
         self.are_names_unsynced.store(true, Ordering::Release);
     }
 
-    fn state(&self, durable: &Durable, view: &LogView, is_dirty: bool) -> LogState {
+    fn state(&self, durable: &DurabilityState, view: &LogView, is_dirty: bool) -> LogState {
         LogState {
             topic: Arc::clone(&self.topic),
             recovery_point: durable.synced.end,
@@ -315,7 +315,7 @@ impl LogShared {
     }
 
     /// Starts the timer that flushes a dirty log, unless it is already running.
-    fn start_settle_timer(self: &Arc<Self>, durable: &mut Durable) {
+    fn start_settle_timer(self: &Arc<Self>, durable: &mut DurabilityState) {
         if !durable.is_settling {
             durable.is_settling = true;
             let due = self.directory.now().saturating_add(durable.settle_after);
@@ -401,7 +401,7 @@ impl LogShared {
 
     /// Begins a flush, and returns whether it must sync the log's own files. From now on, a new request queues another flush. So call
     /// this after taking the log from the queue, and before loading the view to flush.
-    pub(crate) fn take_for_flush(&self) -> bool {
+    pub(crate) fn begin_flush(&self) -> bool {
         // Unlike a store, a swap makes this thread see the view of every requester that found the flush already queued.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
         self.is_sync_due.swap(false, Ordering::AcqRel)
@@ -468,7 +468,7 @@ impl LogShared {
             let synced = self.home.fs.sync_dir(&self.home.dir);
             synced
                 .map_err(Fault::of_sync_dir)
-                .inspect_err(|_| self.names_changed())?;
+                .inspect_err(|_| self.mark_dir_unsynced())?;
         }
         Ok(())
     }
@@ -482,7 +482,7 @@ impl LogShared {
         }
         // Sync the journal's record of a truncation first, because a flush may run before the truncation's job. Otherwise a power
         // failure could bring the truncated records back without their epochs.
-        if view.generation > 0 && self.is_mark_unsynced() {
+        if view.generation > 0 && self.is_dirty_mark_unsynced() {
             self.directory.journal.sync().map_err(Fault::Sync)?;
         }
         let text = encode_epochs(&view.epochs);
@@ -490,12 +490,12 @@ impl LogShared {
             .checksums
             .write(&[(LEADER_EPOCH_FILE, text.as_bytes())])?;
         self.lock().written_epochs = Arc::clone(&view.epochs);
-        self.names_changed();
+        self.mark_dir_unsynced();
         Ok(())
     }
 
     /// Whether the journal record that marks this log dirty is still unsynced.
-    pub(crate) fn is_mark_unsynced(&self) -> bool {
+    pub(crate) fn is_dirty_mark_unsynced(&self) -> bool {
         let durable = self.lock();
         durable.is_dirty && !self.directory.journal.is_synced(durable.dirty_mark)
     }
@@ -520,7 +520,8 @@ impl LogShared {
         let is_clean = is_settling && durable.is_dirty && is_quiet && self.has_no_file_work();
         let active_base = now.active_base();
         let is_segment_done = active_base <= durable.synced.end
-            && (durable.journaled < active_base || self.is_behind(&durable, active_base));
+            && (durable.journaled < active_base
+                || self.is_journaled_segment_stale(&durable, active_base));
         let mut noted = Ok(());
         // Record every sync, because an acknowledgement may depend on it. Recovery needs the record to tell damage from a torn tail.
         if is_clean || is_segment_done || durable.journaled < durable.synced.end {
@@ -547,7 +548,7 @@ impl LogShared {
 
     /// Whether the journal has the right recovery point but an outdated active segment. That happens when a clean, idle log rolls. The
     /// record then needs an update, because the cleaner may rewrite the segment that it describes.
-    fn is_behind(&self, durable: &Durable, active_base: Offset) -> bool {
+    fn is_journaled_segment_stale(&self, durable: &DurabilityState, active_base: Offset) -> bool {
         let is_idle = durable.journaled == active_base;
         let journaled = || self.directory.journal.state(self.key);
         is_idle && journaled().is_some_and(|state| state.active_base < active_base)
@@ -601,7 +602,7 @@ impl LogShared {
     }
 
     /// Schedules the retry of a job. The job counts as pending until the retry has run.
-    pub(crate) fn post_again(
+    pub(crate) fn post_retry(
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
     ) {

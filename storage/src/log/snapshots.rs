@@ -18,9 +18,9 @@ use crate::time::WallMillis;
 use crate::view::LogView;
 
 /// A roll does not skip a producer snapshot up to this size, which is one disk block.
-const SMALL_BYTES_MAX: u64 = 4096;
+const SMALL_SNAPSHOT_BYTES_MAX: u64 = 4096;
 /// A large snapshot is written once the log has grown by this multiple of the snapshot's size.
-const LOG_BYTES_PER_BYTE: u64 = 4;
+const LOG_BYTES_PER_SNAPSHOT_BYTE: u64 = 4;
 
 /// The producer state that results from the batches below `offset`.
 #[derive(Debug)]
@@ -111,14 +111,16 @@ impl PartitionLog {
         let size = self.producers.snapshot_size();
         let cheap_rolls = &self.shared.directory.cheap_rolls;
         let has_usable_snapshot = self.snapshots.written >= self.bounds.log_start;
-        let may_leave_out = cheap_rolls.apply_to(size <= SMALL_BYTES_MAX)
+        let may_leave_out = cheap_rolls.apply_to(size <= SMALL_SNAPSHOT_BYTES_MAX)
             && has_usable_snapshot
             && !self.config.compaction.is_enabled;
         let snapshots = &mut self.snapshots;
         let bytes_since = snapshots.bytes_since.map(|it| it + view.active.size);
         let outdated = snapshots.owed.take();
         let mut snapshot = Some(Box::new(Snapshot::of(&self.producers, view.log_end)));
-        if may_leave_out && bytes_since.is_some_and(|bytes| bytes / LOG_BYTES_PER_BYTE < size) {
+        if may_leave_out
+            && bytes_since.is_some_and(|bytes| bytes / LOG_BYTES_PER_SNAPSHOT_BYTE < size)
+        {
             snapshots.owed = snapshot.take();
             snapshots.bytes_since = bytes_since;
         } else {
@@ -136,15 +138,15 @@ impl PartitionLog {
     ///
     /// Call this while the log still lists the aborted transactions of those batches. The job saves that list before the new log start
     /// is durable, and a crash in between brings the batches back.
-    pub(super) fn snapshot_before_losing(&mut self, offset: Offset) {
+    pub(super) fn snapshot_before_deleting_below(&mut self, offset: Offset) {
         if self.snapshots.written >= offset {
             return;
         }
-        self.post_owed_snapshot(offset.max(self.bounds.log_start));
+        self.post_postponed_snapshot(offset.max(self.bounds.log_start));
     }
 
     /// Queues the write of the producer snapshot that a roll has postponed. Does nothing if it lies below `log_start`, where it is useless.
-    pub(super) fn post_owed_snapshot(&mut self, log_start: Offset) {
+    pub(super) fn post_postponed_snapshot(&mut self, log_start: Offset) {
         let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
             return;
         };

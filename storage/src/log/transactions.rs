@@ -13,14 +13,14 @@ use crate::index::{AbortedIndex, AbortedSnapshot, AbortedTransaction};
 use crate::producer_state::{CompletedTxn, ProducerStates, ReplayError};
 
 /// The ids and epochs of the producers with an open transaction, in ascending order. `None` if there are none.
-type Open = Option<Arc<[(ProducerId, ProducerEpoch)]>>;
+type OpenTransactions = Option<Arc<[(ProducerId, ProducerEpoch)]>>;
 
 /// The transactions of a log as readers see them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VisibleTransactions {
     pub(crate) aborted: AbortedSnapshot,
     pub(crate) first_unstable: Option<Offset>,
-    open: Open,
+    open: OpenTransactions,
     /// Whether the state was rebuilt from a log that lacks records because of damage. Such a state is not saved, so that it is rebuilt
     /// again after the repair.
     pub(crate) is_partial: bool,
@@ -58,7 +58,7 @@ pub(crate) struct Transactions {
     /// The completed transactions whose markers the high watermark has not passed yet, in the order of the markers.
     ending: VecDeque<CompletedTxn>,
     first_unstable: Option<Offset>,
-    open: Open,
+    open: OpenTransactions,
     /// The log end when the producer state was last rebuilt. A transaction verification that began earlier cannot be trusted.
     known_from: Offset,
     doubts: Vec<CrossedHole>,
@@ -77,7 +77,7 @@ impl Transactions {
             known_from: producers.end(),
             ..Self::default()
         };
-        transactions.refresh(producers);
+        transactions.refresh_open_transactions(producers);
         transactions
     }
 
@@ -124,18 +124,18 @@ impl Transactions {
                 && producer.is_some_and(|it| open.binary_search(&it).is_ok())
         };
         if headers.any(|header| header.attributes().is_transactional() && !continues(header)) {
-            self.refresh(producers);
+            self.refresh_open_transactions(producers);
         }
     }
 
-    fn refresh(&mut self, producers: &ProducerStates) {
+    fn refresh_open_transactions(&mut self, producers: &ProducerStates) {
         let mut open: Vec<_> = producers.open_transactions().collect();
         open.sort_unstable();
         self.open = (!open.is_empty()).then(|| open.into());
-        self.find_first_unstable(producers);
+        self.update_first_unstable(producers);
     }
 
-    fn find_first_unstable(&mut self, producers: &ProducerStates) {
+    fn update_first_unstable(&mut self, producers: &ProducerStates) {
         let ending = self.ending.iter().map(|txn| txn.first_offset);
         let in_doubt = self.doubts.iter().filter_map(|doubt| doubt.first_open);
         self.first_unstable = ending
@@ -147,7 +147,7 @@ impl Transactions {
     /// Forgets the ranges of lost offsets below the new log start, so that they no longer hold back the last stable offset.
     pub(super) fn start_at(&mut self, producers: &ProducerStates, log_start: Offset) {
         self.doubts.retain(|doubt| doubt.hole_end > log_start);
-        self.find_first_unstable(producers);
+        self.update_first_unstable(producers);
     }
 
     /// The producers that had an open transaction at the start of `hole`. Their markers may be among the lost records.
@@ -164,7 +164,7 @@ impl Transactions {
         let before = self.first_unstable;
         if count > 0 {
             self.ending.drain(..count);
-            self.find_first_unstable(producers);
+            self.update_first_unstable(producers);
         }
         self.first_unstable != before
     }

@@ -409,15 +409,15 @@ impl Truncation {
         }
         // Wait for the retries of earlier jobs. The truncated log may reuse the names of files that those jobs write or delete.
         if log.has_retries() {
-            log.post_again(move |directory, log| self.run(directory, log));
+            log.post_retry(move |directory, log| self.run(directory, log));
             return;
         }
         let cut = self.cut.take();
-        if let Err(fault) = self.put_in_place(directory, log, cut.as_ref()) {
+        if let Err(fault) = self.apply_to_files(directory, log, cut.as_ref()) {
             // The steps so far removed only files that must go, so the job can safely be repeated.
             self.cut = cut;
             if fault.is_passing() {
-                log.post_again(move |directory, log| self.run(directory, log));
+                log.post_retry(move |directory, log| self.run(directory, log));
             }
             return directory.handle(fault);
         }
@@ -457,7 +457,7 @@ impl Truncation {
             }
             Err(Ok(fault)) => {
                 if fault.is_passing() {
-                    log.post_again(move |directory, log| self.finish(directory, log));
+                    log.post_retry(move |directory, log| self.finish(directory, log));
                 }
                 directory.handle(fault);
             }
@@ -501,7 +501,7 @@ impl Truncation {
         Ok(())
     }
 
-    fn put_in_place(
+    fn apply_to_files(
         &self,
         directory: &Arc<Directory>,
         log: &Arc<LogShared>,

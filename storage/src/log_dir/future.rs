@@ -31,7 +31,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// A copy is synced after this many bytes, because one sync of a whole segment could be mistaken for a hung disk.
 const SYNC_BYTES: u64 = 16 << 20;
 /// An upper bound for the size of an index or a producer snapshot.
-const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
+const INDEX_OR_SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
 /// The callback that throttles a copy. It receives the size of the last chunk and an offset below which everything is copied. It may sleep,
 /// and returns false to stop the copy.
@@ -67,12 +67,12 @@ pub struct FutureLog {
     from: Arc<Directory>,
     to: Arc<Directory>,
     home: SegmentDir,
-    copied: BTreeMap<Offset, Copied>,
+    copied: BTreeMap<Offset, SegmentCopy>,
 }
 
 /// The progress of copying one segment.
 #[derive(Debug)]
-struct Copied {
+struct SegmentCopy {
     /// The source segment. The reference is weak, because a segment's file is shortened or released only when nothing refers to it.
     of: Weak<Segment>,
     file: Arc<dyn File>,
@@ -197,12 +197,12 @@ impl FutureLog {
                 continue;
             };
             let is_sealed = at + 1 < view.segments.len();
-            bytes += self.copy(visible.segment, visible.size, is_sealed, pace)?;
+            bytes += self.copy_segment(visible.segment, visible.size, is_sealed, pace)?;
         }
         Ok(bytes)
     }
 
-    fn copy(
+    fn copy_segment(
         &mut self,
         segment: &Arc<Segment>,
         size: u64,
@@ -210,7 +210,7 @@ impl FutureLog {
         pace: Pace<'_>,
     ) -> Result<u64, MoveError> {
         let base = segment.base();
-        let is_same = |copied: &Copied| Weak::as_ptr(&copied.of) == Arc::as_ptr(segment);
+        let is_same = |copied: &SegmentCopy| Weak::as_ptr(&copied.of) == Arc::as_ptr(segment);
         let mut copied = match self.copied.remove(&base).filter(is_same) {
             Some(copied) => copied,
             None => self.begin_segment(segment, size)?,
@@ -233,7 +233,7 @@ impl FutureLog {
         result.map(|()| bytes)
     }
 
-    fn begin_segment(&self, segment: &Arc<Segment>, size: u64) -> Result<Copied, MoveError> {
+    fn begin_segment(&self, segment: &Arc<Segment>, size: u64) -> Result<SegmentCopy, MoveError> {
         let path = self.home.path(segment.base(), FileKind::Log);
         let opened = self.home.fs.open(&path, OpenMode::Create);
         let opened = opened.and_then(|file| {
@@ -243,7 +243,7 @@ impl FutureLog {
             }
             Ok(file)
         });
-        Ok(Copied {
+        Ok(SegmentCopy {
             of: Arc::downgrade(segment),
             file: opened.map_err(|error| report_fault(&self.to, Fault::of_call(error)))?,
             size: 0,
@@ -255,7 +255,7 @@ impl FutureLog {
     fn copy_bytes(
         &self,
         segment: &Segment,
-        copied: &mut Copied,
+        copied: &mut SegmentCopy,
         size: u64,
         pace: Pace<'_>,
     ) -> Result<(), MoveError> {
@@ -331,7 +331,9 @@ impl FutureLog {
     }
 
     fn copy_file(&self, from: &SegmentDir, base: Offset, kind: FileKind) -> Result<(), MoveError> {
-        let read = from.checksums.read(&kind.name(base), SMALL_FILE_BYTES_MAX);
+        let read = from
+            .checksums
+            .read(&kind.name(base), INDEX_OR_SNAPSHOT_BYTES_MAX);
         let copied = match read {
             Ok(bytes) => write_file(&self.home, base, kind, &bytes),
             // The source has no usable file. Remove any earlier copy, which would describe an older version of the segment.
@@ -367,7 +369,7 @@ impl FutureLog {
         self.copy_file(last.home(), view.log_end, FileKind::ProducerSnapshot)?;
         let state = self.from.journal.state(self.key);
         let state = state.ok_or(MoveError::NotAsShown)?;
-        let result = self.remove_others(view).and_then(|()| {
+        let result = self.remove_obsolete_files(view).and_then(|()| {
             if !view.transactions.is_partial {
                 aborted_files::save(&self.home, view)?;
             }
@@ -380,11 +382,11 @@ impl FutureLog {
             synced.map_err(Fault::of_sync_dir)
         });
         result.map_err(|fault| report_fault(&self.to, fault))?;
-        self.take_name(state, view)
+        self.rename_and_register(state, view)
     }
 
     /// Removes files of segments that the log no longer has.
-    fn remove_others(&self, view: &LogView) -> Result<(), Fault> {
+    fn remove_obsolete_files(&self, view: &LogView) -> Result<(), Fault> {
         let entries = self.home.fs.list(&self.home.dir).map_err(Fault::of_call)?;
         for entry in entries {
             let Some((base, kind)) = FileKind::parse(&entry.name) else {
@@ -399,7 +401,7 @@ impl FutureLog {
         Ok(())
     }
 
-    fn take_name(&self, state: LogState, view: &LogView) -> Result<(), MoveError> {
+    fn rename_and_register(&self, state: LogState, view: &LogView) -> Result<(), MoveError> {
         let to = &self.to;
         if to.is_offline() {
             return Err(MoveError::Offline);

@@ -181,7 +181,7 @@ impl LogDir {
                     expected,
                 })
             }
-            None => self.change(&mut properties, |bound| {
+            None => self.update_properties(&mut properties, |bound| {
                 bound.cluster_id = Some(cluster_id.to_owned());
             }),
         }
@@ -207,12 +207,12 @@ impl LogDir {
         if properties.other.get(key).is_some_and(|old| old == value) {
             return Ok(());
         }
-        self.change(&mut properties, |noted| {
+        self.update_properties(&mut properties, |noted| {
             noted.other.insert(key.to_owned(), value.to_owned());
         })
     }
 
-    fn change(
+    fn update_properties(
         &self,
         properties: &mut MetaProperties,
         change: impl FnOnce(&mut MetaProperties),

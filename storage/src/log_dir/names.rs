@@ -56,7 +56,7 @@ pub(super) fn unparked(topic: &str) -> &str {
 
 /// The name that a `-stray` directory had before it was renamed, or `None` for any other directory. A numbered suffix such as
 /// `-stray.2` is accepted too.
-pub(super) fn before_stray(name: &str) -> Option<&str> {
+pub(super) fn original_name_of_stray(name: &str) -> Option<&str> {
     let (renamed, number) = name.rsplit_once(STRAY)?;
     let is_last = number.is_empty() || number.strip_prefix('.')?.parse::<u32>().is_ok();
     let (former, _) = renamed.rsplit_once('.')?;

@@ -18,7 +18,7 @@ use crate::partition_metadata;
 use crate::recovery::{self, LogContext, OpenError};
 
 /// Logs are opened in groups, whose size in bytes is limited because flushes wait for the whole group. One log counts as at most this.
-const WEIGHT_MAX: u64 = 2 << 20;
+const OPEN_COST_BYTES_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
 type Loaded = (LogContext, LogState, LoadedLog);
@@ -27,7 +27,7 @@ impl LogDir {
     /// Opens a log; `done` is called on the I/O thread.
     pub fn open(&self, key: LogKey, config: Config, done: OpenDone) {
         let catalog = Arc::clone(&self.catalog);
-        let answer = Answer::new(done);
+        let answer = OpenCallback::new(done);
         let job = answer.job(move |directory| open(directory, &catalog, key, &config));
         self.submit(QueuedJob::Alone(job), &answer);
     }
@@ -36,7 +36,7 @@ impl LogDir {
     /// named after `topic`. If another closed log has that name, the other log is renamed.
     pub fn create(&self, key: LogKey, topic: &str, config: Config, done: OpenDone) {
         let (catalog, topic) = (Arc::clone(&self.catalog), Arc::<str>::from(topic));
-        let (answer, name) = (Answer::new(done), Arc::clone(&topic));
+        let (answer, name) = (OpenCallback::new(done), Arc::clone(&topic));
         let state = self.directory.journal.state(key);
         if state.as_ref().is_some_and(|state| state.topic != topic) {
             let job = answer.job(move |directory| create(directory, &catalog, key, &name, &config));
@@ -53,7 +53,7 @@ impl LogDir {
                 }
                 Err(error) => {
                     report_to_directory(directory, &error);
-                    Box::new(move |_| rest.give(Err(error)))
+                    Box::new(move |_| rest.complete(Err(error)))
                 }
             }
         };
@@ -62,9 +62,9 @@ impl LogDir {
             topic,
             unsynced_bytes: state.map_or(0, |it| {
                 if it.active_base > it.log_start {
-                    WEIGHT_MAX
+                    OPEN_COST_BYTES_MAX
                 } else {
-                    it.active_size.min(WEIGHT_MAX)
+                    it.active_size.min(OPEN_COST_BYTES_MAX)
                 }
             }),
             work: Box::new(work),
@@ -72,7 +72,7 @@ impl LogDir {
         self.submit(QueuedJob::OfLog(job), &answer);
     }
 
-    fn submit(&self, job: QueuedJob, answer: &Answer) {
+    fn submit(&self, job: QueuedJob, answer: &OpenCallback) {
         if let Err(full) = self.offer(job)
             && let Some(done) = answer.take()
         {
@@ -83,9 +83,9 @@ impl LogDir {
 
 /// The callback of an open request. The job and its submitter share it, so that it is called even if the queue refuses the job.
 #[derive(Clone)]
-struct Answer(Arc<Mutex<Option<OpenDone>>>);
+struct OpenCallback(Arc<Mutex<Option<OpenDone>>>);
 
-impl Answer {
+impl OpenCallback {
     fn new(done: OpenDone) -> Self {
         Self(Arc::new(Mutex::new(Some(done))))
     }
@@ -94,7 +94,7 @@ impl Answer {
         self.0.lock().take()
     }
 
-    fn give(&self, result: Result<PartitionLog, OpenError>) {
+    fn complete(&self, result: Result<PartitionLog, OpenError>) {
         if let Some(done) = self.take() {
             done(result);
         }
@@ -114,7 +114,7 @@ impl Answer {
             if let Err(error) = &result {
                 report_to_directory(directory, error);
             }
-            answer.give(result);
+            answer.complete(result);
         })
     }
 }
@@ -130,7 +130,7 @@ fn create(
     match directory.journal.state(key) {
         None => {
             rename::free_name(directory, catalog, key, topic)?;
-            make(directory, key, topic)?;
+            create_on_disk(directory, key, topic)?;
         }
         Some(state) if state.topic != *topic => {
             // A log cannot be renamed during its scan. Do not open it under its old name, which another log may need.
@@ -153,7 +153,7 @@ fn load_in_group(
     topic: &Arc<str>,
     config: &Config,
 ) -> Result<Option<Loaded>, OpenError> {
-    make_if_free(directory, key, topic)?;
+    create_if_name_is_free(directory, key, topic)?;
     let has_name = directory
         .journal
         .state(key)
@@ -164,7 +164,7 @@ fn load_in_group(
 }
 
 /// Creates the log if it does not exist and its directory name is unused.
-fn make_if_free(
+fn create_if_name_is_free(
     directory: &Arc<Directory>,
     key: LogKey,
     topic: &Arc<str>,
@@ -174,7 +174,9 @@ fn make_if_free(
     }
     let name = names::log_dir_name(topic, key.partition);
     match directory.fs.list(&directory.path.join(name)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => make(directory, key, topic),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            create_on_disk(directory, key, topic)
+        }
         _ => Ok(()),
     }
 }
@@ -190,7 +192,11 @@ pub(super) fn report_to_directory(directory: &Directory, error: &OpenError) {
 }
 
 /// Creates the directory of a new log. The journal record is written last, so that every log in the journal exists on disk.
-fn make(directory: &Arc<Directory>, key: LogKey, topic: &Arc<str>) -> Result<(), OpenError> {
+fn create_on_disk(
+    directory: &Arc<Directory>,
+    key: LogKey,
+    topic: &Arc<str>,
+) -> Result<(), OpenError> {
     // This directory may have held the same log before. If a crash undid that removal, the old log end would apply to the new log.
     directory.journal.sync_removals().map_err(Fault::Sync)?;
     let name = names::log_dir_name(topic, key.partition);
@@ -248,7 +254,7 @@ fn finish_open(
     loaded: Loaded,
 ) -> Result<PartitionLog, OpenError> {
     let key = loaded.0.key;
-    let log = assemble(directory, loaded)?;
+    let log = build_writer(directory, loaded)?;
     catalog.set(key, LogStatus::Open);
     Ok(log)
 }
@@ -335,11 +341,11 @@ pub(super) fn open_closed(
     key: LogKey,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
-    assemble(directory, load(directory, catalog, key, config)?)
+    build_writer(directory, load(directory, catalog, key, config)?)
 }
 
 /// Builds the writer of a loaded log. This updates the cleaner's checkpoint, which all logs share, so it must not run in a parallel job.
-fn assemble(
+fn build_writer(
     directory: &Arc<Directory>,
     (site, state, mut found): Loaded,
 ) -> Result<PartitionLog, OpenError> {

@@ -13,7 +13,7 @@ use crate::directory::{Directory, Fault};
 use crate::fs::{DirEntry, read_all};
 use crate::ids::{LogId, Offset};
 use crate::journal::{FILE_NAME, LogKey, LogState};
-use crate::recovery::{OpenError, epochs, is_garbled, read_metadata};
+use crate::recovery::{OpenError, epochs, is_damaged_copy_of, read_metadata};
 use crate::segment::{FileKind, SegmentDir};
 
 /// The size limit for reading a checkpoint file. It allows for about a million logs with the longest topic names.
@@ -53,9 +53,9 @@ pub(super) fn reconcile(
     } else {
         journal.cut_torn_tail()?
     };
-    let mut known = by_name(directory);
-    if follow_renames(directory, entries, &known)? {
-        known = by_name(directory);
+    let mut known = logs_by_dir_name(directory);
+    if record_missed_renames(directory, entries, &known)? {
+        known = logs_by_dir_name(directory);
     }
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         let keys = known.get(&entry.name);
@@ -77,7 +77,7 @@ pub(super) fn reconcile(
 }
 
 /// The logs of the journal, by the names of their subdirectories.
-fn by_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>> {
+fn logs_by_dir_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>> {
     let mut known: BTreeMap<String, BTreeSet<LogKey>> = BTreeMap::new();
     for (key, state) in directory.journal.logs() {
         known
@@ -89,7 +89,7 @@ fn by_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>> {
 }
 
 /// Updates the journal for logs that were renamed just before a crash, and returns whether there were any.
-fn follow_renames(
+fn record_missed_renames(
     directory: &Directory,
     entries: &[DirEntry],
     known: &BTreeMap<String, BTreeSet<LogKey>>,
@@ -128,7 +128,7 @@ fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>)
     let found = read_metadata(&*directory.fs, &directory.path.join(name));
     let is_other = |log| {
         keys.iter()
-            .all(|key| key.log != log && !is_garbled(log, key.log))
+            .all(|key| key.log != log && !is_damaged_copy_of(log, key.log))
     };
     found.is_ok_and(|log| log.is_some_and(is_other))
 }
@@ -148,7 +148,7 @@ fn adopt_log(
     let mut keys = keys.into_iter().flatten().copied();
     let key = match read_metadata(&*directory.fs, &dir) {
         Ok(Some(log)) => keys
-            .find(|key| is_garbled(log, key.log))
+            .find(|key| is_damaged_copy_of(log, key.log))
             .or(Some(LogKey { log, partition })),
         Err(OpenError::DamagedMetadata(_)) if is_unknown => {
             // The log's topic id is unknown. If the directory kept its name, the partition could not create a new log.

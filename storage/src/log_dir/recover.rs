@@ -23,7 +23,7 @@ use crate::time::MonoMillis;
 use crate::write_ahead;
 
 /// How long a possible loss of a log's last records is reported. No repair can rule the loss out, so the report simply expires.
-const UNCERTAIN_FOR: Duration = Duration::from_hours(24);
+const POSSIBLE_LOSS_REPORTED_FOR: Duration = Duration::from_hours(24);
 
 /// The log end that a recovery scan found, for a log that may have lost synced records after that offset.
 #[derive(Debug)]
@@ -33,10 +33,10 @@ pub(super) struct UncertainEnd {
 }
 
 /// The logs that are still to be scanned.
-type Pending = Mutex<VecDeque<LogKey>>;
+type PendingScans = Mutex<VecDeque<LogKey>>;
 
 /// Takes the next logs to scan: one large log, or several small ones. Small scans mostly wait for syncs, so they run in parallel.
-fn next_group(directory: &Directory, pending: &Pending) -> Option<Vec<LogKey>> {
+fn next_group(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKey>> {
     let (mut pending, mut load) = (pending.lock(), GroupSize::default());
     let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
@@ -64,7 +64,7 @@ impl LogDir {
     pub fn uncertain_ends(&self) -> Vec<(LogKey, Offset)> {
         let now = self.directory.now();
         let mut ends = self.catalog.uncertain_ends.lock();
-        ends.retain(|_, end| now.since(end.found_at) < UNCERTAIN_FOR);
+        ends.retain(|_, end| now.since(end.found_at) < POSSIBLE_LOSS_REPORTED_FOR);
         ends.iter().map(|(key, end)| (*key, end.offset)).collect()
     }
 
@@ -80,7 +80,7 @@ impl LogDir {
         }
         tracing::info!(path = %self.directory.path.display(), logs = keys.len(), "scanning after \
             an unclean stop (a crash, kill or power failure) to recover the logs");
-        let pending: Arc<Pending> = Arc::new(Mutex::new(keys.into()));
+        let pending: Arc<PendingScans> = Arc::new(Mutex::new(keys.into()));
         if self.tuning.threads == 0 {
             scan_pending(
                 &self.directory,
@@ -106,7 +106,7 @@ impl LogDir {
 fn scan_pending(
     directory: &Arc<Directory>,
     catalog: &Arc<Catalog>,
-    pending: &Pending,
+    pending: &PendingScans,
     config: &Config,
     threads: Threads,
 ) {
@@ -153,7 +153,7 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
 }
 
 /// If the scanned log was newly marked as possibly incomplete, warns of that and records its end offset for `uncertain_ends`.
-fn report_doubt(directory: &Directory, catalog: &Catalog, key: LogKey, state: &LogState) {
+fn report_possible_loss(directory: &Directory, catalog: &Catalog, key: LogKey, state: &LogState) {
     if !directory.doubts.take_unreported(key) {
         return;
     }
@@ -209,7 +209,7 @@ pub(super) fn recover(
     if was_salvaged {
         catalog.salvaged().insert(key);
     }
-    report_doubt(directory, catalog, key, &state);
+    report_possible_loss(directory, catalog, key, &state);
 
     directory
         .journal

@@ -58,7 +58,7 @@ impl LogDir {
         delay: Duration,
         done: Done<Result<(), RemoveError>>,
     ) {
-        self.take_away(key, log, Some(delay), done);
+        self.remove_log(key, log, Some(delay), done);
     }
 
     /// Deletes a log and its files as soon as the log is closed. Also deletes its `-stray` directories. An unknown log is not an error.
@@ -77,10 +77,10 @@ impl LogDir {
         log: Option<PartitionLog>,
         done: Done<Result<(), RemoveError>>,
     ) {
-        self.take_away(key, log, None, done);
+        self.remove_log(key, log, None, done);
     }
 
-    fn take_away(
+    fn remove_log(
         &self,
         key: LogKey,
         log: Option<PartitionLog>,
@@ -149,7 +149,7 @@ impl Removal {
         let Some(claim) = self.catalog.claim(self.key) else {
             return self.run_later(directory);
         };
-        let result = match self.take_away(directory) {
+        let result = match self.remove_log(directory) {
             Ok(()) => {
                 self.catalog.set(self.key, LogStatus::Closed);
                 Ok(())
@@ -172,7 +172,7 @@ impl Removal {
         directory.after(RETRY_AFTER, move |directory| self.run(directory));
     }
 
-    fn take_away(&mut self, directory: &Arc<Directory>) -> Result<(), Fault> {
+    fn remove_log(&mut self, directory: &Arc<Directory>) -> Result<(), Fault> {
         if let Some(failure) = directory.failure() {
             let DirectoryFailure { source, .. } = &*failure;
             return Err(Fault::Call(source.kind().into()));

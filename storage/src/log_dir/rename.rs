@@ -17,7 +17,7 @@ use crate::journal::{LogKey, LogState};
 use crate::recovery::{self, OpenError};
 
 /// If another log occupies the subdirectory for `topic` and the partition of `key`, returns that log's key and topic name.
-fn holder(
+fn other_log_with_name(
     directory: &Directory,
     key: LogKey,
     topic: &str,
@@ -44,7 +44,7 @@ pub(super) fn distinct_name(
     key: LogKey,
     topic: &Arc<str>,
 ) -> Result<Arc<str>, Fault> {
-    Ok(match holder(directory, key, topic)? {
+    Ok(match other_log_with_name(directory, key, topic)? {
         Some((_, name)) if name != *topic && name.eq_ignore_ascii_case(topic) => {
             names::parked(topic, key.log).into()
         }
@@ -59,7 +59,9 @@ pub(super) fn free_name(
     key: LogKey,
     topic: &str,
 ) -> Result<(), Fault> {
-    if let Some((owner, _)) = holder(directory, key, topic)?.filter(|(_, name)| **name == *topic) {
+    if let Some((owner, _)) =
+        other_log_with_name(directory, key, topic)?.filter(|(_, name)| **name == *topic)
+    {
         rename(directory, catalog, owner, &names::parked(topic, owner.log))?;
     }
     Ok(())

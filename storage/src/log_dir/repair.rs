@@ -54,7 +54,7 @@ pub struct Repaired {
 }
 
 /// A repair under way.
-struct Job {
+struct RepairJob {
     key: LogKey,
     config: Config,
     catalog: Arc<Catalog>,
@@ -75,7 +75,8 @@ impl LogDir {
                     .map_err(|fault| directory.handle(fault))
                     .is_ok()
             };
-            let Some(patches) = plan(directory, &log, &repair).filter(|_| is_released()) else {
+            let Some(patches) = plan_patches(directory, &log, &repair).filter(|_| is_released())
+            else {
                 return done(Repaired {
                     log: Ok(log),
                     is_done: false,
@@ -90,7 +91,7 @@ impl LogDir {
                 segment.disown_index_files();
                 suspects.push(segment.base());
             }
-            let job = Job {
+            let job = RepairJob {
                 key: log.key(),
                 config: Arc::clone(log.config()),
                 catalog,
@@ -126,7 +127,7 @@ impl LogDir {
 
 /// The batches that a repair will write into the log's missing ranges. Returns `None` if they do not fit those ranges, or if the
 /// directory is offline or lacks the space for the repair.
-fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Vec<Patch>> {
+fn plan_patches(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Vec<Patch>> {
     let view = log.view();
     let suspects = view
         .segments
@@ -159,7 +160,7 @@ fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Ve
     (has_room && !directory.is_full() && !directory.is_offline()).then_some(patches)
 }
 
-impl Job {
+impl RepairJob {
     /// Runs the repair on a new thread. Copying a segment or replaying the log takes seconds, which would block the I/O thread too long.
     fn start(self, directory: &Arc<Directory>, has_threads: bool) {
         let job = Arc::new(Mutex::new(Some(self)));

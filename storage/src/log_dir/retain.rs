@@ -71,7 +71,7 @@ impl LogDir {
         line.logs.insert(key, (config, needs_leader));
         if !std::mem::replace(&mut line.is_job_posted, true) {
             drop(line);
-            post(&self.directory, &self.catalog, &self.waiting);
+            post_next_check(&self.directory, &self.catalog, &self.waiting);
         }
     }
 
@@ -102,7 +102,7 @@ impl LogDir {
     }
 }
 
-fn post(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<Waiting>) {
+fn post_next_check(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<Waiting>) {
     let (catalog, waiting) = (Arc::clone(catalog), Arc::clone(waiting));
     directory.queue.post(Box::new(move |directory| {
         let mut line = waiting.lock();
@@ -114,7 +114,7 @@ fn post(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<Waiting>) {
         };
         drop(line);
         check_log(directory, &catalog, (key, config), needs_leader);
-        post(directory, &catalog, &waiting);
+        post_next_check(directory, &catalog, &waiting);
     }));
 }
 

@@ -26,7 +26,7 @@ use crate::journal::{Journal, JournalError};
 use crate::write_ahead::{WriteAhead, replay, upkeep};
 
 /// How often the directory checks whether its journal needs a rewrite.
-const TIDY_EVERY: Duration = Duration::from_mins(1);
+const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Why a directory did not start. It is safe to retry the start.
 #[derive(Debug, thiserror::Error)]
@@ -178,7 +178,7 @@ impl LogDir {
         if !has_room {
             directory.mark_full();
         }
-        load_cleaned(&directory, &entries).map_err(at)?;
+        load_cleaner_checkpoint(&directory, &entries).map_err(at)?;
         remove_leftovers(&directory, &entries);
         for entry in &entries {
             directory.note_stray(&entry.name);
@@ -202,7 +202,7 @@ impl LogDir {
             tuning,
             lock: Mutex::new(Some(lock)),
         };
-        started.write_checkpoints_from_time_to_time();
+        started.schedule_checkpoints();
         Ok(started)
     }
 }
@@ -281,7 +281,7 @@ fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[Dir
 }
 
 /// Loads the cleaner's checkpoint, and drops the entries of logs that no longer exist.
-fn load_cleaned(directory: &Directory, entries: &[DirEntry]) -> io::Result<()> {
+fn load_cleaner_checkpoint(directory: &Directory, entries: &[DirEntry]) -> io::Result<()> {
     let there: BTreeSet<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     let mut logs = directory.journal.logs();
     logs.retain(|(key, state)| {
@@ -314,5 +314,5 @@ fn compact_journal_periodically(directory: &Arc<Directory>) {
     {
         directory.handle(fault);
     }
-    directory.after(TIDY_EVERY, compact_journal_periodically);
+    directory.after(JOURNAL_CHECK_INTERVAL, compact_journal_periodically);
 }

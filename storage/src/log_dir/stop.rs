@@ -95,12 +95,12 @@ impl LogDir {
     /// [`StopError`]. The directory's lock is still released, and the next start scans the dirty logs.
     pub fn stop(&self, broker_epoch: i64) -> Result<(), StopError> {
         self.end_threads();
-        let result = self.stop_files(broker_epoch);
+        let result = self.write_shutdown_files(broker_epoch);
         self.release();
         result
     }
 
-    fn stop_files(&self, broker_epoch: i64) -> Result<(), StopError> {
+    fn write_shutdown_files(&self, broker_epoch: i64) -> Result<(), StopError> {
         worker::run_pending(&self.directory);
         let open = self
             .catalog
@@ -120,7 +120,7 @@ impl LogDir {
             write_checkpoints(&self.directory)?;
             self.directory.journal.sync().map_err(Fault::Sync)?;
             if count == 0 {
-                write_marker(&self.directory, broker_epoch)
+                write_clean_shutdown_marker(&self.directory, broker_epoch)
             } else {
                 Ok(())
             }
@@ -136,16 +136,21 @@ impl LogDir {
         }
     }
 
-    pub(super) fn write_checkpoints_from_time_to_time(&self) {
+    pub(super) fn schedule_checkpoints(&self) {
         let every = self.tuning.checkpoint_every;
-        let write = move |directory: &Arc<Directory>| checkpoint(directory, every, None);
+        let write =
+            move |directory: &Arc<Directory>| checkpoint_and_reschedule(directory, every, None);
         self.directory.after(every, write);
     }
 }
 
 /// Writes the checkpoints if the journal has changed, and schedules the next run. `written` is the number of the journal's last record when
 /// they were last written.
-fn checkpoint(directory: &Arc<Directory>, every: Duration, mut written: Option<u64>) {
+fn checkpoint_and_reschedule(
+    directory: &Arc<Directory>,
+    every: Duration,
+    mut written: Option<u64>,
+) {
     if directory.is_offline() {
         return;
     }
@@ -157,11 +162,11 @@ fn checkpoint(directory: &Arc<Directory>, every: Duration, mut written: Option<u
         }
     }
     directory.after(every, move |directory| {
-        checkpoint(directory, every, written);
+        checkpoint_and_reschedule(directory, every, written);
     });
 }
 
-fn write_marker(directory: &Directory, broker_epoch: i64) -> Result<(), Fault> {
+fn write_clean_shutdown_marker(directory: &Directory, broker_epoch: i64) -> Result<(), Fault> {
     let text = clean_shutdown::CleanStop::encode(broker_epoch, directory.journal.size_bytes());
     replace_file(
         &*directory.fs,

@@ -76,7 +76,7 @@ impl StoppedDir {
     /// # Errors
     /// The file system failed.
     pub fn write_properties(&self, properties: &MetaProperties) -> Result<(), StartError> {
-        guard::write(&*self.fs, &self.path, properties).map_err(at(&self.path))
+        guard::write(&*self.fs, &self.path, properties).map_err(error_at(&self.path))
     }
 
     /// Copies the write-ahead log's records into their segments, which may lack them after a power failure.
@@ -84,7 +84,7 @@ impl StoppedDir {
     /// # Errors
     /// The file system failed, or a later release wrote the files.
     pub fn replay_write_ahead_log(&self) -> Result<(), StartError> {
-        let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
+        let entries = self.fs.list(&self.path).map_err(error_at(&self.path))?;
         let states = self.journal_states()?;
         let leftovers = WriteAheadFiles::among(&*self.fs, &self.path, &entries);
         Ok(leftovers.copy_to_segments(&states)?)
@@ -96,11 +96,11 @@ impl StoppedDir {
     /// The file system failed.
     pub fn logs(&self) -> Result<Vec<StoredLog>, StartError> {
         let mut logs = Vec::new();
-        let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
+        let entries = self.fs.list(&self.path).map_err(error_at(&self.path))?;
         let states = self.journal_states()?;
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             let log = self.read_log(&entry.name, &states);
-            logs.extend(log.map_err(at(&self.path.join(&entry.name)))?);
+            logs.extend(log.map_err(error_at(&self.path.join(&entry.name)))?);
         }
         Ok(logs)
     }
@@ -110,7 +110,7 @@ impl StoppedDir {
         match self.fs.open(&path, OpenMode::Read) {
             Ok(file) => Ok(journal::replay(&*file, &path, None)?.logs),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
-            Err(error) => Err(at(&path)(error)),
+            Err(error) => Err(error_at(&path)(error)),
         }
     }
 
@@ -119,7 +119,7 @@ impl StoppedDir {
         name: &str,
         states: &BTreeMap<LogKey, LogState>,
     ) -> io::Result<Option<StoredLog>> {
-        let former = names::before_stray(name);
+        let former = names::original_name_of_stray(name);
         let Some((topic, partition)) = names::parse_log_dir_name(former.unwrap_or(name)) else {
             return Ok(None);
         };
@@ -169,11 +169,14 @@ impl StoppedDir {
     /// The file system failed.
     pub fn last_write(&self, log: &StoredLog) -> Result<Option<WallMillis>, StartError> {
         let mut last = None;
-        for entry in self.fs.list(&log.dir).map_err(at(&log.dir))? {
+        for entry in self.fs.list(&log.dir).map_err(error_at(&log.dir))? {
             if let Some((_, FileKind::Log)) = FileKind::parse(&entry.name) {
                 let path = log.dir.join(entry.name);
-                let file = self.fs.open(&path, OpenMode::Read).map_err(at(&path))?;
-                last = last.max(Some(file.stat().map_err(at(&path))?.modified));
+                let file = self
+                    .fs
+                    .open(&path, OpenMode::Read)
+                    .map_err(error_at(&path))?;
+                last = last.max(Some(file.stat().map_err(error_at(&path))?.modified));
             }
         }
         Ok(last)
@@ -196,7 +199,7 @@ impl StoppedDir {
         };
         renamed
             .and_then(|()| self.fs.sync_dir(&self.path))
-            .map_err(at(&stray.dir))
+            .map_err(error_at(&stray.dir))
     }
 }
 
@@ -223,6 +226,6 @@ fn last_epoch_in(
     Ok(None)
 }
 
-fn at(path: &Path) -> impl FnOnce(io::Error) -> StartError {
+fn error_at(path: &Path) -> impl FnOnce(io::Error) -> StartError {
     move |source| fault(path, 0, source)
 }

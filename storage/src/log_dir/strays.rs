@@ -15,7 +15,8 @@ impl Directory {
 
     /// Adds a subdirectory to the list of stray logs, if its name has the `-stray` suffix.
     pub(super) fn note_stray(&self, name: &str) {
-        let renamed = names::before_stray(name).and_then(|_| name.rsplit_once(names::STRAY));
+        let renamed =
+            names::original_name_of_stray(name).and_then(|_| name.rsplit_once(names::STRAY));
         let key = renamed.and_then(|(renamed, _)| names::parse_renamed(renamed, ""));
         self.strays().extend(key.map(|key| (key, name.to_owned())));
     }

@@ -29,7 +29,7 @@ const KAFKA_FILES: [&str; 7] = [
     "cleaner-offset-checkpoint",
 ];
 /// The most file names that an error message lists.
-const SHOWN_COUNT_MAX: usize = 3;
+const LISTED_NAMES_MAX: usize = 3;
 
 impl LogDir {
     /// Checks whether the node may use a directory, without changing it. Returns the directory's cluster id, if it has one. `all` lists the
@@ -80,18 +80,18 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
         KAFKA_FILES.contains(&entry.name.as_str()) || (entry.is_dir && holds_a_log(fs, path, entry))
     };
     let of_kafka = endangered.iter().filter(is_of_kafka);
-    let of_kafka: Vec<&DirEntry> = of_kafka.take(SHOWN_COUNT_MAX).copied().collect();
+    let of_kafka: Vec<&DirEntry> = of_kafka.take(LISTED_NAMES_MAX).copied().collect();
     match (&of_kafka[..], &endangered[..]) {
         ([], []) => Ok(()),
         ([], endangered) => Err(StartError::OfOthers {
             path: path.to_owned(),
-            found: shown(endangered),
+            found: format_first_names(endangered),
         }),
         // A lone unreadable `meta.properties` may be damaged or come from a later ottla. The identity check gives a better error.
         ([_], [_]) if identity.as_deref().is_some_and(is_unreadable) => Ok(()),
         (of_kafka, _) => Err(StartError::OfKafka {
             path: path.to_owned(),
-            found: shown(of_kafka),
+            found: format_first_names(of_kafka),
         }),
     }
 }
@@ -115,10 +115,10 @@ fn is_unreadable(identity: &[u8]) -> bool {
     )
 }
 
-fn shown(entries: &[&DirEntry]) -> String {
+fn format_first_names(entries: &[&DirEntry]) -> String {
     let names: Vec<&str> = entries
         .iter()
-        .take(SHOWN_COUNT_MAX)
+        .take(LISTED_NAMES_MAX)
         .map(|entry| entry.name.as_str())
         .collect();
     names.join(", ")

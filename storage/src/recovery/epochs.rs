@@ -40,7 +40,7 @@ pub(super) fn find(
         let all = written.clone();
         return Ok(Epochs { all, written });
     }
-    let before = scan(site, segments, first.unwrap_or(Offset::MAX))?;
+    let before = read_from_batches(site, segments, first.unwrap_or(Offset::MAX))?;
     let all = before.entries().iter().chain(written.entries());
     let all = EpochCache::from_entries(all.copied());
     Ok(Epochs { all, written })
@@ -106,7 +106,7 @@ pub(super) fn discard(home: &SegmentDir) -> Result<(), Fault> {
 }
 
 /// The epochs of the batches that begin below `end`.
-fn scan(
+fn read_from_batches(
     site: &LogContext,
     segments: impl Iterator<Item = (Offset, u64)>,
     end: Offset,

@@ -51,7 +51,7 @@ pub(crate) struct Contents {
 
 /// Batches of one epoch with no gap between their bytes or their offsets.
 #[derive(Clone, Debug)]
-struct Run {
+struct BatchRun {
     bytes: Range<u64>,
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
@@ -72,20 +72,20 @@ pub(crate) fn survey(
         Some((file, size)) => read_runs(home, outline, file, size)?,
         None => Vec::new(),
     };
-    confirm(&mut runs, outline);
+    confirm_offsets(&mut runs, outline);
     let are_epochs_wrong = runs
         .iter()
         .any(|run| !run.is_single && outline.has_other_epoch(run));
     let mut kept = Vec::new();
     for run in runs {
         let is_in_other_epoch = !are_epochs_wrong && outline.has_other_epoch(&run);
-        if !is_in_other_epoch && outline.has_room_for(&run, kept.last()) {
-            keep(&mut kept, run);
+        if !is_in_other_epoch && outline.are_offsets_possible(&run, kept.last()) {
+            push_resolving_conflicts(&mut kept, run);
         }
     }
     Ok(Contents {
         are_epochs_wrong,
-        ..arrange(&kept, outline, file.map_or(0, |(_, size)| size))
+        ..pieces_and_holes(&kept, outline, file.map_or(0, |(_, size)| size))
     })
 }
 
@@ -94,7 +94,7 @@ fn read_runs(
     Outline { base, next, .. }: Outline<'_>,
     file: &dyn File,
     size: u64,
-) -> Result<Vec<Run>, ScanError> {
+) -> Result<Vec<BatchRun>, ScanError> {
     let segment = Arc::new(Segment::damaged(base, Arc::clone(home), size));
     let mut index = IndexCursor::new(VisibleSegment {
         segment: &segment,
@@ -112,7 +112,7 @@ fn read_runs(
         })?
         .is_some();
     let mut reader = BatchReader::new(file, size, CHUNK_BYTES);
-    let mut runs: Vec<Run> = Vec::new();
+    let mut runs: Vec<BatchRun> = Vec::new();
     let mut exposed = None;
     loop {
         let position = reader.position();
@@ -147,7 +147,7 @@ fn read_runs(
             {
                 (run.bytes.end, run.offsets.end, run.is_single) = (bytes.end, offsets.end, false);
             }
-            _ => runs.push(Run {
+            _ => runs.push(BatchRun {
                 bytes,
                 offsets,
                 epoch,
@@ -226,7 +226,7 @@ fn is_well_formed(batch: &BatchView<'_>) -> bool {
     LogOrder::new(Offset::ZERO, None).check(batch).is_ok()
 }
 
-fn confirm(runs: &mut [Run], outline: Outline<'_>) {
+fn confirm_offsets(runs: &mut [BatchRun], outline: Outline<'_>) {
     let end = outline.next.unwrap_or(outline.recovery_point);
     for at in 0..runs.len() {
         let run = &runs[at];
@@ -242,7 +242,7 @@ fn confirm(runs: &mut [Run], outline: Outline<'_>) {
 }
 
 impl Outline<'_> {
-    fn has_other_epoch(&self, run: &Run) -> bool {
+    fn has_other_epoch(&self, run: &BatchRun) -> bool {
         // The checkpoint is reliable only below the recovery point.
         let known = self
             .epochs
@@ -252,7 +252,7 @@ impl Outline<'_> {
     }
 
     /// Whether the run's offsets are possible in this segment, after the run `before`.
-    fn has_room_for(&self, run: &Run, before: Option<&Run>) -> bool {
+    fn are_offsets_possible(&self, run: &BatchRun, before: Option<&BatchRun>) -> bool {
         let is_inside =
             run.offsets.start >= self.base && self.next.is_none_or(|next| run.offsets.end <= next);
         // Some batch of the last segment ends exactly at the recovery point, so an offset gap cannot span that point.
@@ -268,7 +268,7 @@ impl Outline<'_> {
 }
 
 /// Appends `run` to `kept`. If its offsets or its epoch contradict the previous run, drops the less credible of the two, or both.
-fn keep(kept: &mut Vec<Run>, run: Run) {
+fn push_resolving_conflicts(kept: &mut Vec<BatchRun>, run: BatchRun) {
     while let Some(last) = kept.last() {
         let overlaps = run.offsets.start < last.offsets.end;
         if !overlaps && last.epoch <= run.epoch {
@@ -290,7 +290,7 @@ fn keep(kept: &mut Vec<Run>, run: Run) {
     kept.push(run);
 }
 
-fn arrange(runs: &[Run], outline: Outline<'_>, size: u64) -> Contents {
+fn pieces_and_holes(runs: &[BatchRun], outline: Outline<'_>, size: u64) -> Contents {
     let mut contents = Contents::default();
     let (mut position, mut offset, mut epoch) = (0, outline.base, None);
     for run in runs {

@@ -41,7 +41,7 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
     }
     found.epochs = all;
     found.written_epochs = written;
-    check_ends(&found.view())?;
+    check_segment_ends(&found.view())?;
     // Drop the checksums of segments that no longer exist. Until the check above had passed, they were evidence of a missing segment.
     let has_segment = |base| {
         found
@@ -72,7 +72,7 @@ pub(crate) fn load_segments(
 ) -> Result<Option<LoadedLog>, OpenError> {
     super::check_metadata(site)?;
     let listing = leftovers::tidy(&site.home)?;
-    let Some((sealed, active)) = split(site, state, &listing)? else {
+    let Some((sealed, active)) = find_sealed_and_active(site, state, &listing)? else {
         return Ok(None);
     };
     let first = sealed.first().map_or(state.active_base, |(base, _)| *base);
@@ -111,7 +111,7 @@ pub(crate) fn load_segments(
 }
 
 /// Checks that each segment ends where the next one begins, and the last one at the log end.
-fn check_ends(view: &LogView) -> Result<(), ReadError> {
+fn check_segment_ends(view: &LogView) -> Result<(), ReadError> {
     for at in view.segment_at(view.log_start)..view.segments.len() {
         let Some(segment) = view.visible_segment(at) else {
             continue;
@@ -179,15 +179,15 @@ fn sealed_end(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
     Ok(end)
 }
 
-type Split = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
+type SealedAndActive = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
 
 /// Returns the base offset and size of each sealed segment, and the active segment's file if it exists. Returns `None` if the files
 /// contradict the journal.
-fn split(
+fn find_sealed_and_active(
     site: &LogContext,
     state: &LogState,
     listing: &Listing,
-) -> Result<Option<Split>, OpenError> {
+) -> Result<Option<SealedAndActive>, OpenError> {
     let mut sealed = Vec::with_capacity(listing.bases.len());
     let mut active = None;
     for base in &listing.bases {
@@ -221,7 +221,7 @@ pub(super) fn rebuild_index(site: &LogContext, base: Offset, size: u64) -> Resul
         .open(&path, OpenMode::Read)
         .map_err(Fault::of_call)?;
     let mut growing = ActiveSegmentState::new(base, &site.config.segment);
-    scan_into(&mut growing, &*file, base, size, None)?;
+    index_batches(&mut growing, &*file, base, size, None)?;
     // The scan added the entries in ascending order, so closing the index cannot fail.
     let _ = growing.index.close();
     write_index_files(&site.home, base, &growing.index)?;
@@ -244,7 +244,7 @@ fn open_active(
         growing.index = index;
     }
     let indexed = growing.index.offsets().last();
-    scan_into(&mut growing, &**file, base, state.active_size, indexed)?;
+    index_batches(&mut growing, &**file, base, state.active_size, indexed)?;
     let first = first_timestamp(&**file, state.active_size);
     growing.first_timestamp = first.map_err(|source| ReadError::Segment { base, source })?;
     growing.created = Some(
@@ -272,7 +272,7 @@ fn read_index(site: &LogContext, base: Offset, size: u64) -> Option<SegmentIndex
     is_within.then_some(index)
 }
 
-fn scan_into(
+fn index_batches(
     growing: &mut ActiveSegmentState,
     file: &dyn File,
     base: Offset,

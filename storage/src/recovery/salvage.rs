@@ -65,7 +65,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         are_epochs_wrong,
         has_cut_tail,
     } = contents.map_err(|source| ReadError::Segment { base, source })?;
-    site.doubt_if(has_cut_tail)?;
+    site.mark_in_doubt_if(has_cut_tail)?;
     if are_epochs_wrong {
         epochs::discard(home)?;
         epochs.clear();
@@ -124,7 +124,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .transpose()
         .map_err(Fault::of_call)?
         .flatten();
-    put_in_place(
+    replace_damaged_segment(
         home,
         (base..end, aborted.as_deref()),
         parts,
@@ -207,7 +207,7 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
 
 /// Writes `parts` as the segments that replace a damaged one, whose intact batches span `intact`. `aborted` is the transaction index for
 /// the offsets after `intact`, if it is known. If `replaced` is set, the damaged file is set aside with that timestamp.
-fn put_in_place(
+fn replace_damaged_segment(
     home: &SegmentDir,
     (intact, aborted): (Range<Offset>, Option<&[u8]>),
     mut parts: Vec<(Offset, Part<'_>)>,

@@ -20,7 +20,7 @@ use crate::time::WallMillis;
 
 /// The result of scanning one segment.
 #[derive(Debug)]
-struct Scanned {
+struct ScannedSegment {
     base: Offset,
     file: Arc<dyn File>,
     /// The position at which the valid batches end.
@@ -36,10 +36,10 @@ struct Scanned {
 
 /// The result of scanning a whole log, before any file is changed.
 #[derive(Debug)]
-struct Outcome {
+struct ScannedLog {
     /// Segments before the recovery point, with their sizes.
     trusted: Vec<(Offset, u64)>,
-    scanned: Vec<Scanned>,
+    scanned: Vec<ScannedSegment>,
     /// The base offsets of the segments after the recovered log end.
     surplus: Vec<Offset>,
     log_end: Offset,
@@ -61,20 +61,20 @@ pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, 
         }
         .into());
     }
-    site.doubt_if(outcome.may_have_been_longer(state, &listing))?;
+    site.mark_in_doubt_if(outcome.may_have_been_longer(state, &listing))?;
     if outcome.log_end < state.log_start {
         // The log was restarted beyond its old end, and the crash came before the old segments were deleted.
         outcome.drop_everything(&listing);
         outcome.log_end = state.log_start;
     }
     Ok(Recovered {
-        state: apply(site, state, outcome, &listing)?,
+        state: apply_scan(site, state, outcome, &listing)?,
 
         was_salvaged: false,
     })
 }
 
-fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Outcome, OpenError> {
+fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<ScannedLog, OpenError> {
     // Always scan the segment that the journal lists as active. If a log is marked clean but its files differ, it was written to after
     // its last journal record.
     let from = state
@@ -84,7 +84,7 @@ fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Outcom
         .bases
         .partition_point(|base| *base <= from)
         .saturating_sub(1);
-    let mut outcome = Outcome {
+    let mut outcome = ScannedLog {
         trusted: Vec::new(),
         scanned: Vec::new(),
         surplus: Vec::new(),
@@ -160,10 +160,10 @@ fn scan_segment(
     (base, next): (Offset, Option<Offset>),
     order: LogOrder,
     known: (&LogState, &EpochCache),
-) -> Result<Scanned, OpenError> {
+) -> Result<ScannedSegment, OpenError> {
     let file = open(site, base, OpenMode::Existing)?;
     let file_size = file.stat().map_err(Fault::of_call)?.len;
-    let mut scanned = Scanned {
+    let mut scanned = ScannedSegment {
         base,
         file: Arc::clone(&file),
         size: 0,
@@ -190,7 +190,7 @@ fn scan_segment(
     Ok(scanned)
 }
 
-impl Scanned {
+impl ScannedSegment {
     /// Reads up to the first batch that is torn, or that belongs to the next segment. An error means that the segment must be salvaged.
     fn read(
         &mut self,
@@ -264,11 +264,11 @@ impl Scanned {
     }
 }
 
-impl Outcome {
+impl ScannedLog {
     /// Whether the files suggest that the log was longer. The journal's recovery point may be out of date, so what looks like an
     /// unfinished write may be a synced record that was damaged later.
     fn may_have_been_longer(&self, state: &LogState, listing: &Listing) -> bool {
-        let has_cut_tail = self.scanned.last().is_some_and(Scanned::has_tail);
+        let has_cut_tail = self.scanned.last().is_some_and(ScannedSegment::has_tail);
         // A roll leaves a snapshot that is named after the next segment, even if that segment is now empty or missing.
         let has_lost_segment = listing
             .highest_offset()
@@ -277,7 +277,7 @@ impl Outcome {
     }
 
     /// Whether the log is small and has no index files. Existing ones must be rewritten, because they may describe truncated bytes.
-    fn is_small_and_bare(&self, state: &LogState, listing: &Listing) -> bool {
+    fn is_small_and_unindexed(&self, state: &LogState, listing: &Listing) -> bool {
         let has_index = |base| {
             listing.has(base, FileKind::OffsetIndex) || listing.has(base, FileKind::TimeIndex)
         };
@@ -295,14 +295,14 @@ impl Outcome {
 }
 
 /// Durably applies the result of the scan to the log's files, and returns the state to record in the journal.
-fn apply(
+fn apply_scan(
     site: &LogContext,
     state: &LogState,
-    outcome: Outcome,
+    outcome: ScannedLog,
     listing: &Listing,
 ) -> Result<LogState, OpenError> {
     let home = &site.home;
-    let stays_bare = site.is_crowded && outcome.is_small_and_bare(state, listing);
+    let stays_bare = site.is_crowded && outcome.is_small_and_unindexed(state, listing);
     // Remove them from last to first, so that another crash still leaves a prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
@@ -311,7 +311,7 @@ fn apply(
     }
     for (base, size) in &outcome.trusted {
         let file = open(site, *base, OpenMode::Existing)?;
-        cut(site, (*base, file), *size, false)?;
+        truncate_and_sync(site, (*base, file), *size, false)?;
     }
     let epochs = epochs_of(site, state, &outcome)?;
     epochs::write_if_changed(home, &epochs)?;
@@ -348,7 +348,7 @@ fn apply(
             tracing::warn!(dir = %home.dir.display(), %from, bytes, "truncating the log at an \
                 unfinished or damaged last batch, which was not known to be synced");
         }
-        scanned.file = cut(
+        scanned.file = truncate_and_sync(
             site,
             (scanned.base, scanned.file),
             scanned.size,
@@ -378,12 +378,12 @@ fn apply(
     }
     let first = found.segments.first().map_or(log_end, |first| first.base());
     found.log_start = found.log_start.max(first).min(log_end);
-    finish(site, state, &found, stays_bare)
+    finish_recovery(site, state, &found, stays_bare)
 }
 
 /// Truncates a segment's file to `size` bytes, syncs it and returns it. A hard-linked file must not change, so it is replaced with a copy
 /// if it is too long or will be appended to.
-fn cut(
+fn truncate_and_sync(
     site: &LogContext,
     (base, file): (Offset, Arc<dyn File>),
     size: u64,
@@ -407,7 +407,7 @@ fn cut(
 fn epochs_of(
     site: &LogContext,
     state: &LogState,
-    outcome: &Outcome,
+    outcome: &ScannedLog,
 ) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
     let mut epochs = epochs::find(site, state.log_start, trusted)?.all;
@@ -425,7 +425,7 @@ fn epochs_of(
 }
 
 /// Writes the producer snapshot unless `stays_bare` is set, syncs the directory, and returns the state to record in the journal.
-fn finish(
+fn finish_recovery(
     site: &LogContext,
     state: &LogState,
     found: &LoadedLog,

@@ -22,12 +22,12 @@ pub(super) struct Coverage {
     pub(super) name: FileName,
     /// For each log, the base offset of its first segment that has batches in this write-ahead file.
     first_bases: BTreeMap<LogKey, Offset>,
-    unsynced: BTreeMap<(LogKey, Offset), Covered>,
+    unsynced: BTreeMap<(LogKey, Offset), CoveredSegment>,
 }
 
 /// A segment that has batches in the write-ahead file, and must be synced before that file is removed.
 #[derive(Debug)]
-struct Covered {
+struct CoveredSegment {
     log: Weak<LogShared>,
     base: Offset,
     /// The segment's file. It needs its sync even if the segment has left the log, because a crash may still undo that removal.
@@ -46,7 +46,7 @@ impl Coverage {
     pub(super) fn add(&mut self, log: &Arc<LogShared>, extension: &Extension) {
         if let Entry::Vacant(place) = self.unsynced.entry((log.key, extension.base)) {
             self.first_bases.entry(log.key).or_insert(extension.base);
-            place.insert(Covered {
+            place.insert(CoveredSegment {
                 log: Arc::downgrade(log),
                 base: extension.base,
                 file: Arc::clone(&extension.file),
@@ -67,7 +67,7 @@ impl Coverage {
 
     /// Syncs the next few segments. A failure takes the directory offline.
     pub(super) fn sync_some(&mut self, directory: &Directory) {
-        let step = self.next_step();
+        let step = self.take_segments_to_sync();
         let attempt = |call: &dyn Fn() -> Result<(), Fault>| {
             if !directory.is_offline()
                 && let Err(fault) = call()
@@ -82,7 +82,7 @@ impl Coverage {
         threads.map(step, LOGS_PER_THREAD, |covered| attempt(&|| covered.sync()));
     }
 
-    fn next_step(&mut self) -> Vec<Covered> {
+    fn take_segments_to_sync(&mut self) -> Vec<CoveredSegment> {
         let mut step = Vec::new();
         let mut bytes = 0;
         while step.len() < STEP_SEGMENTS_MAX
@@ -96,7 +96,7 @@ impl Coverage {
     }
 }
 
-impl Covered {
+impl CoveredSegment {
     fn sync(&self) -> Result<(), Fault> {
         self.file.sync().map_err(Fault::Sync)?;
         let Some(log) = self.log.upgrade() else {

@@ -11,9 +11,9 @@ use crate::journal::LogKey;
 use crate::log::Extension;
 use crate::log::files::ignore_missing;
 
-/// A small write that extends the file is padded with zeros, to a length of `size_max / PADDING_SHARE`. The following syncs then need not
-/// update the file size or allocate blocks, which would take several disk operations.
-const PADDING_SHARE: u64 = 128;
+/// A small write that extends the file is padded with zeros, to a length of `size_max / PADDING_DIVISOR`. The following syncs then
+/// need not update the file size or allocate blocks, which would take several disk operations.
+const PADDING_DIVISOR: u64 = 128;
 /// A write is padded only if at least this many writes of its size fit into the padded length.
 const WRITES_PER_PADDING_MIN: u64 = 8;
 
@@ -108,7 +108,7 @@ impl Writer {
 
     fn pad(&mut self, position: u64) {
         let len = self.pending.len() as u64;
-        let padded_len = self.size_max / PADDING_SHARE;
+        let padded_len = self.size_max / PADDING_DIVISOR;
         let extends_file = position + len > self.size;
         let is_small = len * WRITES_PER_PADDING_MIN <= padded_len;
         let fits = position + padded_len <= self.size_max;

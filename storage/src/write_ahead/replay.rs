@@ -61,10 +61,10 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
     }
     let states: States = directory.journal.logs().into_iter().collect();
     let mut changed = States::new();
-    let damaged = leftovers.visit(&states, &mut |patches| {
+    let damaged = leftovers.for_each_file(&states, &mut |patches| {
         for last in patches.iter().filter_map(|patch| patch.entries.last()) {
             let state = changed.get(&last.key).or_else(|| states.get(&last.key));
-            let state = state.map(|state| after_replay(state, last));
+            let state = state.map(|state| state_after_replay(state, last));
             changed.extend(state.map(|state| (last.key, state)));
         }
         leftovers.apply(patches, directory.write_ahead.threads)
@@ -76,16 +76,16 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
         }
         directory.journal.sync().map_err(Fault::Sync)?;
         if !damaged.is_empty() {
-            doubt_dirty_logs(directory, &damaged)?;
+            mark_dirty_logs_in_doubt(directory, &damaged)?;
         }
         let mut names = leftovers.names.iter();
         names.try_for_each(|name| file::remove(leftovers.fs, leftovers.dir, *name))
     };
-    finish().map_err(|fault| failed_at(&directory.path)(source_of(fault)))
+    finish().map_err(|fault| failed_at(&directory.path)(into_io_error(fault)))
 }
 
 /// Marks all dirty logs as possibly incomplete (in doubt), because a lost entry may have held the last records of any of them.
-fn doubt_dirty_logs(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
+fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
     let mut dirty = directory.journal.logs();
     dirty.retain(|(_, state)| state.is_dirty);
     let topics: BTreeSet<&str> = dirty.iter().map(|(_, state)| &*state.topic).collect();
@@ -103,7 +103,7 @@ fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
 }
 
 /// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as damage (S10).
-fn after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
+fn state_after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
         ..state.clone()
@@ -140,7 +140,7 @@ impl<'a> WriteAheadFiles<'a> {
     /// Compares the entries with their segments, and changes nothing.
     pub(crate) fn compare(&self, states: &States) -> Result<Comparison, JournalError> {
         let mut needs_replay = false;
-        let damaged = self.visit(states, &mut |patches| {
+        let damaged = self.for_each_file(states, &mut |patches| {
             for patch in patches {
                 needs_replay |= patch.differs(self.fs).map_err(failed_at(&patch.segment))?;
             }
@@ -154,14 +154,14 @@ impl<'a> WriteAheadFiles<'a> {
 
     /// Writes the entries into their segments. The next start updates the journal and removes the write-ahead log's files.
     pub(crate) fn copy_to_segments(&self, states: &States) -> Result<(), JournalError> {
-        self.visit(states, &mut |patches| {
+        self.for_each_file(states, &mut |patches| {
             self.apply(patches, Threads::OnDemand)
         })?;
         Ok(())
     }
 
     /// Passes the entries of each file to `each`, with one file in memory at a time. Returns the files that are damaged.
-    fn visit(
+    fn for_each_file(
         &self,
         states: &States,
         each: &mut dyn FnMut(Vec<SegmentEntries<'_>>) -> Result<(), JournalError>,
@@ -172,7 +172,7 @@ impl<'a> WriteAheadFiles<'a> {
             let bytes = self.read(&path).map_err(failed_at(&path))?;
             let mut contents = format::decode(*name, &bytes)
                 .map_err(|error| JournalError::of_header(path.clone(), error))?;
-            each(self.patches(states, &mut contents.entries))?;
+            each(self.group_by_segment(states, &mut contents.entries))?;
             if !contents.is_intact && self.marked.contains(name) {
                 damaged.push(path);
             }
@@ -191,7 +191,7 @@ impl<'a> WriteAheadFiles<'a> {
         Ok(bytes)
     }
 
-    fn patches<'e>(
+    fn group_by_segment<'e>(
         &self,
         states: &States,
         entries: &'e mut [Entry<'_>],
@@ -221,7 +221,7 @@ impl<'a> WriteAheadFiles<'a> {
         threads: Threads,
     ) -> Result<(), JournalError> {
         let apply = |patch: SegmentEntries<'_>| {
-            let applied = patch.apply(self.fs).map_err(source_of);
+            let applied = patch.apply(self.fs).map_err(into_io_error);
             applied.map_err(failed_at(&patch.segment))
         };
         let results = threads.map(patches, LOGS_PER_THREAD, apply);
@@ -283,7 +283,7 @@ impl SegmentEntries<'_> {
 }
 
 /// Converts a fault to an I/O error. A failed sync loses its error kind, so that the caller cannot retry it like a full disk (S7).
-fn source_of(fault: Fault) -> io::Error {
+fn into_io_error(fault: Fault) -> io::Error {
     match fault {
         Fault::Sync(source) => io::Error::other(source),
         other => other.into_source(),
@@ -306,8 +306,8 @@ mod tests {
     #[test]
     fn s7_a_sync_that_finds_no_space_is_not_retried_like_a_write() {
         let no_space = || io::ErrorKind::StorageFull.into();
-        assert!(is_full(&source_of(Fault::of_call(no_space()))));
-        assert!(!is_full(&source_of(Fault::Sync(no_space()))));
+        assert!(is_full(&into_io_error(Fault::of_call(no_space()))));
+        assert!(!is_full(&into_io_error(Fault::Sync(no_space()))));
     }
 
     #[test]
@@ -340,7 +340,7 @@ mod tests {
                 active_size,
                 is_dirty: false,
             };
-            let after = after_replay(&state, &entry);
+            let after = state_after_replay(&state, &entry);
             assert!(after.is_dirty, "{case}");
             let found = (after.recovery_point.get(), after.high_watermark.get());
             assert_eq!(found, expected, "{case}");

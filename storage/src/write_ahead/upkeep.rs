@@ -17,11 +17,11 @@ use crate::directory::{Directory, Fault, RETRY_AFTER};
 /// A write-ahead file is replaced this long after its first entry, so that it does not keep copies of records that retention has deleted.
 pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
 /// A file is created only if the disk has room for this many files, so that the last free space is left for the segments.
-const ROOM_IN_FILES: u64 = 4;
+const FREE_SPACE_IN_FILES_MIN: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-struct Facts {
+struct UpkeepState {
     is_allowed: bool,
     is_disk_full: bool,
     /// The journal's format version says that a write-ahead log may exist.
@@ -40,7 +40,7 @@ enum Step {
     WithdrawAnnouncement,
 }
 
-impl Facts {
+impl UpkeepState {
     fn of(directory: &Directory, files: &Files) -> Self {
         let first_entry_at = files.current.as_ref().and_then(|it| it.first_entry_at);
         let is_too_old = first_entry_at.is_some_and(|at| directory.now().since(at) >= AGE_MAX);
@@ -71,13 +71,13 @@ impl Facts {
 
 /// Makes the I/O thread check whether a write-ahead file must be created, closed or removed. Any thread may call this.
 pub(crate) fn wake(directory: &Directory) {
-    if claim(directory) {
+    if try_mark_posted(directory) {
         directory.queue.post(Box::new(run));
     }
 }
 
 /// Returns true if the caller must post [`run`], and false if that job is already pending.
-fn claim(directory: &Directory) -> bool {
+fn try_mark_posted(directory: &Directory) -> bool {
     let is_posted = &directory.write_ahead.is_upkeep_posted;
     !is_posted.swap(true, Ordering::AcqRel)
 }
@@ -93,7 +93,7 @@ fn run(directory: &Arc<Directory>) {
 
 /// Runs the step that is due, if there is one, and schedules the next.
 pub(super) fn step(directory: &Directory, files: &mut Files) {
-    let Some(step) = Facts::of(directory, files).next_step() else {
+    let Some(step) = UpkeepState::of(directory, files).next_step() else {
         return;
     };
     let result = match step {
@@ -101,14 +101,14 @@ pub(super) fn step(directory: &Directory, files: &mut Files) {
             files.close_current();
             Ok(())
         }
-        Step::RetireOld => files.retire_some(directory),
+        Step::RetireOld => files.advance_old_file_removal(directory),
         Step::ReplaceCurrent => replace_current(directory, files),
         Step::WithdrawAnnouncement => directory.journal.announce_write_ahead(false),
     };
     let Err(fault) = result else {
         return wake(directory);
     };
-    if fault.is_passing() && claim(directory) {
+    if fault.is_passing() && try_mark_posted(directory) {
         directory.after(RETRY_AFTER, run);
     }
     // Flushes also work without a write-ahead log, so a lack of space for its next file is no reason to refuse appends.
@@ -127,7 +127,7 @@ fn replace_current(directory: &Directory, files: &mut Files) -> Result<(), Fault
     files.close_current();
     let size_max = directory.write_ahead.file_bytes_max;
     let space = directory.fs.space(&directory.path);
-    if space.is_ok_and(|space| space.available < ROOM_IN_FILES * size_max) {
+    if space.is_ok_and(|space| space.available < FREE_SPACE_IN_FILES_MIN * size_max) {
         return Err(Fault::Full);
     }
     directory.journal.announce_write_ahead(true)?;
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_files_go_before_a_new_one_comes_and_before_the_announcement_ends() {
+    fn old_files_are_removed_before_a_new_file_or_a_journal_downgrade() {
         for (true_facts, step) in [
             ("allowed", None),
             ("allowed announced current", None),
@@ -163,7 +163,7 @@ mod tests {
             ("announced due", Some(Step::WithdrawAnnouncement)),
             ("due", None),
         ] {
-            let facts = Facts {
+            let facts = UpkeepState {
                 is_allowed: true_facts.contains("allowed"),
                 is_disk_full: true_facts.contains("full"),
                 is_announced: true_facts.contains("announced"),

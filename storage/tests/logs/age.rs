@@ -93,7 +93,7 @@ pub fn roll(bench: &Bench, log: &mut PartitionLog, count: u32) {
 }
 
 /// Whether a release below feature level 21 can read the file `checksums`. Its last line must be the checksum of all other lines.
-fn is_plain_table(disk: &SimDisk) -> bool {
+fn has_old_checksum_format(disk: &SimDisk) -> bool {
     let bytes = disk.read(&file("checksums")).unwrap();
     let (body, own) = bytes.split_at(bytes.len() - 9);
     own == format!("{:08x}\n", crc32fast::hash(body)).as_bytes()
@@ -101,7 +101,7 @@ fn is_plain_table(disk: &SimDisk) -> bool {
 
 /// From feature level 21 on (`has_cheap_rolls`), a roll appends to the checksum file. Below that level, it rewrites the whole file.
 #[test]
-fn a_roll_writes_the_same_however_many_segments_there_are() {
+fn a_cheap_roll_does_not_rewrite_the_checksum_file() {
     for has_cheap_rolls in [true, false] {
         let disk = SimDisk::new();
         let rewrites = Opens::of(&disk, "checksums.tmp");
@@ -110,9 +110,9 @@ fn a_roll_writes_the_same_however_many_segments_there_are() {
         rewrites.take();
         roll(&bench, &mut log, 100);
         assert_eq!(rewrites.take(), if has_cheap_rolls { 0 } else { 100 });
-        assert_eq!(is_plain_table(&disk), !has_cheap_rolls);
+        assert_eq!(has_old_checksum_format(&disk), !has_cheap_rolls);
         bench.close(log);
-        assert!(is_plain_table(&disk));
+        assert!(has_old_checksum_format(&disk));
     }
 }
 
@@ -151,7 +151,7 @@ fn appended_checksums_outlast_a_power_cut_at_any_step() {
         assert!(contents(&log).len() >= 43, "{changes}");
         roll(&bench, &mut log, 1);
         bench.close(log);
-        assert!(is_plain_table(&disk), "{changes}");
+        assert!(has_old_checksum_format(&disk), "{changes}");
         let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
         // The power failed while the indexes of segment 42 were being written, so their checksums may be missing.
         let unfinished = format!("{:020}", 42);
@@ -169,7 +169,7 @@ fn appended_checksums_outlast_a_power_cut_at_any_step() {
 const PRODUCERS: u32 = 600;
 
 /// Appends one batch for each of many producers. A segment holds about fourteen of these batches.
-fn churn(bench: &Bench, log: &mut PartitionLog) {
+fn append_from_many_producers(bench: &Bench, log: &mut PartitionLog) {
     for id in 0..PRODUCERS {
         append(
             log,
@@ -181,7 +181,7 @@ fn churn(bench: &Bench, log: &mut PartitionLog) {
     }
 }
 
-fn after_a_kill(disk: &SimDisk) -> PartitionLog {
+fn reopen_after_kill(disk: &SimDisk) -> PartitionLog {
     let killed = disk.fork();
     killed.kill();
     started(&killed).1
@@ -193,14 +193,14 @@ fn snapshots_take_less_room_than_the_log() {
     for has_cheap_rolls in [true, false] {
         let disk = SimDisk::new();
         let (bench, mut log) = started_on(Arc::new(disk.mount()), has_cheap_rolls);
-        churn(&bench, &mut log);
+        append_from_many_producers(&bench, &mut log);
         let mut snapshots = bench.files();
         snapshots.retain(|name| name.ends_with(".snapshot"));
         let size_of = |name: &String| disk.read(&file(name)).unwrap().len() as u64;
         let size: u64 = snapshots.iter().map(size_of).sum();
         assert_eq!(size < log.view().size_bytes(), has_cheap_rolls, "{size}");
         assert_eq!(
-            after_a_kill(&disk).producers().encode(),
+            reopen_after_kill(&disk).producers().encode(),
             log.producers().encode()
         );
     }
@@ -211,7 +211,7 @@ fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
     for is_truncated_before in [false, true] {
         let disk = SimDisk::new();
         let (bench, mut log) = started(&disk);
-        churn(&bench, &mut log);
+        append_from_many_producers(&bench, &mut log);
         if is_truncated_before {
             log.truncate_to(offset(PRODUCERS - 5), arrival().now)
                 .unwrap();
@@ -223,7 +223,7 @@ fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
         log.advance_log_start(offset(PRODUCERS - 50));
         assert!(log.remove_passed(arrival().now).segments > 30);
         bench.dir.run_pending();
-        assert_eq!(after_a_kill(&disk).producers().len(), known);
+        assert_eq!(reopen_after_kill(&disk).producers().len(), known);
         append_many(&mut log, 2);
         log.truncate_to(log.log_end().saturating_sub(1), arrival().now)
             .unwrap();
@@ -238,9 +238,12 @@ fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
 fn the_producers_outlast_a_kill_after_all_records_were_deleted() {
     let disk = SimDisk::new();
     let (bench, mut log) = started(&disk);
-    churn(&bench, &mut log);
+    append_from_many_producers(&bench, &mut log);
     log.advance_log_start(log.log_end());
     log.remove_passed(arrival().now);
     bench.dir.run_pending();
-    assert_eq!(after_a_kill(&disk).producers().len(), PRODUCERS as usize);
+    assert_eq!(
+        reopen_after_kill(&disk).producers().len(),
+        PRODUCERS as usize
+    );
 }

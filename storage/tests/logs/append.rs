@@ -223,7 +223,7 @@ fn a_read_keeps_to_whole_batches_below_its_bounds() {
 }
 
 #[test]
-fn a_segment_ends_by_size_and_age() {
+fn a_segment_rolls_by_size_and_age() {
     let bench = bench();
     let segment = SegmentConfig {
         bytes: 300,
@@ -279,7 +279,7 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
 /// Regression: an index too small for any entry made every empty segment look full. The follower rolled forever while holding its lock,
 /// which stalled all replication to its broker.
 #[test]
-fn a_follower_takes_batches_where_no_index_has_room() {
+fn a_follower_appends_even_if_the_index_fits_no_entry() {
     let bench = bench();
     let segment = SegmentConfig {
         index_bytes: 16,
@@ -302,7 +302,7 @@ fn a_follower_takes_batches_where_no_index_has_room() {
 /// A read must report that more data is available. Otherwise a fetch whose minimum size exceeds the segment or its own size limit would
 /// wait for bytes that already exist.
 #[test]
-fn a_range_says_whether_more_lies_behind_it() {
+fn a_read_reports_whether_more_data_follows() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);
@@ -454,7 +454,7 @@ fn a_timestamp_is_found_in_a_batch_of_any_size() {
 }
 
 #[test]
-fn a_follower_takes_what_the_leader_has_byte_for_byte() {
+fn a_follower_copies_the_leaders_records_and_epochs() {
     let bench = bench();
     let mut leader = bench.create(key(0), &small_config()).unwrap();
     let mut follower = bench.create(key(1), &small_config()).unwrap();
@@ -488,7 +488,7 @@ fn a_follower_takes_what_the_leader_has_byte_for_byte() {
 
 /// S2, S3 and S4 on a follower: an invalid batch is rejected, and the batches before it stay in the log.
 #[test]
-fn a_follower_refuses_what_would_break_its_log() {
+fn a_follower_rejects_a_bad_offset_epoch_or_crc() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     let good = placed_batch(offset(0), epoch(2), &["a", "b"]);

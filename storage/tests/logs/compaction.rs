@@ -125,7 +125,7 @@ fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
 
 /// KIP-534: the first round that processes a tombstone writes a delete horizon into its batch. A round after that time removes it.
 #[test]
-fn a_tombstone_stays_for_its_time_and_no_longer() {
+fn a_tombstone_is_kept_until_its_delete_horizon() {
     let (_disk, bench, mut log) = open(&config());
     put(
         &mut log,
@@ -233,7 +233,7 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
             keyed(builder(6), &[("c", Some("new"))], 1_000_050),
         )
         .unwrap();
-        put_epoch(&mut log, 2);
+        fill_in_epoch(&mut log, 2);
         settle(&mut log, &bench);
         let before = batches(&log);
         clean(&mut log, &bench);
@@ -268,7 +268,7 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
 }
 
 /// Like `fill`, but in the leader epoch `leader`.
-fn put_epoch(log: &mut PartitionLog, leader: u16) {
+fn fill_in_epoch(log: &mut PartitionLog, leader: u16) {
     let base = log.view().active_base();
     while log.view().active_base() == base {
         let records = [("filler", Some("0123456789012345678901234567890123456789"))];
@@ -282,7 +282,7 @@ fn put_epoch(log: &mut PartitionLog, leader: u16) {
 }
 
 #[test]
-fn a_producer_goes_on_although_all_its_records_are_gone() {
+fn a_producer_keeps_its_sequence_after_its_records_are_compacted_away() {
     let (disk, bench, mut log) = open(&config());
     for sequence in 0..3 {
         let id = ProducerId::from_wire(9).unwrap();
@@ -338,7 +338,7 @@ fn a_producer_goes_on_although_all_its_records_are_gone() {
 /// A producer's latest batch may be uncommitted, and be truncated later. The cleaner must therefore keep its last committed batch, so that
 /// the producer can continue from that sequence number.
 #[test]
-fn a_producer_goes_on_where_its_uncommitted_batch_was_cut_off() {
+fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     let (disk, bench, mut log) = open(&config());
     let send = |log: &mut PartitionLog, sequence| {
         let stamp = ProducerStamp {
@@ -384,7 +384,7 @@ fn every_leader_epoch_keeps_its_first_batch() {
             append(&mut log, epoch(leader), bytes).unwrap();
         }
     }
-    put_epoch(&mut log, 5);
+    fill_in_epoch(&mut log, 5);
     settle(&mut log, &bench);
     let ends = |log: &PartitionLog| -> Vec<_> {
         (0..7)
@@ -402,7 +402,7 @@ fn every_leader_epoch_keeps_its_first_batch() {
 }
 
 #[test]
-fn a_map_that_is_full_ends_the_round_early_and_the_next_goes_on() {
+fn a_full_offset_map_splits_cleaning_into_several_rounds() {
     let (_disk, bench, mut log) = open(&config());
     let names: Vec<String> = (0..60).map(|at| format!("key {}", at % 30)).collect();
     for pair in names.chunks(2) {
@@ -522,7 +522,7 @@ fn a_refused_copy_is_deleted() {
 }
 
 #[test]
-fn a_full_disk_costs_a_round_and_nothing_else() {
+fn a_full_disk_fails_the_round_and_leaves_the_log_cleanable() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..40 {
         put(&mut log, &[("a", Some(&format!("value {round}")))]);
@@ -586,7 +586,7 @@ fn a_copy_is_synced_while_it_is_written() {
 
 /// Regression: the cleaner copied segments from which it removed nothing, and then discarded the copies.
 #[test]
-fn a_segment_that_stays_as_it_is_is_not_written() {
+fn an_unchanged_segment_is_not_copied() {
     let (_disk, bench, mut log) = open(&config());
     for round in 0..60 {
         put(&mut log, &[(&format!("key {round}"), Some("stays"))]);
@@ -623,7 +623,7 @@ fn a_segment_that_stays_as_it_is_is_not_written() {
 
 /// S5: a round does not change the ranges that readers hold, and an old view stays readable.
 #[test]
-fn readers_keep_what_they_hold_through_a_round() {
+fn old_views_and_ranges_stay_readable_after_compaction() {
     let dir = tempfile::tempdir().unwrap();
     let disk = SimDisk::new();
     let places: [(Arc<dyn Fs>, &Path); 2] = [
@@ -695,7 +695,7 @@ fn replaced_segments_are_freed_during_the_round() {
 }
 
 #[test]
-fn a_truncation_ends_a_round_and_lowers_what_counts_as_clean() {
+fn a_truncation_aborts_a_round_and_lowers_the_cleaner_checkpoint() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..40 {
         put(
@@ -757,7 +757,7 @@ fn a_truncation_ends_a_round_and_lowers_what_counts_as_clean() {
 
 /// Truncation and retention must not touch the files while a cleaned copy is being swapped in.
 #[test]
-fn a_truncation_waits_for_files_that_are_put_in_place() {
+fn a_truncation_is_refused_while_cleaned_segments_are_swapped_in() {
     let (_disk, bench, mut log) = open(&config());
     for round in 0..40 {
         put(&mut log, &[("a", Some(&format!("value {round}")))]);
@@ -785,7 +785,7 @@ fn a_truncation_waits_for_files_that_are_put_in_place() {
 }
 
 /// Settings with a size limit so low that retention deletes some segments.
-fn cut_at_its_front() -> Arc<LogConfig> {
+fn size_limited_config() -> Arc<LogConfig> {
     Arc::new(LogConfig {
         retention: RetentionConfig {
             bytes: Some(2500),
@@ -797,8 +797,8 @@ fn cut_at_its_front() -> Arc<LogConfig> {
 
 /// With `compact,delete`, retention may delete even the latest record of a key. If it does so during a round, no other record is lost.
 #[test]
-fn a_log_may_be_compacted_and_cut_at_its_front() {
-    let config = cut_at_its_front();
+fn compaction_and_retention_work_on_the_same_log() {
+    let config = size_limited_config();
     let (_disk, bench, mut log) = open(&config);
     let write = |log: &mut PartitionLog, bench: &Bench| {
         for round in 0..60 {
@@ -833,7 +833,7 @@ fn a_log_may_be_compacted_and_cut_at_its_front() {
 /// Regression: retention deleted a file during a round. The cleaner mistook that for damage, and skipped the log until the next start.
 #[test]
 fn retention_during_a_round_is_not_mistaken_for_damage() {
-    let config = cut_at_its_front();
+    let config = size_limited_config();
     let (disk, bench, mut log) = open(&config);
     for round in 0..60 {
         put(&mut log, &[(&format!("key {round}"), Some("y"))]);
@@ -925,7 +925,7 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
         let reopened = bench_of_early.create(key(0), &config()).unwrap();
         assert_eq!(reopened.log_end(), new_end, "cut {cut}");
         assert_eq!(records(&reopened), records(&log), "cut {cut}");
-        put_epoch(&mut log, 2);
+        fill_in_epoch(&mut log, 2);
         log.request_flush();
         bench.dir.run_pending();
         let before = records(&log);

@@ -64,7 +64,7 @@ impl Model {
     }
 
     /// Checks the log after a crash, and makes its contents the model's new state.
-    fn accept(&mut self, found: &[(i64, String)], log: &PartitionLog, seed: u64) {
+    fn check_and_adopt(&mut self, found: &[(i64, String)], log: &PartitionLog, seed: u64) {
         let (start, end) = (log.log_start().get(), log.log_end().get());
         assert!(
             end >= self.flushed,
@@ -167,7 +167,7 @@ fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Be
 }
 
 /// One run of the process, which opens the log, performs random operations, and exits without a clean stop.
-fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16) {
+fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16) {
     // Every other history closes idle files, and leaves small logs without an index and a snapshot.
     let is_frugal = seed % 2 == 1;
     let tune = |options: &mut LogDirOptions| {
@@ -189,7 +189,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
         .create(key(0), &config)
         .unwrap_or_else(|error| panic!("seed {seed}: {error:?}"));
     let found = contents(&log);
-    model.accept(&found, &log, seed);
+    model.check_and_adopt(&found, &log, seed);
     check_epochs(&log, seed);
     if rng.chance(50) {
         log.assign_epoch(epoch(leader));
@@ -240,12 +240,12 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
     }
 }
 
-fn history(seed: u64) {
+fn run_random_history(seed: u64) {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();
     let mut model = Model::new();
     for life in 0..6 {
-        live(&disk, &mut model, &mut rng, seed, life);
+        run_one_process(&disk, &mut model, &mut rng, seed, life);
         if rng.chance(80) {
             disk.crash(rng.next_u64());
         } else {
@@ -268,6 +268,6 @@ fn a_crash_leaves_a_prefix_that_holds_all_that_was_flushed() {
         .and_then(|seeds| seeds.parse().ok())
         .unwrap_or(300);
     for seed in 0..seeds {
-        history(seed);
+        run_random_history(seed);
     }
 }

@@ -25,7 +25,7 @@ use crate::support::*;
 /// The first offset of each aborted transaction, and the offset of its abort marker.
 type Aborted = BTreeSet<(Offset, Offset)>;
 
-const FIRST: &str = "00000000000000000000.log";
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
 
 fn stamp(sequence: Option<i32>) -> ProducerStamp {
     let base_sequence = sequence.and_then(Sequence::from_wire);
@@ -37,7 +37,7 @@ fn stamp(sequence: Option<i32>) -> ProducerStamp {
 }
 
 /// Writes three segments in three leader epochs. Transactions are aborted and committed in turn, and most keys repeat.
-fn fill(log: &mut PartitionLog) {
+fn write_mixed_history(log: &mut PartitionLog) {
     for round in 0..7_u16 {
         let (leader, time) = (epoch(1 + round / 3), 1_000_000 + 10 * i64::from(round));
         let own = format!("key {round}");
@@ -78,15 +78,15 @@ fn fill(log: &mut PartitionLog) {
 }
 
 /// A cleanly stopped directory, and the query results of its undamaged log.
-struct Original {
+struct UndamagedLog {
     disk: SimDisk,
     config: Arc<LogConfig>,
-    answers: Answers,
+    answers: QueryResults,
 }
 
 /// The results of every query that clients can make on a log.
 #[derive(Debug, PartialEq)]
-struct Answers {
+struct QueryResults {
     bounds: Range<Offset>,
     batches: Vec<Vec<u8>>,
     aborted: Aborted,
@@ -122,7 +122,7 @@ fn read(view: &LogView, offsets: Range<Offset>) -> Result<(Vec<Vec<u8>>, Aborted
     Ok((batches, aborted))
 }
 
-fn answers(view: &LogView) -> Result<Answers, ReadError> {
+fn query_all(view: &LogView) -> Result<QueryResults, ReadError> {
     let bounds = view.log_start()..view.log_end();
     let by_time = (1_000_000..1_000_070).step_by(3).map(|time| {
         Ok(view
@@ -134,7 +134,7 @@ fn answers(view: &LogView) -> Result<Answers, ReadError> {
     let epoch_ends = (1..=3)
         .map(|raw| view.end_offset_for(epoch(raw)).map(|end| end.end))
         .collect();
-    Ok(Answers {
+    Ok(QueryResults {
         bounds,
         batches,
         aborted,
@@ -160,7 +160,7 @@ fn repaired(bench: &Bench, log: PartitionLog, what: Repair) -> PartitionLog {
     log.unwrap()
 }
 
-impl Original {
+impl UndamagedLog {
     fn new(is_compacted: bool) -> Self {
         let config = if is_compacted {
             config()
@@ -168,12 +168,12 @@ impl Original {
             small_config()
         };
         let (disk, bench, mut log) = open(&config);
-        fill(&mut log);
+        write_mixed_history(&mut log);
         settle(&mut log, &bench);
         if is_compacted {
             clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap();
         }
-        let answers = answers(&log.view()).unwrap();
+        let answers = query_all(&log.view()).unwrap();
         bench.close(log);
         bench.dir.stop(7).unwrap();
         disk.kill();
@@ -200,7 +200,7 @@ impl Original {
     }
 
     /// A copy of the disk on which the file has other contents, or is missing.
-    fn with(&self, path: &Path, bytes: Option<Vec<u8>>) -> SimDisk {
+    fn disk_with_file(&self, path: &Path, bytes: Option<Vec<u8>>) -> SimDisk {
         let disk = self.disk.fork();
         if let Some(bytes) = bytes {
             disk.plant(path, bytes);
@@ -223,7 +223,7 @@ impl Original {
         let (bench, mut log) = self.start(disk);
         for _ in 0..4 {
             let view = log.view();
-            if let Ok(found) = answers(&view) {
+            if let Ok(found) = query_all(&view) {
                 assert_eq!(found, self.answers, "{what}");
             }
             for batch in &self.answers.batches {
@@ -259,7 +259,7 @@ impl Original {
     }
 
     /// Refills the log's lost ranges, and checks that it then equals the original. Returns how many batches had been lost.
-    fn heal(&self, disk: &SimDisk, what: &str) -> usize {
+    fn repair_and_verify(&self, disk: &SimDisk, what: &str) -> usize {
         let (bench, mut log) = self.salvage(disk, what);
         let view = log.view();
         let holes: Vec<_> = view.holes().collect();
@@ -280,7 +280,7 @@ impl Original {
             log = repaired(&bench, log, self.patch_for(hole));
         }
         log.note_high_watermark(log.log_end());
-        assert_eq!(answers(&log.view()).unwrap(), self.answers, "{what}");
+        assert_eq!(query_all(&log.view()).unwrap(), self.answers, "{what}");
         assert_eq!(
             log.view().last_stable_offset(log.log_end()),
             log.log_end(),
@@ -302,14 +302,15 @@ fn is_segment(path: &Path) -> bool {
 #[test]
 fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_it() {
     for is_compacted in [false, true] {
-        let original = Original::new(is_compacted);
+        let original = UndamagedLog::new(is_compacted);
         for path in original.files() {
             let whole = original.disk.read(&path).unwrap();
             for at in 0..whole.len() {
                 let mut bytes = whole.clone();
                 bytes[at] ^= 1 << (at % 7);
                 let what = format!("byte {at} of {}, compacted: {is_compacted}", path.display());
-                let lost_count = original.heal(&original.with(&path, Some(bytes)), &what);
+                let lost_count =
+                    original.repair_and_verify(&original.disk_with_file(&path, Some(bytes)), &what);
                 assert!(
                     lost_count <= usize::from(is_segment(&path)),
                     "{what}: {lost_count} batches are lost"
@@ -324,7 +325,7 @@ fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_i
 #[test]
 fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
     for (is_compacted, has_index) in [(false, true), (true, true), (false, false)] {
-        let original = Original::new(is_compacted);
+        let original = UndamagedLog::new(is_compacted);
         for path in original.files().into_iter().filter(|path| is_segment(path)) {
             let whole = original.disk.read(&path).unwrap();
             let mut position = 0;
@@ -339,11 +340,11 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
                         "bit {bit} of byte {field} at {position} of {}, compacted: {is_compacted}, indexed: {has_index}",
                         path.display()
                     );
-                    let disk = original.with(&path, Some(bytes));
+                    let disk = original.disk_with_file(&path, Some(bytes));
                     if !has_index {
                         disk.lose(&path.with_extension("index"));
                     }
-                    assert!(original.heal(&disk, &what) <= 1, "{what}");
+                    assert!(original.repair_and_verify(&disk, &what) <= 1, "{what}");
                 }
                 position += batch.unwrap().bytes().len();
             }
@@ -356,23 +357,26 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
 #[test]
 fn s9_zeros_that_reach_into_a_base_offset_do_not_move_the_batch() {
     for is_compacted in [false, true] {
-        let original = Original::new(is_compacted);
-        let whole = original.disk.read(&file(FIRST)).unwrap();
+        let original = UndamagedLog::new(is_compacted);
+        let whole = original.disk.read(&file(FIRST_SEGMENT)).unwrap();
         let mut position = 0;
         for batch in Batches::new(&whole) {
             let mut bytes = whole.clone();
             bytes[..position + 8].fill(0);
             let what = format!("zeros up to the batch at {position}");
-            original.heal(&original.with(&file(FIRST), Some(bytes)), &what);
+            original.repair_and_verify(
+                &original.disk_with_file(&file(FIRST_SEGMENT), Some(bytes)),
+                &what,
+            );
             position += batch.unwrap().bytes().len();
         }
     }
 }
 
 #[test]
-fn s10_a_file_may_be_cut_zeroed_or_removed() {
+fn s10_a_truncated_zeroed_or_missing_file_can_be_repaired() {
     for is_compacted in [false, true] {
-        let original = Original::new(is_compacted);
+        let original = UndamagedLog::new(is_compacted);
         for path in original.files() {
             let whole = original.disk.read(&path).unwrap();
             let mut contents = vec![None];
@@ -386,7 +390,8 @@ fn s10_a_file_may_be_cut_zeroed_or_removed() {
                     "variant {number} of {}, compacted: {is_compacted}",
                     path.display()
                 );
-                let lost_count = original.heal(&original.with(&path, bytes), &what);
+                let lost_count =
+                    original.repair_and_verify(&original.disk_with_file(&path, bytes), &what);
                 assert!(is_segment(&path) || lost_count == 0, "{what}");
             }
         }
@@ -395,7 +400,7 @@ fn s10_a_file_may_be_cut_zeroed_or_removed() {
 
 #[test]
 fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     assert_eq!(original.answers.aborted.len(), 4);
     let disk = original.disk.fork();
     for path in original.files() {
@@ -406,13 +411,17 @@ fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
             Fs::remove(&disk.mount(), &path).unwrap();
         }
     }
-    assert_eq!(original.heal(&disk, "without transaction indexes"), 0);
+    assert_eq!(
+        original.repair_and_verify(&disk, "without transaction indexes"),
+        0
+    );
 }
 
 #[test]
 fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
-    let original = Original::new(false);
-    let (bench, log) = original.start(&original.with(&Path::new(DATA).join("orders-0"), None));
+    let original = UndamagedLog::new(false);
+    let (bench, log) =
+        original.start(&original.disk_with_file(&Path::new(DATA).join("orders-0"), None));
     assert_eq!(
         log.view().holes().collect::<Vec<_>>(),
         std::slice::from_ref(&original.answers.bounds)
@@ -423,7 +432,7 @@ fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
         log,
         original.patch_for(original.answers.bounds.clone()),
     );
-    assert_eq!(answers(&log.view()).unwrap(), original.answers);
+    assert_eq!(query_all(&log.view()).unwrap(), original.answers);
 }
 
 #[test]
@@ -460,11 +469,11 @@ fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
 /// Regression: the journal still assigned the directory to the deleted topic, so the recreated topic's log was treated as empty.
 #[test]
 fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     let path = Path::new(DATA).join("partition-journal");
     let mut journal = original.disk.read(&path).unwrap();
     journal.extend([1; 9]);
-    let disk = original.with(&path, Some(journal));
+    let disk = original.disk_with_file(&path, Some(journal));
     disk.lose(&Path::new(DATA).join(".kafka_cleanshutdown"));
     let mut recreated = key(0);
     recreated.log = ottla_storage::LogId::new(uuid::Uuid::from_bytes([0x77; 16]));
@@ -506,12 +515,12 @@ fn s11_a_journal_that_has_lost_the_record_of_a_retention_deletes_nothing() {
 
 #[test]
 fn s8_a_damaged_index_is_rebuilt_while_the_log_stays_open() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     let path = file("00000000000000000000.timeindex");
     let whole = original.disk.read(&path).unwrap();
-    let disk = original.with(&path, Some(whole[..12].to_vec()));
+    let disk = original.disk_with_file(&path, Some(whole[..12].to_vec()));
     let (bench, log) = original.start(&disk);
-    assert_eq!(answers(&log.view()).unwrap(), original.answers);
+    assert_eq!(query_all(&log.view()).unwrap(), original.answers);
     log.rebuild_indexes();
     bench.dir.run_pending();
     assert!(!log.view().is_suspect());
@@ -535,28 +544,28 @@ fn a_directory_that_is_removed_under_an_open_log_costs_only_that_log() {
 /// The batch at offset 3 has two records, so the log start of 4 lies inside it.
 #[test]
 fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     let disk = original.disk.fork();
     let (bench, mut log) = original.start(&disk);
     log.advance_log_start(offset(4));
-    let expected = answers(&log.view()).unwrap();
+    let expected = query_all(&log.view()).unwrap();
     bench.close(log);
-    Fs::remove(&disk.mount(), &file(FIRST)).unwrap();
+    Fs::remove(&disk.mount(), &file(FIRST_SEGMENT)).unwrap();
     let log = bench.create(key(0), &original.config).unwrap();
     let offsets = log.view().holes().next().unwrap();
     let Repair::Patch { records, .. } = original.patch_for(offset(3)..offsets.end) else {
         unreachable!()
     };
     let log = repaired(&bench, log, Repair::Patch { offsets, records });
-    assert_eq!(answers(&log.view()).unwrap(), expected);
+    assert_eq!(query_all(&log.view()).unwrap(), expected);
 }
 
 /// Regression: a power failure lost the log's journal record, and its topic id was damaged. The leftover directory kept the replica offline
 /// forever.
 #[test]
-fn a_log_that_nothing_identifies_is_set_aside_and_made_again() {
-    let original = Original::new(false);
-    let disk = original.with(&Path::new(DATA).join("partition-journal"), None);
+fn a_log_with_an_unknown_topic_id_becomes_a_stray_and_is_recreated() {
+    let original = UndamagedLog::new(false);
+    let disk = original.disk_with_file(&Path::new(DATA).join("partition-journal"), None);
     disk.plant(&file("partition.metadata"), b"damaged".to_vec());
     let (_bench, log) = original.start(&disk);
     assert_eq!(log.log_end(), offset(0));
@@ -567,9 +576,9 @@ fn a_log_that_nothing_identifies_is_set_aside_and_made_again() {
 /// Regression: a power failure tore the journal and lost the first segment. The replica then reported those records as deleted.
 #[test]
 fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     for is_journal_missing in [false, true] {
-        let disk = original.with(&file(FIRST), None);
+        let disk = original.disk_with_file(&file(FIRST_SEGMENT), None);
         let path = Path::new(DATA).join("partition-journal");
         if is_journal_missing {
             disk.lose(&path);
@@ -584,15 +593,15 @@ fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
     }
 }
 
-fn with_flipped_bit(original: &Original, at: usize) -> SimDisk {
-    let mut bytes = original.disk.read(&file(FIRST)).unwrap();
+fn with_flipped_bit(original: &UndamagedLog, at: usize) -> SimDisk {
+    let mut bytes = original.disk.read(&file(FIRST_SEGMENT)).unwrap();
     bytes[at] ^= 1;
-    original.with(&file(FIRST), Some(bytes))
+    original.disk_with_file(&file(FIRST_SEGMENT), Some(bytes))
 }
 
 #[test]
 fn a_crash_at_any_step_of_a_salvage_or_a_patch_loses_nothing_more() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     for is_patch in [false, true] {
         for changes in 0.. {
             let disk = with_flipped_bit(&original, 300);
@@ -601,7 +610,7 @@ fn a_crash_at_any_step_of_a_salvage_or_a_patch_loses_nothing_more() {
             } else {
                 original.start(&disk)
             };
-            assert!(answers(&log.view()).is_err());
+            assert!(query_all(&log.view()).is_err());
             let what = log
                 .view()
                 .holes()
@@ -611,7 +620,8 @@ fn a_crash_at_any_step_of_a_salvage_or_a_patch_loses_nothing_more() {
             let is_over = repair(&bench, log, what).is_done && bench.dir.failure().is_none();
             disk.crash(changes);
             drop(bench);
-            let lost_count = original.heal(&disk, &format!("{changes} changes, patch: {is_patch}"));
+            let lost_count =
+                original.repair_and_verify(&disk, &format!("{changes} changes, patch: {is_patch}"));
             assert!(lost_count <= 1);
             if is_over {
                 assert_eq!(lost_count, usize::from(!is_patch));
@@ -623,9 +633,9 @@ fn a_crash_at_any_step_of_a_salvage_or_a_patch_loses_nothing_more() {
 
 #[test]
 fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     let (bench, mut log) = original.salvage(
-        &original.with(&file(FIRST), None),
+        &original.disk_with_file(&file(FIRST_SEGMENT), None),
         "without the first segment",
     );
     let hole = log.view().holes().next().unwrap();
@@ -657,13 +667,13 @@ fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
     } {
         log = repaired(&bench, log, original.patch_for(hole));
     }
-    assert_eq!(answers(&log.view()).unwrap(), original.answers);
+    assert_eq!(query_all(&log.view()).unwrap(), original.answers);
 }
 
 /// Regression: the hole was split at the log start, so the batch that contains the log start fitted neither part and was always refused.
 #[test]
 fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
-    let mut original = Original::new(false);
+    let mut original = UndamagedLog::new(false);
     let patch = original.patch_for(offset(3)..offset(5));
     let (bench, mut log) = original.start(&original.disk);
     assert!(log.advance_log_start(offset(4)));
@@ -671,9 +681,9 @@ fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
     bench.close(log);
     bench.dir.stop(8).unwrap();
     original.disk.kill();
-    let mut zeroed = original.disk.read(&file(FIRST)).unwrap();
+    let mut zeroed = original.disk.read(&file(FIRST_SEGMENT)).unwrap();
     zeroed.fill(0);
-    let (bench, log) = original.start(&original.with(&file(FIRST), Some(zeroed)));
+    let (bench, log) = original.start(&original.disk_with_file(&file(FIRST_SEGMENT), Some(zeroed)));
     assert!(log.view().read(offset(4), limits(1)).is_err());
     let log = repaired(&bench, log, Repair::Salvage);
     let Repair::Patch { records, .. } = patch else {
@@ -687,8 +697,8 @@ fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
 
 /// The batch at offset 2 is the marker that aborts the record at offset 1.
 #[test]
-fn a_skip_makes_a_lost_abort_marker_again() {
-    let original = Original::new(false);
+fn skipping_lost_offsets_recreates_their_abort_marker() {
+    let original = UndamagedLog::new(false);
     let marker_at = original.answers.batches[..2].concat().len() + 65;
     for has_index in [true, false] {
         let disk = with_flipped_bit(&original, marker_at);
@@ -700,7 +710,7 @@ fn a_skip_makes_a_lost_abort_marker_again() {
         let stable_end = if has_index { log.log_end() } else { offset(1) };
         assert_eq!(log.view().last_stable_offset(log.log_end()), stable_end);
         let log = repaired(&bench, log, Repair::Skip);
-        let found = answers(&log.view()).unwrap();
+        let found = query_all(&log.view()).unwrap();
         assert_eq!(found.aborted, original.answers.aborted);
         assert!(
             BatchView::parse(&found.batches[2])
@@ -715,7 +725,7 @@ fn a_skip_makes_a_lost_abort_marker_again() {
 
 #[test]
 fn a_damaged_file_and_records_that_are_cut_off_are_kept_for_a_day() {
-    let original = Original::new(false);
+    let original = UndamagedLog::new(false);
     let (bench, log) = original.salvage(&with_flipped_bit(&original, 300), "a flipped bit");
     let aside_count = || {
         bench
@@ -771,7 +781,7 @@ fn s9_only_bytes_that_were_lately_written_or_verified_go_unchecked() {
     assert!(!is_checked(&log));
     contents(&log);
     assert!(is_checked(&log));
-    overwrite(&*bench.fs, &file(FIRST), 70);
+    overwrite(&*bench.fs, &file(FIRST_SEGMENT), 70);
     log.view().distrust();
     assert!(log.view().read(offset(0), limits(1000)).is_err() && log.view().is_suspect());
 }
@@ -797,7 +807,7 @@ fn a_scrub_and_an_offline_check_find_damage_that_no_reader_has_met() {
     assert!(
         scrub(&|from| bench.dir.scrub(key(0), from, 300)).is_some_and(|(bytes, _)| bytes >= size)
     );
-    let segment = root.path().join("orders-0").join(FIRST);
+    let segment = root.path().join("orders-0").join(FIRST_SEGMENT);
     overwrite(&*fs, &segment, 220);
     assert_eq!(scrub(&|from| bench.dir.scrub(key(0), from, 300)), None);
     let log = bench.create(key(0), &config).unwrap();

@@ -130,7 +130,7 @@ fn a_failed_sync_takes_the_directory_offline_for_good() {
 }
 
 #[test]
-fn a_full_disk_fails_the_group_and_heals() {
+fn appends_fail_on_a_full_disk_and_resume_when_space_is_freed() {
     let disk = SimDisk::new();
     let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
         options.tuning.ballast_bytes = 1 << 20;
@@ -184,7 +184,7 @@ fn a_full_disk_fails_the_group_and_heals() {
 
 /// Regression: if the leader epoch checkpoint did not fit on the disk, the log stayed offline even after space was freed.
 #[test]
-fn a_flush_that_met_a_full_disk_is_done_again() {
+fn a_flush_is_retried_after_a_full_disk() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &small_config()).unwrap();
@@ -203,7 +203,7 @@ fn a_flush_that_met_a_full_disk_is_done_again() {
 
 /// Regression: if a recovery scan hit a full disk, the log stayed offline until the next start, even after space was freed.
 #[test]
-fn a_scan_that_met_a_full_disk_is_done_again() {
+fn a_recovery_scan_is_retried_after_a_full_disk() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -505,7 +505,7 @@ fn a_deleted_log_is_gone_at_once_and_its_files_later() {
 /// Regression: a removal was not retried when its journal record hit a full disk. The next start then set aside the directory with the
 /// log's name, which by then belonged to a recreated topic.
 #[test]
-fn a_removal_that_met_a_full_disk_is_done_again_and_takes_only_its_own_log() {
+fn a_removal_is_retried_after_a_full_disk_and_spares_a_recreated_topic() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -662,7 +662,7 @@ fn a_log_can_be_open_once_and_a_taken_name_is_refused() {
 }
 
 #[test]
-fn a_clean_stop_is_believed_once_and_an_unclean_one_is_not_claimed() {
+fn a_stop_is_clean_only_if_all_logs_are_closed() {
     let disk = SimDisk::new();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     let config = small_config();
@@ -702,7 +702,7 @@ fn a_clean_stop_is_believed_once_and_an_unclean_one_is_not_claimed() {
 
 /// Startup must remove the clean-shutdown marker. Otherwise the next crash would look like a clean stop.
 #[test]
-fn a_clean_stop_is_believed_once() {
+fn startup_durably_removes_the_clean_shutdown_marker() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     bench.dir.stop(3).unwrap();
@@ -785,7 +785,7 @@ fn an_already_deleted_file_is_not_a_disk_failure() {
 
 /// Regression: startup removed every directory that ended in `-delete`, even if ottla had not created it.
 #[test]
-fn a_start_removes_only_what_was_being_removed() {
+fn startup_removes_only_delete_directories_that_ottla_named() {
     let disk = SimDisk::new();
     drop(start(Arc::new(disk.mount()), Path::new(DATA)).unwrap());
     let deleted = format!("orders-0.{:032x}-delete", 0xabc);
@@ -979,7 +979,7 @@ impl LogEvents for RemovesLogsDuringScan {
 
 /// Removing a log during its scan must not look like a broken disk.
 #[test]
-fn a_log_is_scanned_or_taken_away_and_never_both_at_once() {
+fn a_removal_waits_for_a_running_recovery_scan() {
     let disk = SimDisk::new();
     let config = small_config();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();

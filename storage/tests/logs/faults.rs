@@ -109,7 +109,7 @@ fn a_log_is_opened_and_recovered_once_there_are_descriptors() {
 }
 
 #[test]
-fn file_work_that_found_no_descriptors_is_done_again() {
+fn file_jobs_are_retried_after_running_out_of_descriptors() {
     let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 3);
@@ -257,7 +257,7 @@ fn a_read_that_fails_takes_the_directory_offline() {
 
 /// Regression: damage in one partition took the whole directory offline, if a truncation found it while rebuilding the producer state.
 #[test]
-fn a_truncated_log_that_can_not_be_read_concerns_only_itself() {
+fn damage_found_by_a_truncation_leaves_the_directory_online() {
     let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 60);

@@ -48,7 +48,7 @@ fn a_write_that_overlaps_a_flush_is_synced_by_the_next() {
 }
 
 #[test]
-fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
+fn a_sync_gets_a_grace_period_in_proportion_to_its_bytes() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &Arc::default());
     for (bytes, age_ms) in [(640_000, 30), (1, 50)] {
@@ -66,7 +66,7 @@ fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
 
 /// Regression: a read that was only queued behind other reads was mistaken for a hung disk.
 #[test]
-fn a_watched_read_ages_only_after_the_time_that_other_reads_take() {
+fn a_watched_read_gets_a_grace_period_for_queued_reads() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &Arc::default());
     append_many(&mut log, 1);
@@ -184,7 +184,7 @@ fn a_group_starts_all_writes_first_and_still_syncs_every_log() {
 
 /// The first sync may have to wait for all the writes that were started. Too many of them would look like a disk that hangs.
 #[test]
-fn logs_that_are_due_settle_in_groups_of_limited_size() {
+fn timed_flushes_run_in_groups_of_limited_size() {
     for (count, bytes, in_first_group) in [(70, 1, 64), (20, 1_000_000, 16)] {
         let disk = SimDisk::new();
         let (bench, _logs) = many_logs(&disk, count, bytes);
@@ -196,7 +196,7 @@ fn logs_that_are_due_settle_in_groups_of_limited_size() {
 
 /// If the log were queued twice, two threads could sync it at once and write the same temporary files.
 #[test]
-fn a_log_that_settles_while_it_waits_for_a_flush_is_queued_once() {
+fn a_timed_flush_does_not_queue_a_waiting_log_twice() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
     // The log's timer is due long before any timer of the directory.
@@ -248,7 +248,7 @@ fn flushes_that_meet_a_shortage_share_one_retry() {
 }
 
 #[test]
-fn a_log_that_meets_a_shortage_when_it_settles_is_marked_clean_later() {
+fn a_timed_flush_without_descriptors_is_retried_and_marks_the_log_clean() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &small_config());
     append_many(&mut log, 1);

@@ -39,7 +39,7 @@ impl DirPair {
     }
 
     /// Completes the move once the copy has caught up. Returns `None` if the power failed.
-    fn switch(&self, log: PartitionLog, future: FutureLog) -> Option<PartitionLog> {
+    fn finish_move(&self, log: PartitionLog, future: FutureLog) -> Option<PartitionLog> {
         let view = log.view();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let done = move |result: Result<(), _>| sender.send(result.is_ok()).unwrap();
@@ -115,7 +115,7 @@ fn a_log_that_is_in_use_moves_whole() {
         let bounds = (log.log_start(), log.log_end());
         let (records, view) = (contents(&log), log.view());
         let producers = log.producers().encode();
-        let mut log = two.switch(log, future).unwrap();
+        let mut log = two.finish_move(log, future).unwrap();
         assert_eq!((log.log_start(), log.log_end()), bounds, "seed {seed}");
         assert_eq!(log.flushed_end(), bounds.1);
         assert_eq!(contents(&log), records, "seed {seed}");
@@ -149,7 +149,7 @@ fn no_power_cut_during_a_move_costs_a_record() {
         assert_eq!(log.flushed_end(), log.log_end());
         let records = contents(&log);
         disk.crash_in(changes, changes);
-        let is_whole = two.switch(log, future).is_some();
+        let is_whole = two.finish_move(log, future).is_some();
         disk.call_off_crash();
         disk.crash(changes);
         drop(two);

@@ -22,7 +22,7 @@ use crate::support::{
 /// The base offsets of Kafka's segments. Each has three batches of one record, so there is a gap before the last.
 const BASES: [u32; 3] = [0, 3, 10];
 
-struct Site {
+struct ImportFixture {
     root: TempDir,
     log: KafkaLog,
 }
@@ -37,7 +37,7 @@ fn offsets(log: &PartitionLog) -> Vec<i64> {
     contents(log).into_iter().map(|(at, _)| at).collect()
 }
 
-impl Site {
+impl ImportFixture {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         let log = KafkaLog {
@@ -87,7 +87,7 @@ impl Site {
         (bench, log)
     }
 
-    fn links(&self) -> [u64; 3] {
+    fn hard_link_counts(&self) -> [u64; 3] {
         BASES.map(|base| self.file("kafka", base).metadata().unwrap().nlink())
     }
 
@@ -102,17 +102,17 @@ impl Site {
 fn only_sealed_synced_and_committed_segments_are_linked() {
     for (committed, synced, links) in [(13, 13, [2, 2, 1]), (5, 13, [2, 1, 1]), (13, 2, [1, 1, 1])]
     {
-        let mut site = Site::new();
+        let mut site = ImportFixture::new();
         (site.log.high_watermark, site.log.recovery_point) = (offset(committed), offset(synced));
         site.import().unwrap();
-        assert_eq!(site.links(), links);
+        assert_eq!(site.hard_link_counts(), links);
     }
 }
 
 /// The import must fill an offset gap with an empty batch. Otherwise a recovery scan would mistake the gap for the end of the log.
 #[test]
 fn a_gap_survives_a_scan_of_the_whole_log() {
-    let site = Site::new();
+    let site = ImportFixture::new();
     let state = site.import().unwrap().state.unwrap();
     let (_bench, log) = site.open(Some(LogState {
         recovery_point: offset(0),
@@ -120,7 +120,7 @@ fn a_gap_survives_a_scan_of_the_whole_log() {
         ..state
     }));
     assert_eq!(offsets(&log), [0, 1, 2, 3, 4, 5, 10, 11, 12]);
-    assert_eq!(site.links(), [2, 2, 1]);
+    assert_eq!(site.hard_link_counts(), [2, 2, 1]);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn the_log_starts_where_kafkas_did() {
         (8, 13, &[10, 11, 12]),
         (20, 20, &[]),
     ] {
-        let mut site = Site::new();
+        let mut site = ImportFixture::new();
         site.log.log_start = offset(log_start);
         let (_bench, log) = site.open(site.import().unwrap().state);
         assert_eq!(
@@ -142,8 +142,8 @@ fn the_log_starts_where_kafkas_did() {
 }
 
 #[test]
-fn a_truncation_cuts_a_copy() {
-    let site = Site::new();
+fn a_truncation_leaves_kafkas_hard_linked_file_unchanged() {
+    let site = ImportFixture::new();
     let (bench, mut log) = site.open(site.import().unwrap().state);
     log.truncate_to(offset(4), WallMillis::ZERO).unwrap();
     bench.settle();
@@ -151,7 +151,7 @@ fn a_truncation_cuts_a_copy() {
     assert_eq!(offsets(&log), [0, 1, 2, 3, 4]);
     bench.close(log);
     site.assert_unchanged();
-    assert_eq!(site.links(), [2, 1, 1]);
+    assert_eq!(site.hard_link_counts(), [2, 1, 1]);
     drop(bench);
     assert_eq!(
         contents(&site.open(None).1).pop(),
@@ -161,15 +161,15 @@ fn a_truncation_cuts_a_copy() {
 
 /// After the deletion the open file has only one hard link left, which is Kafka's, so it must not be shortened.
 #[test]
-fn a_cut_that_waits_until_its_segment_is_deleted_is_dropped() {
-    let site = Site::new();
+fn a_delayed_truncation_of_a_deleted_segment_spares_kafkas_file() {
+    let site = ImportFixture::new();
     let (bench, mut log) = site.open(site.import().unwrap().state);
     let reader = log.view();
     for target in [4, 3] {
         log.truncate_to(offset(target), WallMillis::ZERO).unwrap();
         bench.settle();
     }
-    assert_eq!(site.links(), [2, 1, 1]);
+    assert_eq!(site.hard_link_counts(), [2, 1, 1]);
     drop(reader);
     bench.close(log);
     site.assert_unchanged();
@@ -177,9 +177,9 @@ fn a_cut_that_waits_until_its_segment_is_deleted_is_dropped() {
 
 /// A crash in a truncation can leave a linked segment as the last one, or as one that overlaps the next.
 #[test]
-fn a_recovery_copies_what_it_cuts_or_appends_to() {
+fn recovery_copies_a_hard_linked_segment_before_changing_it() {
     for end in [6, 4] {
-        let site = Site::new();
+        let site = ImportFixture::new();
         let state = site.import().unwrap().state.unwrap();
         for base in [6, 10] {
             fs::remove_file(site.file("data/orders-0", base)).unwrap();
@@ -202,7 +202,7 @@ fn a_recovery_copies_what_it_cuts_or_appends_to() {
 #[test]
 fn a_torn_write_is_cut_off_only_where_kafka_had_not_synced() {
     for (base, is_clean, end) in [(10, false, Some(12)), (10, true, None), (3, false, None)] {
-        let mut site = Site::new();
+        let mut site = ImportFixture::new();
         site.log.is_clean = is_clean;
         fs::write(
             site.file("kafka", base),
@@ -223,7 +223,7 @@ fn a_torn_write_is_cut_off_only_where_kafka_had_not_synced() {
 
 #[test]
 fn preallocated_zeros_are_not_an_old_format() {
-    let site = Site::new();
+    let site = ImportFixture::new();
     fs::write(site.file("kafka", 10), [segment(10), vec![0; 100]].concat()).unwrap();
     assert_eq!(site.import().unwrap().torn_bytes, 100);
 }
@@ -233,11 +233,11 @@ fn preallocated_zeros_are_not_an_old_format() {
 fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
     const FAR: u32 = 3_000_000_000;
     // A repair can leave an empty filler batch that overlaps records in an earlier backup. Borrow one for offsets 6 to 9 from an import.
-    let imported = Site::new();
+    let imported = ImportFixture::new();
     imported.import().unwrap();
     let filler = fs::read(imported.file("data/orders-0", 6)).unwrap();
     for (log_start, segment_bytes) in [(1, 1), (4, 200), (11, 1 << 20)] {
-        let site = Site::new();
+        let site = ImportFixture::new();
         let options = RestoreOptions {
             topic: TOPIC.to_owned(),
             id: key(0).log,

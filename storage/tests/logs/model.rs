@@ -63,7 +63,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn a_log_is_the_list_of_what_was_appended_and_not_cut(steps in prop::collection::vec(step(), 1..60)) {
+    fn a_log_matches_its_model_under_random_appends_and_truncations(steps in prop::collection::vec(step(), 1..60)) {
         let bench = start(Arc::new(SimDisk::new().mount()), Path::new("/data")).unwrap();
         let config = small_config();
         let mut log = bench.create(key(0), &config).unwrap();

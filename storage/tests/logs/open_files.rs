@@ -13,17 +13,20 @@ use ottla_storage::log::{FollowerAppendError, LogConfig, PartitionLog, SegmentCo
 use crate::compaction::support::{clean_with, config, keyed, settle, tools};
 use crate::support::*;
 
-const LIMIT: usize = 6;
+const OPEN_FILES_MAX: usize = 6;
 
-/// A directory that may have [`LIMIT`] files open, and twice as many logs with one flushed record each.
-struct Crowd {
+/// A directory that may have [`OPEN_FILES_MAX`] files open, and twice as many logs with one flushed record each.
+struct CrowdedDir {
     bench: Bench,
     others: Vec<PartitionLog>,
 }
 
-impl Crowd {
+impl CrowdedDir {
     fn new(fs: Arc<dyn Fs>, path: &Path) -> Self {
-        let bench = start_with(fs, path, |options| options.tuning.open_files = LIMIT).unwrap();
+        let bench = start_with(fs, path, |options| {
+            options.tuning.open_files = OPEN_FILES_MAX
+        })
+        .unwrap();
         let create = |partition| {
             let mut log = bench.create(key(partition), &small_config()).unwrap();
             append_many(&mut log, 1);
@@ -31,7 +34,7 @@ impl Crowd {
             bench.dir.run_pending();
             log
         };
-        let others = (1..).take(2 * LIMIT).map(create).collect();
+        let others = (1..).take(2 * OPEN_FILES_MAX).map(create).collect();
         Self { bench, others }
     }
 
@@ -40,7 +43,7 @@ impl Crowd {
     }
 
     /// Reads the other logs until every file that can be closed has been closed.
-    fn push_out(&self) {
+    fn evict_idle_files(&self) {
         for log in self.others.iter().chain(&self.others) {
             assert_eq!(contents(log).len(), 1);
         }
@@ -48,7 +51,7 @@ impl Crowd {
 }
 
 /// How many descriptors of this process refer to segments below `dir`.
-fn descriptors(dir: &Path) -> usize {
+fn open_segment_count(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
     let all = std::fs::read_dir("/proc/self/fd").unwrap();
     all.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
@@ -72,16 +75,16 @@ fn hold_all(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn more_logs_than_descriptors_are_written_and_read_at_once() {
     let root = tempfile::tempdir().unwrap();
-    let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let mut crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     for log in &mut crowd.others {
         append_values(log, epoch(1), &["again"]);
-        assert!(descriptors(root.path()) <= LIMIT);
+        assert!(open_segment_count(root.path()) <= OPEN_FILES_MAX);
         crowd.bench.dir.run_pending();
     }
     let held: Vec<_> = crowd.others.iter().flat_map(hold_all).collect();
     for (range, bytes) in &held {
         assert_eq!(&range.read_to_vec().unwrap(), bytes);
-        assert!((1..=LIMIT).contains(&descriptors(root.path())));
+        assert!((1..=OPEN_FILES_MAX).contains(&open_segment_count(root.path())));
     }
     for log in &crowd.others {
         let wanted = [(0, "value 0".to_owned()), (1, "again".to_owned())];
@@ -92,12 +95,12 @@ fn more_logs_than_descriptors_are_written_and_read_at_once() {
 #[test]
 fn a_range_for_sendfile_keeps_its_descriptor() {
     let root = tempfile::tempdir().unwrap();
-    let crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     let mut log = crowd.bench.create(key(0), &Arc::default()).unwrap();
     append_values(&mut log, epoch(1), &[&"x".repeat(64 << 10)]);
     crowd.bench.settle();
     let range = log.view().read(offset(0), limits(1)).unwrap();
-    crowd.push_out();
+    crowd.evict_idle_files();
     assert!(range.file().unwrap().fd().is_some());
 }
 
@@ -105,10 +108,10 @@ fn a_range_for_sendfile_keeps_its_descriptor() {
 #[test]
 fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
     let disk = SimDisk::new();
-    let crowd = Crowd::simulated(&disk);
+    let crowd = CrowdedDir::simulated(&disk);
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     let written = append_many(&mut log, 1);
-    crowd.push_out();
+    crowd.evict_idle_files();
     disk.spend_descriptors(true);
     assert_eq!(contents(&log), written);
     disk.spend_descriptors(false);
@@ -122,8 +125,8 @@ fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
 #[test]
 fn at_the_limit_writers_are_slowed_and_refused_until_a_flush_has_ended() {
     let disk = SimDisk::new();
-    let mut crowd = Crowd::simulated(&disk);
-    let (busy, waiting) = crowd.others.split_at_mut(LIMIT);
+    let mut crowd = CrowdedDir::simulated(&disk);
+    let (busy, waiting) = crowd.others.split_at_mut(OPEN_FILES_MAX);
     for log in busy.iter_mut() {
         append_many(log, 1);
     }
@@ -161,7 +164,7 @@ fn writers_are_not_slowed_while_the_disk_keeps_up() {
 #[test]
 fn a_closed_file_that_finds_no_descriptor_is_not_taken_for_damaged() {
     let disk = SimDisk::new();
-    let crowd = Crowd::simulated(&disk);
+    let crowd = CrowdedDir::simulated(&disk);
     let first = &crowd.others[0];
     disk.spend_descriptors(true);
     first.view().read(offset(0), limits(1)).unwrap_err();
@@ -173,7 +176,7 @@ fn a_closed_file_that_finds_no_descriptor_is_not_taken_for_damaged() {
 #[test]
 fn another_file_under_the_name_of_a_closed_one_is_damage() {
     let root = tempfile::tempdir().unwrap();
-    let crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     let path = root.path().join(format!("{TOPIC}-1/{:020}.log", 0));
     let copy = path.with_extension("copy");
     std::fs::copy(&path, &copy).unwrap();
@@ -234,7 +237,7 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
         ..LogConfig::clone(&config())
     });
     for (name, change) in changes {
-        let crowd = Crowd::simulated(&SimDisk::new());
+        let crowd = CrowdedDir::simulated(&SimDisk::new());
         let mut log = crowd.bench.create(key(0), &config).unwrap();
         for round in 0..12 {
             let value = format!("value {round}");
@@ -244,10 +247,10 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
         }
         settle(&mut log, &crowd.bench);
         let held = hold_all(&log);
-        crowd.push_out();
+        crowd.evict_idle_files();
         let log = change(log, &crowd.bench);
         crowd.bench.settle();
-        crowd.push_out();
+        crowd.evict_idle_files();
         for (range, bytes) in &held {
             assert_eq!(range.read_to_vec().ok().as_ref(), Some(bytes), "{name}");
         }
@@ -259,7 +262,7 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
 const FIRST_SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
 
 /// Returns a log that was truncated after its first batch, and an older range, which prevents the file from being shortened.
-fn with_tail(crowd: &Crowd) -> (PartitionLog, FileRange) {
+fn truncated_log_with_reader(crowd: &CrowdedDir) -> (PartitionLog, FileRange) {
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
     let range = log.view().read(offset(0), limits(1)).unwrap();
@@ -277,28 +280,28 @@ fn assert_flushes(log: &mut PartitionLog, bench: &Bench) {
 }
 
 #[test]
-fn a_tail_is_taken_off_after_its_segment_has_left_the_log() {
+fn a_truncated_file_is_shortened_even_after_its_segment_is_deleted() {
     let disk = SimDisk::new();
-    let crowd = Crowd::simulated(&disk);
-    let (mut log, range) = with_tail(&crowd);
+    let crowd = CrowdedDir::simulated(&disk);
+    let (mut log, range) = truncated_log_with_reader(&crowd);
     let kept = range.read_to_vec().unwrap();
     log.truncate_to(offset(0), arrival().now).unwrap();
     crowd.bench.dir.run_pending();
     drop(range);
-    crowd.push_out();
+    crowd.evict_idle_files();
     assert_flushes(&mut log, &crowd.bench);
     let deleted = Path::new(FIRST_SEGMENT).with_added_extension("deleted");
     assert_eq!(disk.read(&deleted), Some(kept));
 }
 
 #[test]
-fn a_tail_whose_closed_file_was_removed_does_not_hold_up_flushes() {
+fn a_pending_truncation_of_a_missing_file_does_not_block_flushes() {
     for leaves_the_log in [false, true] {
         let disk = SimDisk::new();
-        let crowd = Crowd::simulated(&disk);
-        let (mut log, range) = with_tail(&crowd);
+        let crowd = CrowdedDir::simulated(&disk);
+        let (mut log, range) = truncated_log_with_reader(&crowd);
         drop(range);
-        crowd.push_out();
+        crowd.evict_idle_files();
         disk.lose(Path::new(FIRST_SEGMENT));
         if leaves_the_log {
             log.restart_at(offset(9), arrival().now).unwrap();
@@ -310,15 +313,15 @@ fn a_tail_whose_closed_file_was_removed_does_not_hold_up_flushes() {
 }
 
 #[test]
-fn a_closed_file_that_was_removed_before_its_tail_is_set_aside_is_only_damage() {
+fn a_file_lost_during_a_truncation_leaves_the_directory_online() {
     let disk = SimDisk::new();
-    let crowd = Crowd::simulated(&disk);
+    let crowd = CrowdedDir::simulated(&disk);
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
     crowd.bench.settle();
     log.truncate_and_set_aside(offset(1), arrival().now)
         .unwrap();
-    crowd.push_out();
+    crowd.evict_idle_files();
     disk.lose(Path::new(FIRST_SEGMENT));
     crowd.bench.dir.run_pending();
     assert!(crowd.bench.dir.failure().is_none());
@@ -330,7 +333,7 @@ fn a_closed_file_that_was_removed_before_its_tail_is_set_aside_is_only_damage() 
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn more_logs_than_descriptors_are_truncated_at_once() {
     let root = tempfile::tempdir().unwrap();
-    let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let mut crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     for log in &mut crowd.others {
         append_many(log, 1);
         log.request_flush();
@@ -338,15 +341,15 @@ fn more_logs_than_descriptors_are_truncated_at_once() {
     }
     for log in &mut crowd.others {
         log.truncate_to(offset(1), arrival().now).unwrap();
-        assert!(descriptors(root.path()) <= LIMIT);
+        assert!(open_segment_count(root.path()) <= OPEN_FILES_MAX);
     }
     crowd.bench.dir.run_pending();
-    crowd.push_out();
+    crowd.evict_idle_files();
 }
 
 #[test]
 fn deleted_logs_with_unsynced_writes_make_room_for_other_writers() {
-    let Crowd { bench, others } = Crowd::simulated(&SimDisk::new());
+    let CrowdedDir { bench, others } = CrowdedDir::simulated(&SimDisk::new());
     for mut log in others {
         let records = placed_batch(offset(1), epoch(1), &["unsynced"]);
         log.append_as_follower(&records, arrival().now).unwrap();
@@ -424,7 +427,7 @@ fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
         bench.dir.run_pending();
     }
     assert_eq!(contents(&create(40)).len(), 1);
-    assert!(descriptors(root.path()) <= 24);
+    assert!(open_segment_count(root.path()) <= 24);
     for (range, bytes) in &held {
         assert!(range.read_to_vec().ok().is_none_or(|read| read == *bytes));
     }
@@ -438,26 +441,26 @@ fn a_closed_log_holds_no_descriptor() {
     let bench = start_with(Arc::new(StdFs), root.path(), |_| ()).unwrap();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 1);
-    assert_eq!(descriptors(root.path()), 1);
+    assert_eq!(open_segment_count(root.path()), 1);
     bench.close(log);
-    assert_eq!(descriptors(root.path()), 0);
+    assert_eq!(open_segment_count(root.path()), 0);
 }
 
 #[test]
 fn a_lower_limit_applies_to_a_running_directory() {
     let root = tempfile::tempdir().unwrap();
-    let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let mut crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     let files = crowd.bench.dir.segment_files();
-    files.set_limit(10 * LIMIT);
-    crowd.push_out();
-    assert!(files.open_count() >= 2 * LIMIT);
+    files.set_limit(10 * OPEN_FILES_MAX);
+    crowd.evict_idle_files();
+    assert!(files.open_count() >= 2 * OPEN_FILES_MAX);
 
     let log_count = files.log_count();
     crowd.bench.close(crowd.others.pop().unwrap());
     assert_eq!(files.log_count(), log_count - 1);
 
-    files.set_limit(LIMIT);
+    files.set_limit(OPEN_FILES_MAX);
     let mut log = crowd.bench.create(key(100), &small_config()).unwrap();
     append_many(&mut log, 1);
-    assert!(files.open_count() <= LIMIT);
+    assert!(files.open_count() <= OPEN_FILES_MAX);
 }

@@ -19,7 +19,7 @@ fn file(name: &str) -> PathBuf {
 
 /// S6: however much of the last segment's unsynced tail is missing, the log opens as a prefix that includes all flushed records.
 #[test]
-fn the_last_segment_may_be_cut_at_every_byte() {
+fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -318,7 +318,7 @@ fn leftovers_of_a_crash_are_finished_or_removed() {
 
 /// If a log that has lost synced records were shortened, it would reuse their offsets for other records.
 #[test]
-fn a_log_that_lost_synced_records_keeps_its_end_and_names_them() {
+fn a_log_that_lost_synced_records_keeps_its_end_and_reports_their_offsets() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -342,7 +342,7 @@ fn a_log_that_lost_synced_records_keeps_its_end_and_names_them() {
 }
 
 #[test]
-fn a_missing_directory_is_made_again_and_an_unknown_one_is_taken_up() {
+fn a_missing_log_directory_needs_recovery_and_an_unknown_one_is_adopted() {
     let root = tempfile::tempdir().unwrap();
     let config = small_config();
     let bench = start(Arc::new(StdFs), root.path()).unwrap();
@@ -499,7 +499,7 @@ fn epochs_that_were_lost_are_found_in_the_batches() {
 
 /// KAFKA-16541: a power failure must not leave a half-written checkpoint, with missing or wrong epochs below the recovery point.
 #[test]
-fn leader_epochs_are_put_in_place_whole_whenever_the_power_goes() {
+fn the_leader_epoch_checkpoint_is_replaced_atomically() {
     let config = small_config();
     let mut crashes = 0;
     for (changes, seed) in (0..20).flat_map(|changes| (0..10).map(move |seed| (changes, seed))) {

@@ -12,7 +12,7 @@ use crate::support::*;
 
 const DATA: &str = "/data";
 
-fn newer() -> LogKey {
+fn recreated_topic_key() -> LogKey {
     LogKey {
         log: LogId::new(Uuid::from_u128(9)),
         partition: 0,
@@ -36,7 +36,7 @@ fn a_kept_log_survives_a_crash_at_every_step_of_a_rename() {
             let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
             disk.crash_in(changes, seed);
             let take_turns = || -> Result<(), OpenError> {
-                for key in [newer(), key(0)] {
+                for key in [recreated_topic_key(), key(0)] {
                     let log = bench.create(key, &config)?;
                     bench.dir.close(log, Box::new(drop));
                 }
@@ -52,7 +52,10 @@ fn a_kept_log_survives_a_crash_at_every_step_of_a_rename() {
             let log = bench.create(key(0), &config).unwrap();
             assert_eq!(contents(&log), written, "{changes} changes, seed {seed}");
             bench.close(log);
-            assert_eq!(contents(&bench.create(newer(), &config).unwrap()), []);
+            assert_eq!(
+                contents(&bench.create(recreated_topic_key(), &config).unwrap()),
+                []
+            );
         }
         if is_complete {
             break;

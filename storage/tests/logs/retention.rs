@@ -16,7 +16,7 @@ use crate::support::*;
 const DATA: &str = "/data";
 
 /// The moment at which the records of the tests were written.
-fn written() -> WallMillis {
+fn write_time() -> WallMillis {
     WallMillis::from_millis(1_000_000)
 }
 
@@ -27,7 +27,7 @@ fn config(retention: RetentionConfig) -> Arc<LogConfig> {
     })
 }
 
-fn kept_for(age: Duration) -> RetentionConfig {
+fn retention_by_age(age: Duration) -> RetentionConfig {
     RetentionConfig {
         age: Some(age),
         file_delete_delay: Duration::from_secs(10),
@@ -35,7 +35,7 @@ fn kept_for(age: Duration) -> RetentionConfig {
     }
 }
 
-fn kept_up_to(bytes: u64) -> RetentionConfig {
+fn retention_by_size(bytes: u64) -> RetentionConfig {
     RetentionConfig {
         bytes: Some(bytes),
         age: None,
@@ -56,20 +56,22 @@ fn log_files(bench: &Bench) -> Vec<(String, u64)> {
 }
 
 /// The name and size of the only file of a fully expired log. The name records the log end.
-fn empty_at(end: u32) -> (String, u64) {
+fn empty_segment_at(end: u32) -> (String, u64) {
     (format!("{end:020}.log"), 0)
 }
 
 #[test]
 fn retention_deletes_whole_segments_up_to_the_high_watermark() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
-    let mut log = bench.create(key(0), &config(kept_up_to(2500))).unwrap();
+    let mut log = bench
+        .create(key(0), &config(retention_by_size(2500)))
+        .unwrap();
     append_many(&mut log, 100);
     bench.dir.run_pending();
     let size = log.view().size_bytes();
-    let removed = log.apply_retention(written(), offset(3));
+    let removed = log.apply_retention(write_time(), offset(3));
     assert_eq!(removed.segments, 0, "nothing beyond the high watermark");
-    let removed = log.apply_retention(written(), offset(100));
+    let removed = log.apply_retention(write_time(), offset(100));
     assert!(removed.segments > 0 && log.view().size_bytes() == size - removed.bytes);
     let kept = log.view().size_bytes();
     assert!((2500..3500).contains(&kept), "{kept}");
@@ -78,13 +80,13 @@ fn retention_deletes_whole_segments_up_to_the_high_watermark() {
 
 /// Regression: a topic without new writes kept the records of its last segment forever.
 #[test]
-fn a_log_that_nobody_writes_to_expires_whole_and_goes_on_where_it_ended() {
+fn an_idle_log_expires_completely_and_keeps_its_end_offset() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
-    let config = config(kept_for(Duration::from_secs(100)));
+    let config = config(retention_by_age(Duration::from_secs(100)));
     let mut log = bench.create(key(0), &config).unwrap();
     append_many(&mut log, 30);
     bench.dir.run_pending();
-    let late = written().saturating_add(Duration::from_secs(100));
+    let late = write_time().saturating_add(Duration::from_secs(100));
     assert_eq!(log.apply_retention(late, offset(30)).segments, 0);
     let late = late.saturating_add(Duration::from_millis(1));
     log.apply_retention(late, offset(29));
@@ -95,7 +97,7 @@ fn a_log_that_nobody_writes_to_expires_whole_and_goes_on_where_it_ended() {
     assert_eq!(log.apply_retention(late, offset(30)).segments, 0);
     bench.dir.run_pending();
     bench.settle();
-    assert_eq!(log_files(&bench), [empty_at(30)]);
+    assert_eq!(log_files(&bench), [empty_segment_at(30)]);
     let expected = append_many(&mut log, 2);
     assert_eq!(expected[0].0, 30);
     bench.close(log);
@@ -110,18 +112,18 @@ fn retention_bytes_0_keeps_nothing_and_1_keeps_the_last_segment() {
             is_enabled: true,
             ..CompactionConfig::default()
         },
-        ..(*config(kept_up_to(0))).clone()
+        ..(*config(retention_by_size(0))).clone()
     };
     for (config, is_kept) in [
-        (config(kept_up_to(0)), false),
+        (config(retention_by_size(0)), false),
         (Arc::new(compacted), false),
-        (config(kept_up_to(1)), true),
+        (config(retention_by_size(1)), true),
     ] {
         let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
         let mut log = bench.create(key(0), &config).unwrap();
         append_many(&mut log, 30);
         bench.dir.run_pending();
-        log.apply_retention(written(), offset(30));
+        log.apply_retention(write_time(), offset(30));
         assert_eq!(!contents(&log).is_empty(), is_kept, "{config:?}");
     }
 }
@@ -132,7 +134,7 @@ fn a_closed_log_expires_and_stays_closed() {
     for is_killed in [false, true] {
         let disk = SimDisk::new();
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
-        let config = config(kept_for(Duration::from_secs(100)));
+        let config = config(retention_by_age(Duration::from_secs(100)));
         for partition in 0..3 {
             let mut log = bench.create(key(partition), &config).unwrap();
             append_many(&mut log, 30);
@@ -168,12 +170,12 @@ fn a_closed_log_expires_and_stays_closed() {
         assert_eq!(starts(), [offset(0); 3]);
         assert_eq!(disk.counts(), reads);
         bench.clock.advance(Duration::from_secs(100));
-        assert!(bench.clock.wall() > written());
+        assert!(bench.clock.wall() > write_time());
         retain();
         assert_eq!(starts(), [offset(30), offset(30), offset(0)]);
         assert!(needs_leader.load(Ordering::Relaxed));
         bench.settle();
-        assert_eq!(log_files(&bench), [empty_at(30)]);
+        assert_eq!(log_files(&bench), [empty_segment_at(30)]);
         let mut log = bench.create(key(0), &config).unwrap();
         assert_eq!((log.log_start(), log.log_end()), (offset(30), offset(30)));
         append_many(&mut log, 1);
@@ -183,9 +185,9 @@ fn a_closed_log_expires_and_stays_closed() {
 /// Regression: only the journal recorded the end of a fully expired log. Without the journal, the log restarted at offset 0, and its
 /// consumers' committed offsets lay beyond its end.
 #[test]
-fn a_log_that_expired_whole_goes_on_where_it_ended_although_the_journal_is_lost() {
-    let config = config(kept_for(Duration::from_secs(100)));
-    let late = written().saturating_add(Duration::from_secs(101));
+fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
+    let config = config(retention_by_age(Duration::from_secs(100)));
+    let late = write_time().saturating_add(Duration::from_secs(101));
     for (is_open, is_begun_anew) in [(true, false), (false, false), (true, true)] {
         let disk = SimDisk::new();
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
@@ -225,7 +227,7 @@ fn a_log_that_expired_whole_goes_on_where_it_ended_although_the_journal_is_lost(
 /// Regression: a retention check that ran out of descriptors concluded that the log never expires.
 #[test]
 fn a_failed_retention_check_is_retried() {
-    let config = config(kept_for(Duration::from_secs(100)));
+    let config = config(retention_by_age(Duration::from_secs(100)));
     let mut refused = 0;
     for opens in 0..40 {
         let disk = SimDisk::new();
@@ -263,8 +265,8 @@ fn a_failed_retention_check_is_retried() {
 /// brought part of that segment back. Recovery found a gap after it, and discarded the flushed records.
 #[test]
 fn records_flushed_after_an_expired_segment_survive_a_power_failure() {
-    let config = config(kept_for(Duration::from_secs(100)));
-    let late = written().saturating_add(Duration::from_secs(101));
+    let config = config(retention_by_age(Duration::from_secs(100)));
+    let late = write_time().saturating_add(Duration::from_secs(101));
     let mut crashes = 0;
     for (changes, seed) in (0..25).flat_map(|changes| (0..8).map(move |seed| (changes, seed))) {
         let disk = SimDisk::new();

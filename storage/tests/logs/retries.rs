@@ -34,7 +34,7 @@ fn send(log: &mut PartitionLog, id: i64, number: i32) -> Result<Prepared, Prepar
 }
 
 /// Writes seven batches of the producer over several segments, between other producers' batches, and returns their offsets.
-fn fill(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
+fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
     let mut offsets = Vec::new();
     for number in 0..7 {
         offsets.push(log.log_end().get());
@@ -68,7 +68,7 @@ fn assert_knows_last_five(log: &mut PartitionLog, offsets: &[i64]) {
 fn five_batches_are_recognised_after_a_stop_or_a_kill() {
     let disk = SimDisk::new();
     let (bench, mut log) = started(&disk);
-    let offsets = fill(&bench, &mut log);
+    let offsets = write_seven_batches(&bench, &mut log);
     assert_knows_last_five(&mut log, &offsets);
     let killed = disk.fork();
     killed.kill();
@@ -79,7 +79,7 @@ fn five_batches_are_recognised_after_a_stop_or_a_kill() {
 #[test]
 fn batches_after_the_snapshot_count_towards_the_five() {
     let (bench, mut log) = started(&SimDisk::new());
-    let mut offsets = fill(&bench, &mut log);
+    let mut offsets = write_seven_batches(&bench, &mut log);
     let mut log = reopened(&bench, log);
     offsets.push(log.log_end().get());
     send(&mut log, PRODUCER, 7).unwrap();
@@ -89,7 +89,7 @@ fn batches_after_the_snapshot_count_towards_the_five() {
 #[test]
 fn retries_are_recognised_after_a_truncation_and_an_election() {
     let (bench, mut leader) = started(&SimDisk::new());
-    let offsets = fill(&bench, &mut leader);
+    let offsets = write_seven_batches(&bench, &mut leader);
     let (bench, mut log) = started(&SimDisk::new());
     let now = WallMillis::from_millis(1_000_000);
     while log.log_end() < leader.log_end() {
@@ -105,9 +105,9 @@ fn retries_are_recognised_after_a_truncation_and_an_election() {
 }
 
 #[test]
-fn the_search_ends_at_the_start_of_the_log() {
+fn the_duplicate_search_stops_at_the_log_start() {
     let (bench, mut log) = started(&SimDisk::new());
-    let offsets = fill(&bench, &mut log);
+    let offsets = write_seven_batches(&bench, &mut log);
     log.advance_log_start(offset(offsets[4].try_into().unwrap()));
     let mut log = reopened(&bench, log);
     assert_eq!(retry(&mut log, 3), None);
@@ -116,7 +116,7 @@ fn the_search_ends_at_the_start_of_the_log() {
 
 /// X3: a producer of a mirror's source may have had the same id.
 #[test]
-fn x3_the_batches_of_another_cluster_are_not_recalled() {
+fn x3_the_duplicate_search_ignores_mirrored_batches() {
     let (bench, mut log) = started(&SimDisk::new());
     send(&mut log, PRODUCER, 0).unwrap();
     log.forget_foreign_producers(2, 100);

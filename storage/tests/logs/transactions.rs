@@ -29,7 +29,12 @@ enum Step {
     Marker(i16, i32, TxnVersion, bool),
 }
 
-fn take(log: &mut PartitionLog, id: i64, step: Step, key: &str) -> Result<Prepared, PrepareError> {
+fn append_step(
+    log: &mut PartitionLog,
+    id: i64,
+    step: Step,
+    key: &str,
+) -> Result<Prepared, PrepareError> {
     let stamp = |epoch, sequence| ProducerStamp {
         id: ProducerId::from_wire(id).unwrap(),
         epoch: ProducerEpoch::from_wire(epoch).unwrap(),
@@ -115,10 +120,10 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
         let (_disk, _bench, mut log) = open(&small_config());
         let (last, before) = steps.split_last().unwrap();
         for step in before {
-            take(&mut log, 1, *step, "k").unwrap();
+            append_step(&mut log, 1, *step, "k").unwrap();
         }
         let end = log.log_end();
-        let found = match take(&mut log, 1, *last, "k") {
+        let found = match append_step(&mut log, 1, *last, "k") {
             Ok(Prepared::Append { .. }) => "appended",
             Ok(Prepared::Duplicate { .. }) => "duplicate",
             Err(PrepareError::Producer(error)) => match error {
@@ -139,21 +144,21 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
 #[test]
 fn a_verification_does_not_outlast_a_reopening() {
     let (_disk, bench, mut log) = open(&small_config());
-    take(&mut log, 1, Step::Marker(5, 0, V1, false), "k").unwrap();
+    append_step(&mut log, 1, Step::Marker(5, 0, V1, false), "k").unwrap();
     bench.close(log);
     let mut log = bench.create(key(0), &small_config()).unwrap();
-    assert!(take(&mut log, 1, Step::Data(5, 0, V1, Some(0)), "k").is_err());
-    assert!(take(&mut log, 1, Step::Data(5, 0, V1, Some(1)), "k").is_ok());
+    assert!(append_step(&mut log, 1, Step::Data(5, 0, V1, Some(0)), "k").is_err());
+    assert!(append_step(&mut log, 1, Step::Data(5, 0, V1, Some(1)), "k").is_ok());
 }
 
 #[test]
 fn r7_a_transaction_is_stable_once_its_marker_is_committed() {
     let (_disk, _bench, mut log) = open(&small_config());
-    take(&mut log, 3, Step::Plain(0, 0), "k").unwrap();
-    take(&mut log, 1, Step::Data(0, 0, V1, Some(1)), "k").unwrap();
-    take(&mut log, 2, Step::Data(0, 0, V1, Some(2)), "k").unwrap();
-    take(&mut log, 1, Step::Marker(0, 0, V1, true), "k").unwrap();
-    take(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
+    append_step(&mut log, 3, Step::Plain(0, 0), "k").unwrap();
+    append_step(&mut log, 1, Step::Data(0, 0, V1, Some(1)), "k").unwrap();
+    append_step(&mut log, 2, Step::Data(0, 0, V1, Some(2)), "k").unwrap();
+    append_step(&mut log, 1, Step::Marker(0, 0, V1, true), "k").unwrap();
+    append_step(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
     let stable = [0, 1, 2, 3, 4, 5].map(|high_watermark| {
         log.note_high_watermark(offset(high_watermark));
         log.view().last_stable_offset(offset(high_watermark)).get()
@@ -203,7 +208,7 @@ fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
 }
 
 /// The offsets of the committed records and the start of the first open transaction, computed from the batches without any index.
-fn by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
+fn committed_by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
     let (view, mut open, mut committed) = (log.view(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
     let mut at = view.log_start();
     while at < view.log_end() {
@@ -246,12 +251,12 @@ fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
     } else {
         Step::Marker(0, 0, V1, rng.chance(50))
     };
-    take(log, id, step, &rng.below(30).to_string()).unwrap();
+    append_step(log, id, step, &rng.below(30).to_string()).unwrap();
 }
 
 /// Runs one random history, and returns the number of successful cleaner rounds. With `has_cheap_rolls`, compaction is enabled only after
 /// the last restart, because a compacted log would never skip a producer snapshot.
-fn history(seed: u64, has_cheap_rolls: bool) -> usize {
+fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();
     let mut cleaned = 0;
@@ -260,7 +265,7 @@ fn history(seed: u64, has_cheap_rolls: bool) -> usize {
         let config = if is_compacted {
             config()
         } else {
-            briefly_kept()
+            short_retention_config()
         };
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
         bench.dir.allow_cheap_rolls(has_cheap_rolls);
@@ -270,14 +275,14 @@ fn history(seed: u64, has_cheap_rolls: bool) -> usize {
         if has_cheap_rolls {
             // With these producers, a snapshot is written for about every fourth segment.
             for id in 10..25 {
-                take(&mut log, id, Step::Marker(0, 0, V1, true), "k").unwrap();
+                append_step(&mut log, id, Step::Marker(0, 0, V1, true), "k").unwrap();
             }
         }
         // Records that the cleaner has seen as committed must not be removed by a truncation or a crash.
         let mut committed = log.log_end();
         for _ in 0..40 {
             log.note_high_watermark(log.log_end());
-            let (expected, stable) = by_markers(&log);
+            let (expected, stable) = committed_by_markers(&log);
             let told = log.view().last_stable_offset(log.log_end());
             // The last stable offset is the log start if the first records of an open transaction were deleted.
             assert!(
@@ -352,7 +357,8 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
         .ok()
         .and_then(|seeds| seeds.parse().ok());
     for has_cheap_rolls in [false, true] {
-        let histories = (0..seeds.unwrap_or(100)).map(|seed| history(seed, has_cheap_rolls));
+        let histories =
+            (0..seeds.unwrap_or(100)).map(|seed| run_random_history(seed, has_cheap_rolls));
         assert!(histories.sum::<usize>() > 0);
     }
 }
@@ -367,15 +373,15 @@ fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
     let roll = |log: &mut PartitionLog, producer| {
         // A little more than a segment holds.
         for sequence in 0..15 {
-            take(log, producer, Step::Plain(0, sequence), "k").unwrap();
+            append_step(log, producer, Step::Plain(0, sequence), "k").unwrap();
         }
     };
     roll(&mut log, 1);
     disk.spend_descriptors(true);
     bench.dir.run_pending();
     disk.spend_descriptors(false);
-    take(&mut log, 2, Step::Data(0, 0, V1, Some(u32::MAX)), "k").unwrap();
-    take(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
+    append_step(&mut log, 2, Step::Data(0, 0, V1, Some(u32::MAX)), "k").unwrap();
+    append_step(&mut log, 2, Step::Marker(0, 0, V1, false), "k").unwrap();
     roll(&mut log, 3);
     bench.settle();
     let expected: Vec<_> = (0..15).chain(17..32).map(offset).collect();
@@ -390,7 +396,7 @@ fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
 
 /// Regression: the time lag of a fully caught-up consumer grew forever, because a marker followed its offset.
 #[test]
-fn markers_and_aborted_batches_are_not_records_that_wait_for_a_consumer() {
+fn markers_and_aborted_batches_do_not_count_as_unread_records() {
     use Step::{Data, Marker};
     let (_disk, _bench, mut log) = open(&small_config());
     for step in [
@@ -401,7 +407,7 @@ fn markers_and_aborted_batches_are_not_records_that_wait_for_a_consumer() {
         Data(2, 0, V2, Some(4)),
         Marker(3, 0, V2, true),
     ] {
-        take(&mut log, 1, step, "k").unwrap();
+        append_step(&mut log, 1, step, "k").unwrap();
     }
     let first = |from, to| {
         log.view()
@@ -419,8 +425,8 @@ fn a_roll_reads_no_transaction_index_of_an_older_segment() {
     let disk = SimDisk::new();
     let opens = Opens::of(&disk, ".txnindex");
     let (bench, mut log) = started_on(opens.clone(), true);
-    take(&mut log, 1, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
-    take(&mut log, 1, Step::Marker(0, 0, V1, false), "k").unwrap();
+    append_step(&mut log, 1, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
+    append_step(&mut log, 1, Step::Marker(0, 0, V1, false), "k").unwrap();
     let [_, early, _, late] = [40, 5, 40, 5].map(|count| {
         roll(&bench, &mut log, count);
         opens.take()
@@ -432,7 +438,7 @@ fn a_roll_reads_no_transaction_index_of_an_older_segment() {
 }
 
 /// Small segments, of which retention keeps about two.
-fn briefly_kept() -> Arc<LogConfig> {
+fn short_retention_config() -> Arc<LogConfig> {
     let retention = RetentionConfig {
         bytes: Some(1500),
         ..RetentionConfig::default()
@@ -448,7 +454,7 @@ fn briefly_kept() -> Arc<LogConfig> {
 #[test]
 fn r7_a_power_cut_during_retention_forgets_no_abort_and_no_producer() {
     const PRODUCERS: usize = 150;
-    let config = briefly_kept();
+    let config = short_retention_config();
     let started = |disk: &SimDisk| {
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
         bench.dir.allow_cheap_rolls(true);
@@ -459,10 +465,10 @@ fn r7_a_power_cut_during_retention_forgets_no_abort_and_no_producer() {
     for seed in 0..120 {
         let disk = SimDisk::new();
         let (bench, mut log) = started(&disk);
-        take(&mut log, 0, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
-        take(&mut log, 0, Step::Marker(0, 0, V1, false), "k").unwrap();
+        append_step(&mut log, 0, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
+        append_step(&mut log, 0, Step::Marker(0, 0, V1, false), "k").unwrap();
         for id in 1..PRODUCERS {
-            take(&mut log, id as i64, Step::Plain(0, 0), "k").unwrap();
+            append_step(&mut log, id as i64, Step::Plain(0, 0), "k").unwrap();
         }
         bench.settle();
         assert!(log.apply_retention(arrival().now, log.log_end()).segments > 7);

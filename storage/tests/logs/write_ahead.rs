@@ -22,7 +22,7 @@ const FILE_BYTES: usize = 64 << 10;
 const SYNCED: u32 = 2;
 
 /// Logs whose next flushes use the write-ahead log.
-struct Site {
+struct WalFixture {
     disk: SimDisk,
     bench: Bench,
     logs: Vec<PartitionLog>,
@@ -38,7 +38,7 @@ fn segment(partition: u32) -> PathBuf {
 }
 
 /// The paths of the write-ahead log's files. Each `.live` marker is listed before its `.wal` file.
-fn files(disk: &SimDisk) -> Vec<PathBuf> {
+fn wal_files(disk: &SimDisk) -> Vec<PathBuf> {
     let names = disk.mount().list(Path::new(DATA)).unwrap().into_iter();
     let names = names.filter(|name| name.starts_with("write-ahead-"));
     names.map(|name| Path::new(DATA).join(name)).collect()
@@ -69,7 +69,7 @@ fn later_values(log: &PartitionLog) -> Vec<String> {
     records.map(|(_, value)| value).collect()
 }
 
-impl Site {
+impl WalFixture {
     fn with_logs(count: u32) -> Self {
         let disk = SimDisk::new();
         let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), tune).unwrap();
@@ -108,15 +108,15 @@ impl Site {
         self.disk.counts().file_syncs - before
     }
 
-    fn holds(&self, text: &str) -> bool {
+    fn wal_contains(&self, text: &str) -> bool {
         let holds = |path: &PathBuf| position_of(text, &self.disk.read(path).unwrap()).is_some();
-        files(&self.disk).iter().any(holds)
+        wal_files(&self.disk).iter().any(holds)
     }
 }
 
 /// A disk on which three acknowledged records of log 0 are only in the write-ahead log.
 fn after_power_failure() -> SimDisk {
-    let mut site = Site::with_logs(1);
+    let mut site = WalFixture::with_logs(1);
     for value in ["first", "second", "third"] {
         site.write(value);
     }
@@ -127,12 +127,12 @@ fn after_power_failure() -> SimDisk {
 
 #[test]
 fn small_appends_to_many_logs_share_one_sync_and_large_ones_are_written_once() {
-    let mut site = Site::with_logs(100);
+    let mut site = WalFixture::with_logs(100);
     assert_eq!(site.write("small"), 1);
-    assert!(site.holds("small"));
+    assert!(site.wal_contains("small"));
     site.logs.truncate(3);
     assert_eq!(site.write(&"large".repeat(20_000)), 3);
-    assert!(!site.holds("large"));
+    assert!(!site.wal_contains("large"));
 }
 
 #[test]
@@ -144,70 +144,70 @@ fn a_start_at_any_level_replays_the_records_and_the_high_watermark() {
     let state = bench.dir.log(key(0)).unwrap();
     assert_eq!(state.high_watermark, offset(SYNCED + 2));
     assert!(!bench.dir.is_in_doubt(key(0)));
-    assert!(files(&disk).is_empty() && opens_in_earlier_releases(&disk));
+    assert!(wal_files(&disk).is_empty() && opens_in_earlier_releases(&disk));
 }
 
 #[test]
 fn the_files_are_bounded_in_size_and_in_age() {
-    let mut site = Site::with_logs(10);
+    let mut site = WalFixture::with_logs(10);
     let mut syncs = 0;
     for _ in 0..200 {
         syncs += site.write("recent");
-        let files = files(&site.disk);
+        let files = wal_files(&site.disk);
         let sizes = files.iter().map(|path| site.disk.read(path).unwrap().len());
         assert!(sizes.sum::<usize>() <= FILE_BYTES);
     }
     assert!((220..300).contains(&syncs), "{syncs}");
-    assert!(site.holds("recent"));
+    assert!(site.wal_contains("recent"));
     site.bench.settle();
-    assert!(!site.holds("recent"));
+    assert!(!site.wal_contains("recent"));
 }
 
 #[test]
 fn a_clean_stop_and_a_lower_level_leave_a_directory_for_earlier_releases() {
-    let stop: fn(&mut Site) = |site| {
+    let stop: fn(&mut WalFixture) = |site| {
         site.bench.close(site.logs.remove(0));
         site.bench.dir.stop(1).unwrap();
     };
-    let stop_when_idle: fn(&mut Site) = |site| {
+    let stop_when_idle: fn(&mut WalFixture) = |site| {
         site.bench.settle();
         site.bench.close(site.logs.remove(0));
         site.bench.dir.stop(1).unwrap();
     };
-    let lower: fn(&mut Site) = |site| {
+    let lower: fn(&mut WalFixture) = |site| {
         site.bench.dir.allow_write_ahead_log(false);
         assert!(site.bench.dir.uses_write_ahead_log());
         site.bench.dir.run_pending();
         assert!(!site.bench.dir.uses_write_ahead_log());
     };
     for end in [stop, stop_when_idle, lower] {
-        let mut site = Site::with_logs(1);
+        let mut site = WalFixture::with_logs(1);
         site.write("kept");
         end(&mut site);
         site.disk.crash(0);
-        assert!(files(&site.disk).is_empty() && opens_in_earlier_releases(&site.disk));
+        assert!(wal_files(&site.disk).is_empty() && opens_in_earlier_releases(&site.disk));
         assert_eq!(later_values(&restart(&site.disk).1), ["kept"]);
     }
 }
 
 #[test]
 fn a_purge_leaves_no_copy_even_if_a_shortage_delays_it() {
-    let mut site = Site::with_logs(1);
+    let mut site = WalFixture::with_logs(1);
     site.write("secret");
     site.disk.spend_descriptors(true);
     site.bench.dir.close(site.logs.remove(0), Box::new(drop));
     site.bench.dir.run_pending();
     site.disk.spend_descriptors(false);
-    assert!(site.holds("secret"));
+    assert!(site.wal_contains("secret"));
     site.bench.dir.purge(key(0));
     site.bench.dir.run_pending();
-    assert!(site.bench.dir.log(key(0)).is_none() && !site.holds("secret"));
+    assert!(site.bench.dir.log(key(0)).is_none() && !site.wal_contains("secret"));
 }
 
 #[test]
 fn a_log_that_is_set_aside_keeps_its_flushed_records() {
     for seed in 0..10 {
-        let mut site = Site::with_logs(1);
+        let mut site = WalFixture::with_logs(1);
         site.write("kept");
         let dir = &site.bench.dir;
         dir.set_aside(key(0), site.logs.pop(), Box::new(Result::unwrap));
@@ -223,7 +223,7 @@ fn a_log_that_is_set_aside_keeps_its_flushed_records() {
 #[test]
 fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
     for is_retiring in [false, true] {
-        let mut site = Site::with_logs(1);
+        let mut site = WalFixture::with_logs(1);
         site.write("kept");
         site.disk.fail_next_syncs(1);
         if is_retiring {
@@ -238,24 +238,24 @@ fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
         site.bench.settle();
         assert!(site.bench.dir.stop(1).is_err());
         assert_eq!(site.logs[0].flushed_end(), offset(SYNCED + 1));
-        assert!(site.holds("kept"));
+        assert!(site.wal_contains("kept"));
     }
 }
 
 #[test]
-fn an_entry_that_finds_no_space_costs_no_acknowledgement() {
-    let mut site = Site::with_logs(1);
+fn a_flush_succeeds_even_if_its_write_ahead_entry_does_not_fit() {
+    let mut site = WalFixture::with_logs(1);
     site.append(&"long".repeat(500));
     site.disk.limit_space(Some(1000));
     site.bench.dir.run_pending();
     assert_eq!(site.logs[0].flushed_end(), site.logs[0].log_end());
-    assert!(files(&site.disk).is_empty());
+    assert!(wal_files(&site.disk).is_empty());
     site.disk.limit_space(None);
     site.bench.clock.advance(Duration::from_secs(2));
     site.bench.dir.run_pending();
     site.write("asks for a file");
     site.write("again");
-    assert!(site.holds("again"));
+    assert!(site.wal_contains("again"));
 }
 
 #[test]
@@ -271,28 +271,28 @@ fn a_replay_that_finds_no_space_keeps_the_files() {
 /// Regression: after the write-ahead log was drained, the next flush synced every log's own segment again.
 #[test]
 fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
-    let mut site = Site::with_logs(100);
+    let mut site = WalFixture::with_logs(100);
     site.write("before");
     site.bench.close(site.logs.remove(0));
-    assert!(files(&site.disk).is_empty());
+    assert!(wal_files(&site.disk).is_empty());
     assert_eq!(site.write("after"), 2);
 }
 
 /// Regression: the cleaner drained the whole write-ahead log because of entries for the active segment, which it does not touch.
 #[test]
 fn compacting_old_segments_needs_no_drain() {
-    let mut site = Site::with_logs(1);
+    let mut site = WalFixture::with_logs(1);
     site.logs[0].set_config(compaction::config());
     site.write(&"rolls".repeat(160));
     site.write("active");
-    assert!(site.holds("active"));
+    assert!(site.wal_contains("active"));
     let log = &mut site.logs[0];
     compaction::clean_with(log, &site.bench, &compaction::tools(), |_, _, _| {}).unwrap();
     assert_ne!(
         site.disk.read(&segment(0)),
         Some(site.synced_segment.clone())
     );
-    assert!(site.holds("active"));
+    assert!(site.wal_contains("active"));
 }
 
 /// Under load, entries go to a new file while the segments of the old one are still being synced.
@@ -307,7 +307,7 @@ fn a_power_failure_with_two_files_loses_nothing() {
         mut logs: Vec<PartitionLog>,
         moments: Moments,
     ) {
-        if files(&disk).len() == 4 {
+        if wal_files(&disk).len() == 4 {
             let moment = (disk.fork(), logs[0].flushed_end());
             moments.lock().unwrap().push(moment);
         }
@@ -322,7 +322,7 @@ fn a_power_failure_with_two_files_loses_nothing() {
         let next = move |_| keep_writing(bench, disk, logs, moments);
         same.dir.look_up(key(0), Box::new(next));
     }
-    let site = Site::with_logs(70);
+    let site = WalFixture::with_logs(70);
     let bench = Arc::new(site.bench);
     let moments = Moments::default();
     keep_writing(bench.clone(), site.disk, site.logs, moments.clone());
@@ -362,7 +362,7 @@ fn a_replay_may_use_the_space_of_the_ballast() {
 #[test]
 fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     let disk = after_power_failure();
-    disk.corrupt(&files(&disk)[1], |bytes| {
+    disk.corrupt(&wal_files(&disk)[1], |bytes| {
         let at = position_of("second", bytes).unwrap();
         bytes[at] ^= 1;
     });
@@ -389,7 +389,7 @@ fn a_lost_segment_gets_the_records_of_its_entries_back() {
 #[test]
 fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
     for seed in 0..10 {
-        let mut site = Site::with_logs(1);
+        let mut site = WalFixture::with_logs(1);
         site.logs = vec![site.bench.create(key(1), &small_config()).unwrap()];
         site.write("synced");
         site.write("in an entry");
@@ -401,15 +401,15 @@ fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
 }
 
 #[test]
-fn an_expired_segment_stays_away_even_if_the_journal_has_lost_its_end() {
-    let mut site = Site::with_logs(1);
+fn a_replay_restores_no_expired_segment_even_with_an_outdated_journal() {
+    let mut site = WalFixture::with_logs(1);
     site.write("expired");
     let journal = Path::new(DATA).join(journal::FILE_NAME);
     let outdated = site.disk.read(&journal).unwrap();
     let next_year = arrival().now.saturating_add(Duration::from_hours(365 * 24));
     site.logs[0].apply_retention(next_year, offset(SYNCED + 1));
     site.write("kept");
-    assert!(site.holds("expired"));
+    assert!(site.wal_contains("expired"));
     site.disk.kill();
     site.disk.plant(&journal, outdated);
     let kept = (i64::from(SYNCED) + 1, "kept".to_owned());
@@ -419,7 +419,7 @@ fn an_expired_segment_stays_away_even_if_the_journal_has_lost_its_end() {
 #[test]
 fn no_damage_to_a_file_loses_a_record_in_silence() {
     let original = after_power_failure();
-    let [marker, file] = files(&original).try_into().unwrap();
+    let [marker, file] = wal_files(&original).try_into().unwrap();
     let loses_records = |harm: &dyn Fn(&SimDisk)| {
         let disk = original.fork();
         harm(&disk);
@@ -440,8 +440,8 @@ fn no_damage_to_a_file_loses_a_record_in_silence() {
 
 /// S11. A rebuilt journal uses the log start as the recovery point, although the records below it were never synced in their segment.
 #[test]
-fn a_damaged_journal_costs_no_entry() {
-    let mut site = Site::with_logs(1);
+fn entries_are_replayed_even_if_the_journal_is_damaged() {
+    let mut site = WalFixture::with_logs(1);
     site.write("deleted");
     site.write("kept");
     site.logs[0].advance_log_start(offset(SYNCED + 1));
@@ -459,7 +459,7 @@ fn a_damaged_journal_costs_no_entry() {
 }
 
 #[test]
-fn offline_commands_refuse_or_replay() {
+fn offline_verification_requires_a_replay_first() {
     let disk = after_power_failure();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     let findings = || {
@@ -470,7 +470,7 @@ fn offline_commands_refuse_or_replay() {
     let stopped = StoppedDir::open(Arc::clone(&fs), Path::new(DATA), 1).unwrap();
     stopped.replay_write_ahead_log().unwrap();
     assert!(findings().unwrap().is_empty());
-    let file = files(&disk).remove(1);
+    let file = wal_files(&disk).remove(1);
     disk.lose(&file);
     assert_eq!(findings().unwrap(), [file]);
     assert_eq!(later_values(&restart(&disk).1).len(), 3);

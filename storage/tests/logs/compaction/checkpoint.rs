@@ -15,7 +15,7 @@ use crate::support::*;
 use super::support::*;
 
 /// Writes 40 values of one key. A round keeps only the last, provided that it treats them as dirty.
-fn write(log: &mut PartitionLog, bench: &Bench) {
+fn write_one_key_repeatedly(log: &mut PartitionLog, bench: &Bench) {
     for round in 0..40 {
         put(log, &[("a", Some(&format!("value {round}")))]);
     }
@@ -47,7 +47,7 @@ fn checkpoint(disk: &SimDisk) -> String {
 #[test]
 fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     let (disk, bench, mut log) = open(&config());
-    write(&mut log, &bench);
+    write_one_key_repeatedly(&mut log, &bench);
     clean(&mut log, &bench);
     delete(&bench, log);
     assert_eq!(checkpoint(&disk), "0\n0\n");
@@ -56,7 +56,7 @@ fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
         partition: 0,
     };
     let mut log = bench.create(new, &config()).unwrap();
-    write(&mut log, &bench);
+    write_one_key_repeatedly(&mut log, &bench);
     drop((log, bench));
     let bench = restarted(&disk);
     let mut log = bench.create(new, &config()).unwrap();
@@ -67,13 +67,13 @@ fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
 
 /// A replica that is moved away and back has the same `LogKey` as before.
 #[test]
-fn a_log_that_comes_back_is_not_clean() {
+fn a_replica_that_returns_is_compacted_from_its_start() {
     let (_disk, bench, mut log) = open(&config());
-    write(&mut log, &bench);
+    write_one_key_repeatedly(&mut log, &bench);
     clean(&mut log, &bench);
     delete(&bench, log);
     let mut log = bench.create(key(0), &config()).unwrap();
-    write(&mut log, &bench);
+    write_one_key_repeatedly(&mut log, &bench);
     clean(&mut log, &bench);
     assert_eq!(offsets_of(&records(&log), "a"), [39]);
 }
@@ -98,7 +98,7 @@ fn a_crash_during_truncation_marks_no_dirty_range_as_clean() {
     let mut cuts = 0;
     for changes in 0..40 {
         let (disk, bench, mut log) = open(&config());
-        write(&mut log, &bench);
+        write_one_key_repeatedly(&mut log, &bench);
         let cleaned_up_to = clean(&mut log, &bench).first_dirty;
         disk.crash_in(changes, changes);
         let _ = log.truncate_to(offset(10), arrival().now);

@@ -18,7 +18,7 @@ use super::support::*;
 
 const BALLAST_BYTES: u64 = 4096;
 
-struct Running {
+struct RunningCleaner {
     dir: Arc<LogDir>,
     counters: Arc<CleanerCounters>,
     cleaner: LogCleaner,
@@ -28,12 +28,12 @@ struct Running {
     clippy::disallowed_methods,
     reason = "the cleaner's threads run in real time"
 )]
-fn nap(millis: u64) {
+fn sleep_millis(millis: u64) {
     thread::sleep(Duration::from_millis(millis));
 }
 
 /// Starts the cleaner over a directory, which has no threads of its own.
-fn run(bench: Bench) -> Running {
+fn start_cleaner(bench: Bench) -> RunningCleaner {
     let config = CleanerConfig {
         threads: 1,
         map_bytes: 1 << 20,
@@ -47,14 +47,14 @@ fn run(bench: Bench) -> Running {
     let clock: Arc<dyn Clock> = bench.clock;
     let dirs = vec![Arc::clone(&dir)];
     let cleaner = LogCleaner::start(dirs, clock, config, Arc::clone(&counters)).unwrap();
-    Running {
+    RunningCleaner {
         dir,
         counters,
         cleaner,
     }
 }
 
-impl Running {
+impl RunningCleaner {
     /// Does the work of the partition drivers and the I/O thread until `is_done`. Returns false after a timeout.
     fn serve(
         &self,
@@ -69,7 +69,7 @@ impl Running {
             if is_done(&self.counters) {
                 return true;
             }
-            nap(1);
+            sleep_millis(1);
         }
         false
     }
@@ -86,7 +86,7 @@ fn open_with_ballast() -> (SimDisk, Bench) {
 /// Regression: the dirtiest log was retried forever although its copy did not fit on the disk, which starved all other logs. A copy could
 /// also use up the last free space, so that appends failed.
 #[test]
-fn a_log_without_room_lets_others_have_their_turn() {
+fn a_log_too_large_to_copy_does_not_starve_the_others() {
     let (disk, bench) = open_with_ballast();
     let large = Arc::new(LogConfig {
         segment: SegmentConfig {
@@ -116,7 +116,7 @@ fn a_log_without_room_lets_others_have_their_turn() {
     assert!(matches!(refused, CleanError::DiskFull), "{refused}");
     assert_eq!(disk.counts().writes, writes, "nothing is begun");
 
-    let running = run(bench);
+    let running = start_cleaner(bench);
     let mut logs = [&mut first, &mut second];
     assert!(running.serve(&mut logs, |counters| counters.rounds() > 0));
     assert_eq!(offsets_of(&records(&second), "a"), [last]);
@@ -125,7 +125,7 @@ fn a_log_without_room_lets_others_have_their_turn() {
 }
 
 #[test]
-fn a_full_disk_is_left_alone() {
+fn the_cleaner_skips_a_full_disk() {
     let (disk, bench) = open_with_ballast();
     let mut log = bench.create(key(0), &config()).unwrap();
     for _ in 0..40 {
@@ -137,30 +137,30 @@ fn a_full_disk_is_left_alone() {
     // A failed write makes the directory notice that its disk is full.
     assert!(bench.create(key(1), &config()).is_err());
     assert!(bench.dir.is_disk_full());
-    let running = run(bench);
+    let running = start_cleaner(bench);
     for _ in 0..50 {
         log.serve_cleaner();
-        nap(1);
+        sleep_millis(1);
     }
     assert_eq!(running.counters.failed_rounds(), 0);
     running.cleaner.stop();
 }
 
 /// Simulates a hung disk: the writer accepts cleaned copies, but their files are never swapped in.
-struct Hanging<'a> {
+struct HungDisk<'a> {
     log: &'a mut PartitionLog,
     bench: &'a Bench,
     pauses: u32,
     goes_offline: bool,
 }
 
-impl fmt::Debug for Hanging<'_> {
+impl fmt::Debug for HungDisk<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Hanging")
+        f.write_str("HungDisk")
     }
 }
 
-impl Waiting for Hanging<'_> {
+impl Waiting for HungDisk<'_> {
     fn pass(&mut self, time: Duration) -> bool {
         if time.is_zero() {
             return true;
@@ -185,7 +185,7 @@ fn a_hung_disk_does_not_block_the_cleaner() {
         }
         fill(&mut log);
         settle(&mut log, &bench);
-        let mut hanging = Hanging {
+        let mut hanging = HungDisk {
             log: &mut log,
             bench: &bench,
             pauses: 0,

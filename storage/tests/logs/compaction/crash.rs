@@ -108,7 +108,7 @@ impl Model {
 }
 
 /// One run of the process, which appends, cleans and closes at random, and then exits without a clean stop.
-fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
+fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = Arc::new(LogConfig {
         compaction: CompactionConfig {
@@ -178,7 +178,7 @@ fn random_histories_keep_every_latest_value() {
         let disk = SimDisk::new();
         let mut model = Model::default();
         for life in 0..5 {
-            live(
+            run_one_process(
                 &disk,
                 &mut model,
                 &mut rng,

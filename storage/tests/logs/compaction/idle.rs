@@ -23,7 +23,7 @@ fn run_cleaner(log: &mut PartitionLog, bench: &Bench) -> usize {
     panic!("the cleaner does not come to rest");
 }
 
-fn with_tombstone(log: &mut PartitionLog, bench: &Bench) {
+fn write_tombstone_and_clean(log: &mut PartitionLog, bench: &Bench) {
     put(log, &[("gone", Some("value")), ("kept", Some("value"))]);
     put(log, &[("gone", None), ("other", Some("x"))]);
     fill(log);
@@ -36,7 +36,7 @@ fn with_tombstone(log: &mut PartitionLog, bench: &Bench) {
 fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
     for is_reopened in [false, true] {
         let (_disk, bench, mut log) = open(&config());
-        with_tombstone(&mut log, &bench);
+        write_tombstone_and_clean(&mut log, &bench);
         if is_reopened {
             bench.close(log);
             log = bench.create(key(0), &config()).unwrap();
@@ -58,7 +58,7 @@ fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
 #[test]
 fn a_truncation_above_the_clean_part_causes_no_round() {
     let (_disk, bench, mut log) = open(&config());
-    with_tombstone(&mut log, &bench);
+    write_tombstone_and_clean(&mut log, &bench);
     let end = log.view().active_base();
     assert!(end < log.log_end());
     log.truncate_to(end, arrival().now).unwrap();
@@ -73,7 +73,7 @@ fn a_truncation_above_the_clean_part_causes_no_round() {
 fn a_tombstone_that_another_replica_needs_causes_no_round() {
     let (_disk, bench, mut log) = open(&config());
     log.hold_deletes();
-    with_tombstone(&mut log, &bench);
+    write_tombstone_and_clean(&mut log, &bench);
     bench.clock.advance(DELETE_RETENTION);
     assert_eq!(run_cleaner(&mut log, &bench), 0);
     assert!(matches!(

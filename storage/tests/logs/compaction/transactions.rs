@@ -62,7 +62,7 @@ pub(super) fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
 
 /// An open transaction is not cleaned. An aborted transaction loses its records first, and its marker once no record is left.
 #[test]
-fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
+fn aborted_records_are_removed_first_and_their_marker_later() {
     let (_disk, bench, mut log) = open(&config());
     put(
         &mut log,
@@ -162,7 +162,7 @@ fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
 /// Regression: the scan that builds the offset map missed an abort marker. It treated the producer's later records as aborted too, so they
 /// superseded nothing.
 #[test]
-fn a_producer_that_aborted_goes_on_with_its_next_transaction() {
+fn records_committed_after_an_abort_supersede_older_values() {
     let (_disk, bench, mut log) = open(&config());
     // The first batch of an epoch is kept, so the second round also sees this transaction, below its first dirty offset.
     append(
@@ -192,7 +192,7 @@ fn a_producer_that_aborted_goes_on_with_its_next_transaction() {
 /// A marker above the high watermark may still be truncated or replaced, so the round must ignore it. Regression: the round then treated
 /// the transaction as committed, and removed values that only aborted records had overwritten.
 #[test]
-fn a_transaction_that_is_not_decided_ends_the_round() {
+fn cleaning_stops_at_an_undecided_transaction() {
     let (_disk, bench, mut log) = open(&config());
     put(&mut log, &[("b", Some("old"))]);
     put(&mut log, &[("b", Some("new")), ("a", Some("committed"))]);

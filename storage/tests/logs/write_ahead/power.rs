@@ -24,7 +24,7 @@ type Record = (i64, String);
 
 /// The records that a log must hold after a power failure, and those that it may hold.
 #[derive(Default)]
-struct Promise {
+struct ExpectedRecords {
     required: BTreeSet<Record>,
     allowed: BTreeSet<Record>,
 }
@@ -34,7 +34,7 @@ struct Workload {
     dirs: Vec<Bench>,
     /// Each open log, and the index of its directory.
     logs: BTreeMap<LogKey, (PartitionLog, usize)>,
-    promises: BTreeMap<LogKey, Promise>,
+    promises: BTreeMap<LogKey, ExpectedRecords>,
     epoch: u16,
     written: u32,
 }
@@ -106,13 +106,13 @@ impl Workload {
         self.write(3)?;
         self.append()?;
         self.disk.fail_next_syncs(1);
-        self.work()?;
+        self.run_pending_work()?;
         assert!(self.dirs[0].dir.failure().is_some());
         Some(())
     }
 
     /// Runs the directories' pending work, and treats every flushed record as acknowledged.
-    fn work(&mut self) -> Option<()> {
+    fn run_pending_work(&mut self) -> Option<()> {
         let ends = |logs: &BTreeMap<LogKey, (PartitionLog, usize)>| -> Vec<i64> {
             let logs = logs.values();
             logs.map(|(log, _)| log.flushed_end().get()).collect()
@@ -120,7 +120,7 @@ impl Workload {
         let before = ends(&self.logs);
         self.dirs.iter().for_each(|bench| bench.dir.run_pending());
         for ((key, from), to) in self.logs.keys().zip(before).zip(ends(&self.logs)) {
-            let Promise { required, allowed } = self.promises.get_mut(key).unwrap();
+            let ExpectedRecords { required, allowed } = self.promises.get_mut(key).unwrap();
             let flushed = allowed.iter().filter(|(at, _)| (from..to).contains(at));
             required.extend(flushed.cloned());
         }
@@ -131,7 +131,7 @@ impl Workload {
         self.promises.entry(key).or_default();
         let log = self.dirs[dir].create(key, &config()).ok()?;
         self.logs.insert(key, (log, dir));
-        self.work()
+        self.run_pending_work()
     }
 
     /// Appends one record to each log. All records have the same key, so that the cleaner finds work.
@@ -154,7 +154,7 @@ impl Workload {
     fn write(&mut self, rounds: u32) -> Option<()> {
         for _ in 0..rounds {
             self.append()?;
-            self.work()?;
+            self.run_pending_work()?;
         }
         Some(())
     }
@@ -184,7 +184,7 @@ impl Workload {
         let promise = self.promises.get_mut(&key).unwrap();
         promise.required.retain(|(at, _)| is_kept(*at));
         removal(self)?;
-        self.work()?;
+        self.run_pending_work()?;
         let promise = self.promises.get_mut(&key).unwrap();
         promise.allowed.retain(|(at, _)| is_kept(*at));
         Some(())
@@ -232,11 +232,11 @@ impl Workload {
         let future = self.dirs[to].dir.begin_future(&self.dirs[from].dir, key);
         let view = log.view();
         self.dirs[from].dir.close(log, Box::new(drop));
-        self.work()?;
+        self.run_pending_work()?;
         future.ok()??.finish(&view).ok()?;
         let source = &self.dirs[from].dir;
         source.delete(key, None, Duration::ZERO, Box::new(drop));
-        self.work()?;
+        self.run_pending_work()?;
         self.open(key, to)
     }
 
@@ -245,7 +245,7 @@ impl Workload {
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let done = Box::new(move |repaired| sender.send(repaired).unwrap());
         self.dirs[dir].dir.repair(log, Repair::Salvage, done);
-        self.work()?;
+        self.run_pending_work()?;
         let log = receiver.try_recv().unwrap().log.unwrap();
         self.logs.insert(key, (log, dir));
         Some(())
@@ -255,11 +255,11 @@ impl Workload {
     fn fill_disk(&mut self) -> Option<()> {
         self.append()?;
         self.disk.limit_space(Some(200));
-        self.work()?;
+        self.run_pending_work()?;
         assert!(self.dirs[0].dir.is_disk_full());
         self.disk.limit_space(None);
         self.dirs[0].clock.advance(Duration::from_secs(2));
-        self.work()
+        self.run_pending_work()
     }
 
     /// Recovers the disk, and checks that each copy of each log has all required records and only allowed ones.
