@@ -32,8 +32,8 @@ use crate::reply::{CloseReason, Reply, Service};
 const WITHIN: Duration = Duration::from_secs(30);
 /// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The maximum number of frames larger than [`SMALL`] that a core reads concurrently before their logins. Such frames are rare, and each
-/// must arrive within `LONG_FRAME_WITHIN`.
+/// The maximum number of frames larger than [`SMALL`] that a core reads concurrently from clients that have not logged in. Such frames are
+/// rare, and each must arrive within `LONG_FRAME_WITHIN`.
 const LONG_FRAMES_MAX: usize = 4;
 const LONG_FRAME_WITHIN: Duration = Duration::from_secs(2);
 

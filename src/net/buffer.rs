@@ -171,7 +171,7 @@ impl Budget {
         })
     }
 
-    /// Reserves `size` bytes if they fit. An unused budget grants any size, so that a single frame always fits.
+    /// Reserves `size` bytes if they fit. A budget without reservations grants any size, so that a single frame always fits.
     pub(crate) fn try_take(self: &Arc<Self>, size: usize) -> Option<Share> {
         let mut share = Share {
             budget: self.clone(),
@@ -181,7 +181,8 @@ impl Budget {
         share.grow(size).then_some(share)
     }
 
-    /// Reserves `more` bytes for a share that already has `held` bytes. Sets `overdraws` if the share is allowed to exceed the limit.
+    /// Adds `more` bytes to a reservation of `held` bytes, and returns whether that succeeded. Sets `overdraws` if this reservation becomes
+    /// the one that may exceed the limit.
     fn reserve(&self, more: usize, held: usize, overdraws: &mut bool) -> bool {
         let Some(parent) = &self.parent else {
             if self.take(more, held, *overdraws) {

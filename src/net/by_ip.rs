@@ -13,9 +13,10 @@ use ottla_telemetry::clock;
 
 use crate::Bucket;
 
-/// The longest time for which an unused connection rate is saved up. It is also the maximum delay of a connection.
+/// Limits bursts: a token bucket saves up at most this much time's worth of new connections. It is also the maximum delay of a connection
+/// that exceeds its address's rate.
 const WINDOW: Duration = Duration::from_secs(1);
-/// The number of tracked addresses at which the listener starts to remove those whose buckets are full.
+/// The number of tracked addresses at which the listener starts to forget idle addresses, whose token buckets have refilled.
 const SWEEP_FROM: usize = 1_024;
 
 /// The connection limits, which apply to each listener separately. Changed limits affect only new connections.

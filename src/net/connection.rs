@@ -167,7 +167,7 @@ impl Slot {
 
 pub(crate) struct Connection<S> {
     stream: Stream,
-    /// Set if the listener has logins.
+    /// The SASL session, or `None` if the listener has no SASL logins.
     session: Option<Rc<Session>>,
     service: S,
     shared: Rc<Shared>,
@@ -295,7 +295,8 @@ impl<S: Service> Connection<S> {
         match &self.end {
             None => false,
             // These cases close at once, because no client is expected to read the responses. No complete request is lost, since the
-            // connection reads only after all complete frames have started. A stalled frame must also release its budget promptly.
+            // connection reads only after it has started the requests of all complete frames. A stalled frame must also release its memory
+            // promptly.
             Some(
                 End::Left
                 | End::LeftInFrame
@@ -407,8 +408,8 @@ impl<S: Service> Connection<S> {
         Ok(frame::cut(&mut self.buffer, limit)?.zip(self.share.take()))
     }
 
-    /// Reserves budget for about twice the bytes received of the current frame, up to its `size`. If that fails, returns false and arranges
-    /// a wake-up for when bytes are released.
+    /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL`, but at most the frame's
+    /// `size`. If that fails, returns false and arranges a wake-up for when bytes are released.
     fn take_share(&mut self, size: usize) -> bool {
         let received = self.buffer.len() - SIZE_BYTES;
         let wanted = size.min((2 * received).max(SMALL)).max(1);

@@ -70,7 +70,7 @@ pub(crate) struct CoreConfig {
     pub(crate) policy: Arc<Policy>,
     /// The maximum number of this core's connections that can be in their handshake or login.
     pub(crate) strangers_max: usize,
-    /// Counts handshakes and logins that failed.
+    /// Counts the connections that were closed with `CloseReason::Refused`, for example after a failed TLS handshake or SASL login.
     pub(crate) unauthenticated: Arc<Counter>,
     /// Notified once `accepting` has become false.
     pub(crate) stopping: Arc<Notify>,

@@ -1,7 +1,7 @@
 //! Keeps a node's segments and connections within its limit of file descriptors.
 //!
-//! [`shares`] computes how many descriptors each use may have. This module applies those limits, and charges clients' connections to the
-//! ledger of clients' state.
+//! [`shares`] computes how many descriptors each use may have. This module applies those limits, and charges clients' connections to
+//! `Holdings`, the ledger of the resources that each client holds.
 //!
 //! - A connection is charged to its address until its first request identifies the client. The ledger then admits or refuses it.
 //! - Connections that have sent no request cannot use the last part of the clients' share, and wait in the listener's [`Lobby`] instead. A
@@ -36,7 +36,8 @@ const CONNECTION: Size = Size::one(CONNECTION_BYTES as u64);
 pub struct Descriptors {
     shares: Shares,
     holdings: Arc<Holdings>,
-    /// The lock is held while the limits are computed and set, so that older limits never overwrite newer ones.
+    /// The segment files of each data directory. The lock is held while the limits are computed and set, so that older limits never
+    /// overwrite newer ones.
     directories: Mutex<Vec<SegmentFiles>>,
     for_nodes: Arc<Semaphore>,
     for_tools: Arc<Semaphore>,
@@ -106,7 +107,8 @@ impl ListenerDescriptors {
         Self { descriptors, lobby }
     }
 
-    /// Accounts for a new connection. Increments `refused` if that displaces another connection from the lobby.
+    /// Accounts for a new connection's descriptor. On a nearly full node, this may close another connection that has sent no request yet,
+    /// which is counted in `refused`.
     pub(crate) fn enter(&self, address: IpAddr, refused: &Counter) -> DescriptorGuard {
         let descriptors = self.descriptors.clone();
         let room = descriptors.divide();
@@ -138,7 +140,8 @@ pub(crate) struct DescriptorGuard {
     address: IpAddr,
     /// The share to which the descriptor is charged. `None` once the connection has been refused.
     place: Option<Place>,
-    /// Resolves when the connection's time in the lobby ends, for whatever reason.
+    /// Set if the connection began in the lobby, the reserve for new connections on a nearly full node. Resolves when the connection is
+    /// displaced from the lobby or leaves it.
     displaced: Option<oneshot::Receiver<()>>,
 }
 
@@ -162,7 +165,8 @@ impl DescriptorGuard {
         }
     }
 
-    /// At the connection's first request, charges it to a reserve or to its client. Fails if the client may have no more connections.
+    /// Called at the connection's first request. Charges the descriptor to the client, or to the reserve for nodes or for the command line.
+    /// Fails if the client may have no more connections.
     fn settle(&mut self, caller: Caller, principal: &str, client_id: &str) -> Result<(), Refusal> {
         // Release the provisional charge first, so that the connection is not counted twice.
         self.place = None;

@@ -27,8 +27,8 @@ use super::descriptors::{Descriptors, ListenerDescriptors};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The separate budget for small requests is the main budget divided by this number.
 const SMALL_PART: usize = 8;
-/// The lower and upper bounds of the limit on connections that are in their handshake or login. Each such connection may hold a small
-/// buffer, so the limit itself is the number of small buffers that fit into `in_flight_bytes`.
+/// The range to which the limit on unauthenticated connections is clamped. Each such connection may hold a small buffer, so the limit is
+/// computed as the number of small buffers that fit into `in_flight_bytes`.
 const STRANGERS: (usize, usize) = (256, 4_096);
 
 /// The settings and limits of a listener and its data cores.
@@ -199,7 +199,8 @@ pub struct ConnectionCounts {
     pub accepted: Counter,
     /// The connections that were closed because of a limit before they were served.
     pub refused: Counter,
-    /// The connections that were closed because their handshake or login failed.
+    /// The connections that were closed because their TLS handshake or SASL login failed, or because their principal was refused or had
+    /// been deleted.
     pub unauthenticated: Arc<Counter>,
     by_core: Vec<Arc<AtomicUsize>>,
 }

@@ -142,7 +142,7 @@ impl Future for Awaited {
     type Output = Result<Bytes, PeerError>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
-        // A dropped sender means that the reading task exited before it reached this request.
+        // A dropped sender means that the reading task exited before it reached this request, so report the connection as closed.
         let closed = |_| Err(PeerError::Closed(io::ErrorKind::ConnectionReset.into()));
         Pin::new(&mut self.0)
             .poll(task)
@@ -397,7 +397,7 @@ async fn read_answers(
             return;
         }
         if is_long && !waiting.is_empty() {
-            // The next answer can use the same buffer if the caller finishes with this one first.
+            // Yield, so that the caller can drop this response before the next one is read. The buffer's memory can then be reused.
             tokio::task::yield_now().await;
         }
     }

@@ -24,7 +24,8 @@ pub const BROKER_CLIENT_ID: &str = "ottla-broker";
 pub const CONTROLLER_CLIENT_ID: &str = "ottla-controller";
 pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
 
-/// The timeout of an ordinary call. It is longer than the other broker waits for a record or a marker to be committed.
+/// The timeout of an ordinary call. It exceeds the time for which the other broker waits for a record or a transaction marker to be
+/// committed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 /// The timeout of [`Peers::call_alone`].
 pub const SLOW_ANSWER_WITHIN: Duration = Duration::from_mins(1);

@@ -148,7 +148,7 @@ pub enum CloseReason {
     /// The node cannot encode its response to another node.
     #[error("cannot encode the response to another node: {0}")]
     Answer(EncodeError),
-    /// The client has failed to authenticate.
+    /// The client has failed to authenticate, or its principal is refused or has been deleted.
     #[error("authentication failed: {0}")]
     Refused(Refusal),
     /// The client did not log in again in time.

@@ -75,7 +75,7 @@ struct Established {
     ends: Option<Instant>,
     /// When the client last began to log in again.
     renewed: Option<Instant>,
-    /// The version of the users in which the principal was last looked up.
+    /// The version of the user list at the last check for the principal's deletion. The check is repeated when the version changes.
     users_version: Option<u64>,
 }
 
@@ -159,7 +159,7 @@ impl Session {
         Some(reply)
     }
 
-    /// Why the last login no longer counts, if it does not.
+    /// Returns a reason to close the connection if the logged-in user has been deleted or the SASL session has expired.
     fn reason_to_end(&self) -> Option<CloseReason> {
         let mut established = self.established.borrow_mut();
         let session = established.as_mut()?;

@@ -24,7 +24,7 @@ use super::sendfile;
 
 /// The size of a read during the handshake. It is small because the peer has not authenticated yet.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
-/// The number of bytes read from a file at once. They are few enough to stay in the processor's cache until they are encrypted.
+/// The number of bytes read from a file at once. This is small enough for the bytes to stay in the CPU cache until they are encrypted.
 pub(super) const PIECE_BYTES: u32 = 64 << 10;
 /// The number of bytes encrypted at once, which is enough for one piece of a file and its response's header.
 const WRITE_BYTES: usize = PIECE_BYTES as usize + (16 << 10);

@@ -42,7 +42,7 @@ impl Chore {
 /// and created again.
 type List = BTreeMap<(WallMillis, u64), Weak<Replica>>;
 
-/// The agenda of one broker.
+/// The schedule of periodic work for all replicas of one broker.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
     lists: [Mutex<List>; Chore::ALL.len()],
@@ -65,7 +65,7 @@ impl Agenda {
     }
 }
 
-/// One replica's entries in the agenda.
+/// One replica's entries in the broker's schedule of periodic work.
 #[derive(Debug)]
 pub(crate) struct Entries {
     agenda: Arc<Agenda>,

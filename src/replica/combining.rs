@@ -48,7 +48,7 @@ impl Default for Limits {
 
 /// The state that the lock protects, which processes the events.
 pub trait Writer<E> {
-    /// Whether the next turn may include requests. The result may change only during a turn.
+    /// Whether the next call of `turn` may include clients' requests. The result may change only during a call of `turn`.
     fn accepts_requests(&self) -> bool;
 
     /// Handles one turn's events, in order, and leaves `events` empty.
@@ -163,7 +163,7 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Poll::Ready(())
     }
 
-    /// Queues a completion, which is never refused and overtakes the queued requests.
+    /// Queues a completion, which is any event other than a client's request. It is never refused, and overtakes the queued requests.
     pub fn complete(&self, event: E) {
         lock(&self.queue).completions.push_back(event);
     }

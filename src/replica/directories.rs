@@ -267,7 +267,8 @@ impl Directories {
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
         let mut cordoned = self.cordoned();
         if online.clone().all(|dir| cordoned.contains(&dir.id())) {
-            // The controller assigned this replica before it knew of the cordon, and the replica has to be stored somewhere.
+            // All online directories are in `cordoned.log.dirs`, so ignore that setting. The controller assigned this replica before it
+            // knew of the setting, and the replica has to be stored somewhere.
             cordoned.clear();
         }
         let usable = online.filter(|dir| {
@@ -291,7 +292,7 @@ impl Directories {
         home
     }
 
-    /// Stops counting the replica's planned log, which will now never be created.
+    /// Stops counting the replica towards its chosen directory's number of logs, because its log will now never be created.
     pub(crate) fn unplan(&self, key: ReplicaKey) {
         self.planned.lock().remove(key);
     }
@@ -372,7 +373,8 @@ impl Directories {
                 }
                 Err(error) => {
                     let failure = failure_of(&error);
-                    // These two errors only mean that the log has to wait, as most logs of a large node do after a restart.
+                    // Do not warn of these two errors. They only mean that the log has to wait, as most logs of a large node do after a
+                    // restart.
                     if !matches!(error, OpenError::Unrecovered | OpenError::Busy(_)) {
                         let error = &error as &dyn std::error::Error;
                         tracing::warn!(log = %key, error, "could not open a log");

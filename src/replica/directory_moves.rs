@@ -140,7 +140,8 @@ impl DirectoryMoves {
             return;
         }
         moves.remove(key);
-        // A switch in progress cannot be cancelled, so the replica needs a new move even if it is still in `to`.
+        // Once a copy has begun to replace the log, that move cannot be cancelled. The replica then needs a new move back to `to`, even
+        // though it is still there now.
         if home() != Some(to) || moves.switching.is_some_and(|one| one.key == key) {
             moves.count += 1;
             let future = FutureReplica {
@@ -168,7 +169,7 @@ impl DirectoryMoves {
         !moves.is_over && moves.future_of(wanted).is_some()
     }
 
-    /// Marks the move as switching. Returns false if the move has been cancelled or replaced.
+    /// Records that the move's copy is about to replace the original log. Returns false if the move has been cancelled or replaced.
     fn begin_switch(&self, wanted: Move) -> bool {
         let mut moves = self.moves.lock();
         moves.switching = moves.future_of(wanted).map(|_| wanted);
@@ -243,7 +244,7 @@ impl Replicas {
             return Err(MoveRefusal::Offline);
         }
         let replica = self.find(key.topic, key.partition);
-        // Naming the directory that a replica is in cancels its move, which a cordon must not prevent.
+        // A request for the replica's current directory cancels its move, so it is allowed even if that directory is cordoned.
         let is_there = replica
             .as_ref()
             .is_some_and(|it| it.directory() == Some(to));

@@ -71,7 +71,7 @@ pub(crate) enum Event {
     Depart(LogSender),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
-    /// Asks the driver to patch or skip a hole.
+    /// Asks the driver to fill a damaged range of offsets with another replica's records, or to skip it.
     Repair(Box<Order>),
     /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
@@ -101,7 +101,7 @@ pub(crate) enum Event {
     Producers(oneshot::Sender<ProducerStates>),
     /// The log's directory has failed.
     Offline,
-    /// The partition is no longer assigned to this broker. Requests get the refusal, and the judge decides whether the log is kept.
+    /// The partition is no longer assigned to this broker. Requests get the refusal, and `Eviction::judge` decides whether the log is kept.
     Evict(Eviction, Refusal),
     /// The node is shutting down. The sender is dropped once the log has been closed cleanly.
     Close(Closing),
@@ -175,7 +175,7 @@ pub(crate) struct Driver {
     damage: repair::Damage,
     /// When the core asked for the flush that acknowledgements are waiting for.
     flush_asked: Option<MonoMillis>,
-    /// Whether the state of the producers may have entries from a mirror's source.
+    /// Whether the log's producer state may include producers from a mirror's source cluster.
     may_have_foreign_producers: bool,
     /// The producer state of the uploaded records. It is passed to the log once this follower's log starts after those records.
     earlier_producers: Option<Box<ProducerStates>>,
@@ -184,7 +184,7 @@ pub(crate) struct Driver {
     last_fetches: Arc<LastFetches>,
 }
 
-/// The working state of the current turn. It is kept between turns to reuse its allocations.
+/// The working state of the current turn, which handles one group of queued events. It is kept between turns to reuse its allocations.
 #[derive(Debug, Default)]
 struct Turn {
     effects: Effects,
@@ -401,7 +401,8 @@ impl Driver {
         matches!(self.core.standing(), RoleState::Leads(_))
     }
 
-    /// Starts creating the log if this broker leads and the log does not exist. Other brokers refuse writes, so they need no log for them.
+    /// Starts creating the log if this broker leads and the log does not exist. A replica that does not lead refuses clients' writes, so it
+    /// creates no log here.
     fn make_if_led(&mut self, now: MonoMillis) {
         if self.leads() {
             self.make(now);
@@ -460,7 +461,7 @@ impl Driver {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
                 if let Some(epoch) = self.core.policy().epoch_in_log(leader_epoch) {
-                    // The log rejects this epoch if it already has a later one. The following check of R5 detects that case.
+                    // The log rejects this epoch if it already has a later one. `check_invariants` then stops the replica (R5).
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }

@@ -124,7 +124,7 @@ pub struct Replica {
     /// The directory that has the log, or in which the log will be created.
     directory: Mutex<Option<DirectoryId>>,
     trouble: Mutex<repair::DamageState>,
-    /// Whether the log's recovery could not distinguish damage from a torn tail.
+    /// Whether synced records may be missing at the log's end, because its recovery could not distinguish damage from an incomplete write.
     is_in_doubt: AtomicBool,
     /// Whether the topic was deleted but is kept for a restore, so that no copy of the log may be removed.
     is_kept: AtomicBool,
@@ -301,7 +301,7 @@ impl Replica {
         self.post(Event::Play(part));
     }
 
-    /// Reports a follower's fetch position to this leader. Meant for the data cores, because it also processes the queued requests.
+    /// Reports a follower's fetch position to this leader. Meant for the request threads, because it also processes the queued requests.
     pub fn follower_fetched(&self, fetch: FollowerFetch) {
         self.follower_ends.note(&fetch);
         self.lock.complete(Event::FollowerFetch(fetch));
@@ -366,7 +366,7 @@ impl Replica {
         self.post(Event::Log(event));
     }
 
-    /// Times out the requests whose deadlines have passed. Meant for the data cores, because it also processes the queued requests.
+    /// Times out the requests whose deadlines have passed. Meant for the request threads, because it also processes the queued requests.
     pub fn tick(&self) {
         self.lock.complete(Event::Tick);
         self.lock.run();

@@ -14,7 +14,7 @@ pub enum Step {
     Append(Bytes),
     /// Deletes the records below the source's log start. If that offset is beyond the log's end, the log restarts there, empty.
     StartAt(Offset),
-    /// Truncates the log at this offset for a reversal, and sets the removed records aside.
+    /// Truncates the log at this offset when the direction of mirroring is reversed. The removed records are kept in renamed files.
     SetAside(Offset),
 }
 

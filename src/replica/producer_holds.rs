@@ -1,4 +1,4 @@
-//! Charges a partition's producer ids to clients in the ledger of clients' state.
+//! Charges a partition's producer ids to clients in `Holdings`, the ledger of the resources that each client holds.
 //!
 //! The total is the number of producers in the log's state, on both leaders and followers. The log does not record which client created an
 //! id, so this module tracks that in *shares*. A share counts the ids that one client created during one interval.
@@ -15,7 +15,7 @@ use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Refusal, Size};
 
 /// The memory of one producer in one partition.
 const PRODUCER_BYTES: u64 = 200;
-/// The expiration time of producer ids is divided by this number to get the interval that one share covers.
+/// The number of intervals into which `producer.id.expiration.ms` is divided. A client's new ids are counted per interval.
 const SLICE_COUNT: u32 = 8;
 /// The number of recent shares that `add` searches for a match before it creates a new share.
 const SEARCH_MAX: usize = 64;
@@ -52,7 +52,7 @@ pub(crate) struct ProducerHolds {
 }
 
 impl ProducerHolds {
-    /// The number of ids that this partition has charged to the ledger.
+    /// The number of producer ids that this partition has charged to clients, including the unknown client.
     pub(crate) fn total(&self) -> u64 {
         self.attributed + self.rest.as_ref().map_or(0, |rest| rest.size().count)
     }

@@ -1,4 +1,4 @@
-//! Reports how far the recovery after a crash has come, and which logs it could not vouch for. It opens no log.
+//! Reports the progress of the recovery after a crash, and the logs that may have lost records at their ends. It opens no log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ impl Replicas {
             let is_offline = matches!(**replica.view(), View::Refused(Refusal::Offline));
             !is_offline && !replica.trouble().is_known
         };
-        // A scan marks its log as salvaged before it marks it as recovered, so this order misses none.
+        // Count the unscanned logs first. A scan marks a damaged log as salvaged before it marks it as recovered, so a scan that finishes
+        // between the two counts is not missed.
         let unscanned = self.listed_by(LogDir::unrecovered).count();
         unscanned + self.listed_by(LogDir::salvaged).filter(is_pending).count()
     }
@@ -45,7 +46,7 @@ impl Replicas {
         unreplicated.collect_tree()
     }
 
-    /// The replicas whose logs `list` names in a directory that works.
+    /// Calls `list` on each directory that has not failed, and returns the replicas of the listed logs.
     fn listed_by(&self, list: fn(&LogDir) -> Vec<LogKey>) -> impl Iterator<Item = Arc<Replica>> {
         let working = self
             .directories()

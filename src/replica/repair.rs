@@ -54,9 +54,9 @@ pub struct Condition {
 /// A range of missing records that a replica requests from the other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
-    /// The leader epoch in which the replica is aligned.
+    /// The leader epoch in which the requesting replica leads, or in which its log was confirmed to be a prefix of the leader's.
     pub leader_epoch: LeaderEpoch,
-    /// A hole, or a part of one.
+    /// The offsets that the replica lacks because of damage, or a part of them.
     pub offsets: Range<Offset>,
 }
 
@@ -90,9 +90,9 @@ pub(crate) struct DamageState {
     pub(crate) is_suspect: bool,
     pub(crate) holes: Vec<Range<Offset>>,
     pub(crate) conflict: Option<Offset>,
-    /// The leader epoch in which this follower is aligned.
+    /// The leader epoch in which the leader has confirmed that this follower's log is a prefix of its own.
     pub(crate) aligned: Option<LeaderEpoch>,
-    /// Where the log ended before a hole at its end was cut off.
+    /// The log end offset before a damaged range at the end was truncated.
     pub(crate) former_end: Offset,
     /// Set from the truncation of a hole at the log's end until its records have been fetched again.
     pub(crate) refetch: Option<Refetch>,
@@ -175,7 +175,7 @@ impl Replica {
         self.trouble().aligned == Some(leader_epoch)
     }
 
-    /// The leader epoch in which this replica is aligned, and its log.
+    /// Returns the leader epoch and the log, if this replica leads or its current leader has confirmed that the two logs agree.
     fn aligned(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
         match &**self.view() {
             View::Led(led) => Some((led.state.leader_epoch, led.log.clone())),
@@ -191,7 +191,7 @@ impl Replica {
         }
     }
 
-    /// Returns the holes that can be patched now. Also makes the driver retry a postponed salvage.
+    /// Returns the missing ranges that other replicas can fill now. Also makes the driver retry a postponed rewrite of a damaged segment.
     pub fn needs(&self) -> Vec<Need> {
         let DamageState {
             is_suspect, holes, ..
@@ -302,7 +302,7 @@ pub(crate) fn merged(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
 }
 
 impl Replicas {
-    /// The replicas that are suspect, have holes, have a conflict, or are fetching a truncated hole again.
+    /// The replicas that have failed a check, lack records because of damage, or refuse to truncate committed records for their leader.
     pub fn damaged(&self) -> Vec<Arc<Replica>> {
         let keys = self.homes().damaged.keys.lock().clone();
         keys.into_iter()

@@ -168,8 +168,8 @@ impl Replicas {
         self.map.all()
     }
 
-    /// The replicas for which a chore is due. The caller must call [`Replica::attend`] on each, because only that puts a replica
-    /// on the agenda again.
+    /// The replicas for which a kind of periodic work is due. The caller must call [`Replica::attend`] on each, or the replica may never be
+    /// scheduled again.
     #[must_use]
     pub fn take_due(&self, chore: Chore) -> Vec<Arc<Replica>> {
         self.agenda.take_due(chore, self.outbound.clock.wall())
@@ -447,7 +447,7 @@ impl Replicas {
         }
     }
 
-    /// Removes the log of a kept topic from every directory.
+    /// Removes a partition's log from every directory, once its deleted topic is no longer kept for a restore.
     pub fn purge(&self, key: ReplicaKey) {
         for dir in self.directories.all() {
             evict(
@@ -471,8 +471,8 @@ impl Replicas {
         }
     }
 
-    /// Asks the judge whether to remove each log that `image` does not assign to the directory it is in. Call this before any log is
-    /// opened.
+    /// Deletes or sets aside the logs of purged topics, the logs that `image` does not assign to this broker, and extra copies of logs that
+    /// it assigns to another directory. Call this before any log is opened.
     pub fn evict_strays(&self, image: &MetadataImage) {
         self.purge_strays(|topic| image.is_purged(topic));
         for dir in self.directories.all() {

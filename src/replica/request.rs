@@ -186,7 +186,7 @@ pub enum RequestError {
     /// The write that contained this batch has failed.
     #[error("the write failed: {0}")]
     Write(WriteFailure),
-    /// The batch has the sequence numbers of another one, which its producer sent before the topic was deleted and restored.
+    /// The batch reuses the sequence numbers of a different batch, which its producer sent before the topic was deleted and restored.
     #[error(
         "the producer used these sequence numbers for other records before the topic was deleted and restored: restart the producer"
     )]

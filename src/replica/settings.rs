@@ -148,7 +148,7 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
                 .filter(|_| !topic.flush_on_ack)
                 .unwrap_or(u64::MAX),
             age: topic.flush_interval.filter(|_| !topic.flush_on_ack),
-            // The core asks for each flush itself, and knows when one is under way.
+            // The log does not flush for acknowledgements by itself. The replica's state machine requests those flushes, one at a time.
             on_ack: false,
             dirty_bytes: storage.dirty_bytes_max,
             dirty_age: storage.dirty_max,

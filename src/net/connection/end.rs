@@ -44,7 +44,7 @@ impl End {
     fn is_fault(&self) -> bool {
         match self {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Displaced | Self::Frame(_) => true,
-            // `NoRoom` is excluded because the ledger of clients' state logs its own refusals.
+            // `NoRoom` gets no warning here, because `Holdings`, which limits each client's resources, logs its own refusals.
             Self::Closed(reason) => !matches!(
                 reason,
                 CloseReason::UnacknowledgedProduceFailed

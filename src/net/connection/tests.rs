@@ -738,7 +738,7 @@ fn a_closing_connection_whose_client_never_reads_ends_when_idle() {
 fn a_stalled_small_frame_gives_way_to_one_that_waits() {
     let guard = Guard {
         small_in_flight_bytes: Some(100),
-        // Longer than the client waits, so only an early check can free the budget in time.
+        // This exceeds the client's read timeout, so the test passes only if the stalled connection is closed early for the waiting one.
         frame_within: Duration::from_secs(24),
         ..Guard::default()
     };

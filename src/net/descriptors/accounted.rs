@@ -17,7 +17,7 @@ use crate::reply::{CloseReason, Holding, Reply, Served, Service};
 
 pub(crate) struct AccountedService<S> {
     service: S,
-    /// `None` on a listener that is not part of a node.
+    /// Accounts for the connection's file descriptor. `None` on a listener that is not part of a node.
     pass: Option<Rc<RefCell<DescriptorGuard>>>,
     is_settled: Cell<bool>,
     principal: Option<Arc<str>>,

@@ -87,7 +87,7 @@ impl Shares {
         }
     }
 
-    /// The minimum share of the segments, so that a node that is full of connections can still open logs.
+    /// The minimum number of descriptors for segment files, so that a node that is full of connections can still open logs.
     fn segments_min(&self) -> usize {
         self.total / 16
     }
@@ -119,8 +119,8 @@ impl Shares {
     }
 }
 
-/// Whether the clients' share accepts a connection that has sent no request yet. The last eighth of the share is kept for identified
-/// clients.
+/// Whether a connection that has sent no request yet may use one of the clients' descriptors. The last eighth of `limit` is kept for
+/// clients that have identified themselves with a request.
 pub(super) fn takes_silent(limit: usize, free: usize) -> bool {
     free > limit / 8
 }
@@ -134,7 +134,8 @@ pub(super) enum Caller {
 }
 
 impl Caller {
-    /// Classifies a connection by its first request. Private calls have no client id, but only nodes make them.
+    /// Classifies a connection by its first request. A call of ottla's private node-to-node API has no client id, and counts as coming from
+    /// a node.
     pub(super) fn of(principal: &str, client_id: &str, is_private_call: bool) -> Self {
         let has_nodes_id =
             [BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID].contains(&client_id);

@@ -38,12 +38,12 @@ pub(crate) struct Leadership {
     pub(crate) settled_count: usize,
     /// The committed in-sync set.
     pub(crate) isr: BTreeSet<BrokerId>,
-    /// Whether the controller asks this leader for a handover.
+    /// Whether the controller has asked this leader to hand its leadership over to another replica.
     pub(crate) is_handing_over: bool,
 }
 
 impl Leadership {
-    /// Builds the proposal with which the leader `me` grants a handover. It proposes the current ISR without the leader.
+    /// Builds the ISR proposal with which the leader `me` agrees to hand its leadership over: the current ISR without `me`.
     pub(crate) fn grant(&self, me: BrokerId) -> Effect {
         let others = self.isr.iter().filter(|id| **id != me);
         Effect::ProposeIsr {
@@ -60,7 +60,7 @@ pub(crate) struct Following {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
-    /// The epoch of the last unclean election that an operator or the topic's setting chose.
+    /// The leader epoch of the last unclean election that an operator or the topic's setting authorized.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
     pub(crate) is_recovering: bool,
@@ -256,7 +256,7 @@ pub(crate) enum Effect {
     },
     /// Record the start of the epoch in the log, even if nothing is ever appended in that epoch.
     StartEpoch(LeaderEpoch),
-    /// Ask the judge whether these records may be removed, and carry out its verdict.
+    /// Remove these records, if `Facts::judge` allows it.
     Remove(Removal),
     /// Ask the controller to change the ISR.
     ProposeIsr {

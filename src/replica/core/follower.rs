@@ -86,7 +86,7 @@ impl Follower {
         }
     }
 
-    /// Whether this log must be discarded before it accepts records from a leader whose log starts at `leader_start`.
+    /// Whether this follower must discard its log before it accepts records from a leader whose log starts at `leader_start`.
     ///
     /// If the leader's log starts where this one ends, the leader has deleted the epochs that would reveal a divergence. Moving the log
     /// start would only hide diverged records. Their producer state would remain, and a crash could bring the records back.

@@ -20,7 +20,7 @@ pub(crate) struct Isr {
 }
 
 impl Isr {
-    /// Creates the ISR that the metadata state, with no pending proposal.
+    /// Creates the state for the committed ISR from the metadata, with no pending proposal.
     pub(crate) fn new(committed: BTreeSet<BrokerId>, settled_count: usize) -> Self {
         Self {
             committed,

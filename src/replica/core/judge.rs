@@ -34,10 +34,11 @@ pub(crate) enum Removal {
     DeleteRecords(Offset),
     /// The mirror that writes in this leader epoch has found that its source's log starts at the offset.
     SourceDeleted(LeaderEpoch, Offset),
-    /// The mirror that writes in this leader epoch was reversed, and its source lacks the records from the offset on.
+    /// A reversed mirror now copies into this former source cluster, in this leader epoch. The new source lacks the records from the offset
+    /// on.
     Reversal(LeaderEpoch, Offset),
-    /// Local retention has expired the records below `below`. `recorded` is the end of the remote log. If it is `None`, the judge uses the
-    /// end that the core knows.
+    /// Local retention has expired the records below `below`. `recorded` is the end offset of the remote log. If it is `None`, the end
+    /// offset in `Facts::floor` applies.
     Uploaded {
         leader_epoch: LeaderEpoch,
         below: Offset,
@@ -49,11 +50,12 @@ pub(crate) enum Removal {
         at_floor: Option<LeaderEpoch>,
         at_end: Option<LeaderEpoch>,
     },
-    /// The log ends with this hole, which replication can fill.
+    /// This range of offsets at the end of the log is missing because of damage. After a truncation, replication fetches it again.
     DamagedEnd(Range<Offset>),
     /// The replica that was asked to fill the hole has deleted those records. Its log starts at `start`.
     LenderDeleted { hole: Range<Offset>, start: Offset },
-    /// An operator skips the lost ranges in `confirmed`. `holes` lists the log's holes, or is `None` while a segment awaits its salvage.
+    /// An operator gives up the lost offset ranges in `confirmed`. `holes` lists the ranges that the log actually lacks, or is `None` while
+    /// a damaged segment has not been salvaged yet.
     GivenUp {
         confirmed: Box<[Range<Offset>]>,
         holes: Option<Box<[Range<Offset>]>>,
@@ -94,7 +96,7 @@ pub(crate) enum Fate {
     SetAside,
 }
 
-/// A change of the log that the judge allows.
+/// A change of the log that `Facts::judge` has allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Removes the records from the offset on, and the leader epochs that begin there.
@@ -105,11 +107,11 @@ pub(crate) enum Step {
     AdvanceStart(Offset),
     /// Removes the committed segments that have exceeded the retention limits.
     Expire,
-    /// Fills the log's holes with empty batches, so that readers can continue past them.
+    /// Fills the ranges that were lost to damage with empty batches, so that readers can continue past them.
     SkipHoles,
 }
 
-/// The reason why the judge declines a removal.
+/// The reason why `Facts::judge` declines a request to remove records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Objection {
     Unfounded,
@@ -134,7 +136,7 @@ pub(crate) enum Breach {
     },
 }
 
-/// Everything that a verdict depends on, apart from the request.
+/// The state of a replica against which a request to remove records is checked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
     pub(crate) standing: RoleState,
@@ -151,7 +153,8 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// Checks S1, R1 and R5.
+    /// Checks that the log's offsets are in order (S1), that the high watermark is within the log (R1), and that the log has no leader
+    /// epoch beyond the metadata's (R5).
     pub(crate) fn check(&self) -> Result<(), Breach> {
         let (bounds, (epoch, high_watermark)) = (self.bounds, self.standing.position().unzip());
         if bounds.start.max(bounds.flushed_end) > bounds.end {
@@ -228,7 +231,7 @@ impl Facts {
                 missed.map(|floor| Step::Restart(floor.end, Fate::SetAside))
             }
             (Removal::DamagedEnd(hole), Follows { following, .. }) => {
-                // A replica that can still be elected must keep its end, or its offsets would be used twice.
+                // Truncate only if this replica cannot be elected. As leader, it would assign the truncated offsets to other records.
                 (following.is_replaced && hole.end == end)
                     .then_some(Step::Truncate(hole.start, Fate::Deleted))
             }
@@ -245,7 +248,8 @@ impl Facts {
 
     /// Decides whether a follower may truncate its log at `to`, and whether it sets the removed records aside.
     ///
-    /// R9: a follower removes committed records only after an unclean election that an operator or the topic's setting chose.
+    /// R9: a follower removes committed records only after an unclean election that an operator or the topic's setting authorized. At
+    /// feature levels that do not record such elections, it trusts its leader.
     fn fate_of_truncated(
         &self,
         to: Offset,
@@ -275,7 +279,7 @@ impl Facts {
 /// A request to take a whole log out of its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Eviction {
-    /// The topic was deleted. A topic that is kept can still be restored.
+    /// The topic was deleted. With `is_kept`, its logs stay on disk so that the topic can be restored.
     TopicDeleted { is_kept: bool },
     /// The metadata record the purge of the topic.
     Purged,

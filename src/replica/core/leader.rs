@@ -72,9 +72,10 @@ pub(crate) struct Leader {
     bounds: LogBounds,
     high_watermark: HighWatermark,
     flush_in_flight: bool,
-    /// Whether the metadata of `partition_epoch` ask for a handover.
+    /// Whether the controller, as of `partition_epoch`, asks this leader to hand its leadership over.
     is_handing_over: bool,
-    /// The end of the last write that was acknowledged, or will be, without waiting for the followers.
+    /// The end offset of the last `acks=1` write whose acknowledgement does not wait for the followers. They must reach this offset before
+    /// the leadership is handed over.
     leader_only_acked_end: Offset,
     for_high_watermark: Waiting,
     for_flush: Waiting,
@@ -160,7 +161,8 @@ impl Leader {
     /// newer, the ISR is left unchanged, because the controller's answer to a proposal has already brought it up to date.
     pub(crate) fn update(&mut self, now: MonoMillis, leadership: Leadership) {
         if leadership.partition_epoch >= self.partition_epoch {
-            // The controller's answer to a proposal does not include this flag, so take it from an equal partition epoch too.
+            // The controller's answer to an ISR proposal advances the partition epoch but lacks this flag. Metadata with an equal partition
+            // epoch must therefore set the flag too.
             self.is_handing_over = leadership.is_handing_over;
         }
         if leadership.partition_epoch <= self.partition_epoch {
@@ -206,9 +208,9 @@ impl Leader {
         progress.is_some_and(|progress| progress.is_set_back_by(fetch))
     }
 
-    /// Called before the log end grows to `end`. Marks each ISR member that has the whole log as caught up at the time of its last fetch of
-    /// any partition, because a fetch session omits idle partitions. Followers outside the ISR are not marked, so that they do not delay
-    /// commits.
+    /// Called before the log end grows to `end`. Each ISR member that has the whole log is marked as caught up at the time of its last
+    /// fetch. A fetch of any partition counts, because a fetch session omits idle partitions. Followers outside the ISR are not marked, so
+    /// that they do not delay commits.
     pub(crate) fn before_growth(
         &mut self,
         end: Offset,

@@ -72,7 +72,7 @@ enum Role {
 pub(crate) struct Partition {
     me: BrokerId,
     settings: Settings,
-    /// Boxed to save memory, because few partitions are tiered.
+    /// The restrictions from tiered storage. They are boxed to save memory, because few partitions are tiered.
     tier: Option<Box<Tier>>,
     role: Role,
 }
@@ -150,8 +150,8 @@ impl Partition {
         self.with_leader(|leader| leader.before_growth(end, last_fetch_of));
     }
 
-    /// Handles a leadership that cannot start until the log is ready. A replica that is not leading yet has acknowledged nothing, so it
-    /// grants a requested handover without opening the log.
+    /// Called when this broker is to lead, but its log is not ready. If the controller asks for a handover of that leadership, a replica
+    /// that is not leading yet agrees at once, because it has acknowledged no writes.
     pub(crate) fn lead_later(&self, leadership: &Leadership, effects: &mut Effects) {
         if leadership.is_handing_over && !matches!(self.role, Role::Leader(_)) {
             effects.push(leadership.grant(self.me));
@@ -377,8 +377,8 @@ impl Partition {
         }
     }
 
-    /// Like [`Self::leader`], but also refuses the request if the policy does not admit its author, if the author's epoch is outdated, or
-    /// if the leader epoch is at most `held`.
+    /// Like [`Self::leader`], but also refuses the request if the log is mirrored and `author` may not write to it, or if the author's
+    /// leader epoch is outdated. Leader epochs up to and including `held` accept no writes either.
     fn leader_for(
         &mut self,
         (ticket, author): (Ticket, Author),

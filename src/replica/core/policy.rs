@@ -7,11 +7,11 @@
 use ottla_metadata::remote::RemoteLog;
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
-/// The rules that follow from a topic's configuration.
+/// The restrictions on a log that result from its topic being mirrored or tiered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogPolicy {
     pub(crate) writers: Writers,
-    /// Whether the leader moves the local start after its uploads.
+    /// Whether the topic uses tiered storage, so that the leader deletes local records only after uploading them.
     pub(crate) is_tiered: bool,
 }
 
@@ -56,7 +56,7 @@ impl LogPolicy {
     }
 }
 
-/// The rules that follow from a partition's remote log.
+/// The restrictions that a partition's remote log in tiered storage puts on its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tier {
     pub(crate) floor: Option<Floor>,
@@ -101,8 +101,9 @@ impl Floor {
         let differs = at_floor
             .zip(self.last_epoch)
             .is_some_and(|(local, remote)| local != remote);
-        // If the log has records from the uploader's epoch or a later one, it has already been found to agree with the remote log. This
-        // also holds for a mirrored log, because a leader copies only epochs below its own (X2).
+        // Each leader checks its log against the remote log before it writes. A log with records from the uploader's epoch or a later one
+        // came from such a leader, so `differs` is ignored for it. This also holds for a mirrored log, because a leader copies only epochs
+        // below its own (X2).
         log_end < self.end || (differs && at_end < self.uploader_epoch)
     }
 }

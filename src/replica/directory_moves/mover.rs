@@ -28,7 +28,7 @@ const LAST_ROUND_TIME: Duration = Duration::from_millis(50);
 const ROUNDS_MAX: usize = 4;
 /// The longest uninterrupted wait. After it, the thread checks for a shutdown or a deleted replica.
 const WAIT_MAX: Duration = Duration::from_millis(100);
-/// How often a switch checks whether the metadata name the new directory. Writes are blocked until they do.
+/// How often the last step of a move checks whether the metadata name the new directory. Writes are blocked until they do.
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The state of a move after the thread has worked on it.
@@ -38,13 +38,14 @@ enum MoveStatus {
     Over,
     /// Copying cannot start yet.
     Waits,
-    /// The copy has not caught up yet, or the switch has to wait.
+    /// The copy has not caught up yet, or cannot replace the original log yet.
     Copying(Box<FutureLog>),
 }
 
 pub(super) struct Mover<C> {
     pub(super) replicas: Arc<Replicas>,
-    /// Returns whether the controller has responded recently. Without a controller, a switch could not finish and would block writes.
+    /// Returns whether the controller has responded recently. The last step of a move blocks writes until the controller has recorded the
+    /// new directory, so it must not start without a controller.
     pub(super) has_controller: C,
 }
 
@@ -219,7 +220,7 @@ impl<C: Fn() -> bool> Mover<C> {
         false
     }
 
-    /// Whether a switch can be expected to finish quickly, so that it does not block writes for long.
+    /// Whether replacing the log with its copy can be expected to finish quickly, so that writes are not blocked for long.
     fn may_switch(&self, replica: &Replica, from: &LogDir, to: &LogDir) -> bool {
         self.works(from)
             && self.works(to)

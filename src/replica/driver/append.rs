@@ -99,7 +99,7 @@ impl Driver {
             }
             start += count;
         }
-        // The replica may have stopped since the core admitted these batches.
+        // Fail the batches that are left because the log is no longer open. The replica may have stopped since they were admitted.
         for append in appends.iter().skip(start) {
             self.turn
                 .answers

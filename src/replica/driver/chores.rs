@@ -61,7 +61,7 @@ impl Driver {
         due
     }
 
-    /// Reports the log's number of producers to the ledger of clients' state.
+    /// Reports the log's number of producers to `Holdings`, which tracks the resources that clients hold.
     pub(super) fn count_producers(&mut self) {
         let mut count = 0;
         if let Log::Open(log) = &mut self.log {

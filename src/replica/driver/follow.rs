@@ -103,8 +103,8 @@ impl Driver {
         self.decide(now, event);
     }
 
-    /// R12: whether a follower needs all records that its leader retains to be in sync. A tiered follower can rely on the object store
-    /// instead.
+    /// R12: whether a follower counts as in sync only if its log starts no later than its leader's. This does not apply at older feature
+    /// levels, or to a tiered follower, which can rely on the object store instead.
     pub(super) fn shares_start(&self) -> bool {
         Feature::Checkups.exists_at(self.directories.feature_level())
             && !self.core.policy().is_tiered
@@ -134,8 +134,8 @@ impl Driver {
         }
     }
 
-    /// Keeps a follower aligned when the same leader begins the next epoch. For an idle partition, the fetch session would send no response
-    /// to confirm that the logs still agree.
+    /// When the same leader begins the next epoch, carries over its confirmation that this follower's log is a prefix of its own. For an
+    /// idle partition, the fetch session would send no response to confirm that again.
     pub(super) fn carry_alignment(&mut self, next: &Following) {
         let before = self.core.follower().map(Follower::following);
         let goes_on = before.is_some_and(|before| {
@@ -152,7 +152,7 @@ impl Driver {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        // The directory warns of a shortage of descriptors, once for all its logs.
+        // A shortage of descriptors is logged only at debug level here, because the data directory warns of it once for all its logs.
         let is_told = matches!(
             error,
             FollowerAppendError::Write(WriteError::OutOfResources)

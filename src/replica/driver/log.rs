@@ -148,7 +148,8 @@ impl Driver {
 
     fn take_log(&mut self, mut log: PartitionLog) {
         log.set_config(self.config.log.clone());
-        // Until the broker has heard from the other replicas, any of them may still need a tombstone or a marker.
+        // Make the cleaner keep tombstones and transaction markers. Until this broker has heard from the other replicas, any of them may
+        // still need those.
         log.hold_deletes();
         // A newly created or recovered log does not list an epoch without records, so record the current epoch again.
         if let RoleState::Leads(state) = self.core.standing()
@@ -262,7 +263,8 @@ impl Driver {
             LogEvent::Recovered { .. } => match &mut self.log {
                 Log::Recovering => self.start_opening(now),
                 Log::Opening { is_scanned } => *is_scanned = true,
-                // Open a salvaged log now. Only an open log reports its holes, and no reader may open this one for a long time.
+                // If the recovery has found damage, open the log now. Only an open log reports its missing ranges, and it may be a long
+                // time before a reader opens this one.
                 Log::Closed => {
                     let replica = self.replica.upgrade();
                     if replica.is_some_and(|it| self.directories.was_salvaged(&it)) {

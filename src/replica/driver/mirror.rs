@@ -1,6 +1,6 @@
 //! Applies a mirror's changes to the leader's log.
 //!
-//! X3: after a promotion, no producer's batch is checked against the state of a producer from the source cluster.
+//! X3: once a mirrored topic has been made writable, no batch is checked against the state of a producer from the source cluster.
 
 use ottla_config::TopicOrigin;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError};
@@ -13,8 +13,8 @@ use super::log::Log;
 use super::remove::NotRemoved;
 
 impl Driver {
-    /// Removes the source cluster's producers from a promoted log before the leader appends to it. Replaying or replicating the log
-    /// restores those producers, so the removal is repeated after either.
+    /// Removes the source cluster's producers from a formerly mirrored log before the leader appends to it. Replaying or replicating the
+    /// log restores those producers, so the removal is repeated after either.
     pub(super) fn forget_foreign_producers(&mut self) {
         if let TopicOrigin::Promoted {
             first_epoch,

@@ -1,4 +1,4 @@
-//! Carries out every step that removes or hides records, after asking the judge (decision 0042).
+//! Carries out every step that removes or hides records, after `core::judge` has allowed it (decision 0042).
 //!
 //! - No other file may call the storage functions that remove records. `clippy.toml` lists them.
 //! - A step that changes the log's bounds leaves one line in the node's log, with the reason and the offsets.
@@ -25,7 +25,7 @@ use crate::directories::log_key;
 /// Why a removal did not happen.
 #[derive(Debug)]
 pub(super) enum NotRemoved {
-    /// The judge has objected, or the log is not open.
+    /// `Facts::judge` has declined the removal, or the log is not open.
     Declined,
     Failed(TruncateError),
 }
@@ -87,7 +87,7 @@ impl Driver {
         result
     }
 
-    /// Asks the judge about the open log, and carries out the verdict. After an error the log is unchanged.
+    /// Removes records from the open log, if `Facts::judge` allows it. After an error the log is unchanged.
     pub(super) fn try_remove(
         &mut self,
         now: MonoMillis,
@@ -150,7 +150,7 @@ impl Driver {
             (step, leads),
             (Step::Restart(..), _) | (Step::Truncate(..), true)
         ) {
-            // Every waiting fetch has to look at the log again.
+            // Forget the published state, so that the next view wakes every waiting fetch.
             self.published_state = None;
             self.decide(now, Event::Restarted(after));
         } else {
@@ -257,7 +257,7 @@ impl Driver {
     }
 }
 
-/// Asks the judge whether to remove a whole log, and carries out the verdict. If the log is open, the caller passes it in `log`.
+/// Deletes a whole log or sets it aside, if `Eviction::judge` allows it. If the log is open, the caller passes it in `log`.
 ///
 /// The files of a deleted log are removed after `delay`. `guard` is dropped when the directory has finished with the log. A purge drops
 /// `guard` at once, and takes effect when the log is closed.
@@ -271,7 +271,7 @@ pub(crate) fn evict(
     let Some((fate, why)) = eviction.judge() else {
         return;
     };
-    // A directory that hangs may hold the lock of its journal, so the I/O thread looks the log up.
+    // The journal's lock can be held for long on a hanging disk, so leave the lookup of the log's state to the I/O thread.
     let open = log.as_ref().map(|log| (log.log_start(), log.log_end()));
     let (path, partition) = (dir.path().to_owned(), key.partition);
     let report = move |state: LogState| {

@@ -19,12 +19,13 @@ use super::super::repair::{DamageState, Lent, Need, Refetch, merged};
 use super::remove::NotRemoved;
 use super::{Driver, Log};
 
-/// How long a leader waits for the controller to replace it before it closes its log for a salvage.
+/// How long a leader with a damaged segment waits for the controller to elect another leader. It then closes its log for the repair anyway.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause after a salvage that could not be done, for example on a full disk.
+/// The pause before retrying a failed rewrite of a damaged segment, for example on a full disk.
 const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
 
-/// How long a follower whose log starts after its leader's waits for the leader to adopt that start, before copying the missing records.
+/// If a follower's log starts after its leader's, the follower waits this long for the leader to adopt that start. It then copies the
+/// missing records.
 const LATER_START_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request for a repair, with the channel for its result.
@@ -186,7 +187,7 @@ impl Driver {
 
     /// Moves a follower's start back to its leader's. The records in between become a hole, which is repaired like any other.
     pub(super) fn start_earlier(&mut self, now: MonoMillis, start: Offset) {
-        // Clear the alignment, so that the fetcher keeps delivering the leader's response and this function is called again.
+        // Forget that the leader has confirmed this log. The fetcher then keeps delivering responses, so this function is called again.
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
         let end = self.bounds().start;
         self.damage.refills_below = self.damage.refills_below.max(end);

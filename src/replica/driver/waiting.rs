@@ -22,7 +22,7 @@ pub(super) struct Waiting {
     next_deadline: Option<MonoMillis>,
     /// Whether a `Resume` event is already queued.
     is_resuming: bool,
-    /// Whether the log has refused the first request, because it cannot roll another segment until its disk has caught up.
+    /// Whether the oldest request waits because the log cannot roll another segment until its disk has caught up.
     is_held_back: bool,
 }
 

@@ -272,7 +272,8 @@ fn empty_and_future_replicas_get_the_requested_directory() {
     pair.stop();
 }
 
-/// Otherwise, after a crash that loses the new disk, the metadata would name a directory without the log, and an empty replica would lead.
+/// If the old log were removed earlier, a crash that loses the new disk would leave the metadata naming a directory without the log. An
+/// empty replica would then lead.
 #[test]
 fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_directory() {
     let pair = Pair::on([SimDisk::new(), SimDisk::new()]);

@@ -12,7 +12,8 @@ use super::Leader;
 use crate::core::effect::Effects;
 use crate::core::progress::Progress;
 
-/// A follower that has not fetched for this long will not catch up soon, so writers are not kept waiting for it.
+/// A follower that has not fetched for this long will not catch up soon, so `acks=1` writes do not wait for it while the leader prepares a
+/// handover.
 const FETCHING_WITHIN: Duration = Duration::from_secs(2);
 
 impl Leader {

@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    /// The judge must allow every removal that the core itself asks for.
+    /// Applies a removal to the simulated log. `Facts::judge` must allow every removal that the state machine itself requests.
     fn remove(&mut self, removal: &Removal) {
         let facts = Facts {
             standing: self.partition.standing(),
