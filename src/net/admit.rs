@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-use super::buffer::SMALL;
+use super::buffer::SMALL_BUFFER_BYTES;
 use super::connection::End;
 use super::session::Session;
 use super::strangers::{Place, Strangers};
@@ -29,13 +29,13 @@ use super::tls::TlsStream;
 use crate::reply::{CloseReason, Reply, Service};
 
 /// The timeout for the handshake and the login together.
-const WITHIN: Duration = Duration::from_secs(30);
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The maximum number of frames larger than [`SMALL`] that a core reads concurrently from clients that have not logged in. Such frames are
-/// rare, and each must arrive within `LONG_FRAME_WITHIN`.
+/// The maximum number of frames larger than [`SMALL_BUFFER_BYTES`] that a core reads concurrently from clients that have not logged in.
+/// Such frames are rare, and each must arrive within `LONG_FRAME_TIMEOUT`.
 const LONG_FRAMES_MAX: usize = 4;
-const LONG_FRAME_WITHIN: Duration = Duration::from_secs(2);
+const LONG_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Authenticates the new connections of one data core.
 #[derive(Debug)]
@@ -80,8 +80,8 @@ impl Admission {
         // The future is boxed, or the connection's task would reserve memory for the handshake for its whole life.
         let stream = tokio::select! {
             stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
-            () = tokio::time::sleep(WITHIN) => Err(refused(format!("the client did not finish its \
-                handshake and login within {} s", WITHIN.as_secs()))),
+            () = tokio::time::sleep(AUTHENTICATION_TIMEOUT) => Err(refused(format!("the client did not finish its \
+                handshake and login within {} s", AUTHENTICATION_TIMEOUT.as_secs()))),
             _ = displaced => Err(refused("too many connections have not finished their handshake and login")),
         };
         let coming = session
@@ -99,7 +99,7 @@ impl Admission {
         client_id: &mut Option<String>,
         place: &mut Place<'_>,
     ) -> Result<Stream, End> {
-        let (mut stream, certified) = self.encrypt(socket).await?;
+        let (mut stream, certified) = self.accept_tls(socket).await?;
         if let Some(session) = session.filter(|session| session.is_pending()) {
             self.log_in(&mut stream, session, service, client_id, place)
                 .await?;
@@ -114,7 +114,7 @@ impl Admission {
     }
 
     /// Runs the TLS handshake if one is needed. Returns the stream, and the principal from the client's certificate.
-    async fn encrypt(&self, socket: TcpStream) -> Result<(Stream, Option<Arc<str>>), End> {
+    async fn accept_tls(&self, socket: TcpStream) -> Result<(Stream, Option<Arc<str>>), End> {
         let Some(encryption) = &self.policy.encryption else {
             return Ok((Stream::Plain(socket), None));
         };
@@ -189,11 +189,14 @@ impl Admission {
         stream.read_exact(&mut size).await.map_err(|_| End::Left)?;
         let size = frame::announced_size(&size, self.policy.login_frame_bytes)?.unwrap_or(0);
         let mut frame = BytesMut::new();
-        fill(stream, &mut frame, size.min(SMALL)).await?;
-        if size > SMALL {
+        read_until_size(stream, &mut frame, size.min(SMALL_BUFFER_BYTES)).await?;
+        if size > SMALL_BUFFER_BYTES {
             let _turn = self.long_frames.acquire().await;
-            let filled =
-                tokio::time::timeout(LONG_FRAME_WITHIN, fill(stream, &mut frame, size)).await;
+            let filled = tokio::time::timeout(
+                LONG_FRAME_TIMEOUT,
+                read_until_size(stream, &mut frame, size),
+            )
+            .await;
             filled.map_err(|_| End::Stalled {
                 received: frame.len(),
             })??;
@@ -203,7 +206,11 @@ impl Admission {
 }
 
 /// Reads until `frame` has `size` bytes. The buffer grows only as bytes arrive.
-async fn fill(stream: &mut Stream, frame: &mut BytesMut, size: usize) -> Result<(), End> {
+async fn read_until_size(
+    stream: &mut Stream,
+    frame: &mut BytesMut,
+    size: usize,
+) -> Result<(), End> {
     while frame.len() < size {
         let missing = size - frame.len();
         if stream.read_buf(&mut frame.limit(missing)).await? == 0 {

@@ -17,14 +17,14 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
 /// The size of an ordinary receive buffer.
-pub(crate) const SMALL: usize = 64 << 10;
+pub(crate) const SMALL_BUFFER_BYTES: usize = 64 << 10;
 /// The size of a large receive buffer. It holds a produce request with a full batch of 1 MiB and its headers.
-pub(crate) const LARGE: usize = (1 << 20) + SMALL;
+pub(crate) const LARGE_BUFFER_BYTES: usize = (1 << 20) + SMALL_BUFFER_BYTES;
 const SMALL_COUNT_MAX: usize = 32;
 const LARGE_COUNT_MAX: usize = 8;
 const PAGE: usize = 4096;
 /// A buffer that has been unused for this long is freed.
-const UNUSED_FOR: Duration = Duration::from_secs(5);
+const IDLE_BUFFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The idle receive buffers of one data core.
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ pub(crate) async fn free_unused(pool: &RefCell<Pool>) {
     loop {
         grown.notified().await;
         while pool.borrow().is_watched {
-            tokio::time::sleep(UNUSED_FOR).await;
+            tokio::time::sleep(IDLE_BUFFER_TIMEOUT).await;
             pool.borrow_mut().shrink();
         }
     }
@@ -73,29 +73,31 @@ pub(crate) async fn free_unused(pool: &RefCell<Pool>) {
 impl Pool {
     /// An empty buffer with room for at least `size` bytes.
     pub(crate) fn take(&mut self, size: usize) -> BytesMut {
-        if size > LARGE {
-            return aligned(size);
+        if size > LARGE_BUFFER_BYTES {
+            return page_aligned_buffer(size);
         }
-        let (shelf, capacity) = if size > SMALL {
-            (&mut self.large, LARGE)
+        let (shelf, capacity) = if size > SMALL_BUFFER_BYTES {
+            (&mut self.large, LARGE_BUFFER_BYTES)
         } else {
-            (&mut self.small, SMALL)
+            (&mut self.small, SMALL_BUFFER_BYTES)
         };
-        shelf.pop().unwrap_or_else(|| aligned(capacity))
+        shelf.pop().unwrap_or_else(|| page_aligned_buffer(capacity))
     }
 
     /// Returns a buffer to the pool. The buffer is dropped instead if requests still reference it, its size is unusual, or the pool is
     /// full.
     pub(crate) fn put(&mut self, mut buffer: BytesMut) {
         buffer.clear();
-        if self.large.buffers.len() < LARGE_COUNT_MAX && buffer.try_reclaim(LARGE + PAGE) {
-            if buffer.capacity() <= 2 * LARGE {
+        if self.large.buffers.len() < LARGE_COUNT_MAX
+            && buffer.try_reclaim(LARGE_BUFFER_BYTES + PAGE)
+        {
+            if buffer.capacity() <= 2 * LARGE_BUFFER_BYTES {
                 align(&mut buffer);
                 self.large.buffers.push(buffer);
             }
         } else if self.small.buffers.len() < SMALL_COUNT_MAX
-            && buffer.try_reclaim(SMALL + PAGE)
-            && buffer.capacity() <= 2 * SMALL
+            && buffer.try_reclaim(SMALL_BUFFER_BYTES + PAGE)
+            && buffer.capacity() <= 2 * SMALL_BUFFER_BYTES
         {
             align(&mut buffer);
             self.small.buffers.push(buffer);
@@ -119,7 +121,7 @@ impl Pool {
     }
 }
 
-fn aligned(size: usize) -> BytesMut {
+fn page_aligned_buffer(size: usize) -> BytesMut {
     let mut buffer = BytesMut::with_capacity(size + PAGE);
     align(&mut buffer);
     buffer
@@ -152,15 +154,15 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(limit: usize) -> Arc<Self> {
-        Self::under(None, limit)
+        Self::with_parent(None, limit)
     }
 
     /// Creates a budget with its own limit, whose reservations are also charged to this budget.
     pub(crate) fn child(self: &Arc<Self>, limit: usize) -> Arc<Self> {
-        Self::under(Some(self.clone()), limit)
+        Self::with_parent(Some(self.clone()), limit)
     }
 
-    fn under(parent: Option<Arc<Self>>, limit: usize) -> Arc<Self> {
+    fn with_parent(parent: Option<Arc<Self>>, limit: usize) -> Arc<Self> {
         Arc::new(Self {
             used: AtomicUsize::new(0),
             limit,
@@ -200,7 +202,7 @@ impl Budget {
         }
         let is_wide_enough = parent.reserve(more, held, overdraws);
         if !is_wide_enough {
-            self.give_back(more);
+            self.release_bytes(more);
         }
         is_wide_enough
     }
@@ -215,7 +217,7 @@ impl Budget {
             .is_ok()
     }
 
-    fn give_back(&self, size: usize) {
+    fn release_bytes(&self, size: usize) {
         // No bytes become free, so there is no reason to wake the waiters.
         if size == 0 {
             return;
@@ -272,7 +274,7 @@ impl Drop for Share {
             if self.overdraws && here.parent.is_none() {
                 here.is_overdrawn.store(false, Ordering::Release);
             }
-            here.give_back(self.size);
+            here.release_bytes(self.size);
             budget = here.parent.as_ref();
         }
     }
@@ -285,7 +287,13 @@ mod tests {
     #[test]
     fn buffers_start_on_a_page_and_have_the_room_asked_for() {
         let mut pool = Pool::default();
-        for size in [1, SMALL, SMALL + 1, LARGE, 3 * LARGE] {
+        for size in [
+            1,
+            SMALL_BUFFER_BYTES,
+            SMALL_BUFFER_BYTES + 1,
+            LARGE_BUFFER_BYTES,
+            3 * LARGE_BUFFER_BYTES,
+        ] {
             let buffer = pool.take(size);
             assert!(buffer.is_empty() && buffer.capacity() >= size, "{size}");
             assert_eq!(buffer.as_ptr().align_offset(PAGE), 0, "{size}");
@@ -302,11 +310,11 @@ mod tests {
         pool.put(buffer);
         let again = pool.take(10);
         assert_eq!(again.as_ptr(), place);
-        assert!(again.capacity() >= SMALL);
+        assert!(again.capacity() >= SMALL_BUFFER_BYTES);
     }
 
     #[test]
-    fn a_buffer_whose_parts_are_held_is_let_go() {
+    fn a_buffer_that_is_still_referenced_is_not_pooled() {
         let mut pool = Pool::default();
         let mut buffer = pool.take(10);
         buffer.extend_from_slice(&[7; 100]);
@@ -320,14 +328,22 @@ mod tests {
     #[test]
     fn the_pool_shrinks_to_the_buffers_in_use() {
         let mut pool = Pool::default();
-        let burst = [SMALL, SMALL, SMALL, LARGE, LARGE, LARGE].map(|size| pool.take(size));
+        let burst = [
+            SMALL_BUFFER_BYTES,
+            SMALL_BUFFER_BYTES,
+            SMALL_BUFFER_BYTES,
+            LARGE_BUFFER_BYTES,
+            LARGE_BUFFER_BYTES,
+            LARGE_BUFFER_BYTES,
+        ]
+        .map(|size| pool.take(size));
         for buffer in burst {
             pool.put(buffer);
         }
         let counts = |pool: &Pool| (pool.small.buffers.len(), pool.large.buffers.len());
         pool.shrink();
         assert_eq!(counts(&pool), (3, 3));
-        let used = pool.take(LARGE);
+        let used = pool.take(LARGE_BUFFER_BYTES);
         pool.put(used);
         pool.shrink();
         assert_eq!(counts(&pool), (1, 1));
@@ -353,7 +369,7 @@ mod tests {
 
     /// Two half-received frames fill the budget, so neither could finish within the limit.
     #[test]
-    fn one_frame_that_has_begun_goes_on_beyond_the_limit() {
+    fn only_one_partial_frame_may_exceed_the_budget() {
         let budget = Budget::new(100);
         let [one, other] = [budget.child(1000), budget.child(1000)];
         let (mut first, mut second) = (one.try_take(50).unwrap(), other.try_take(50).unwrap());

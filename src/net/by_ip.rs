@@ -15,9 +15,9 @@ use crate::Bucket;
 
 /// Limits bursts: a token bucket saves up at most this much time's worth of new connections. It is also the maximum delay of a connection
 /// that exceeds its address's rate.
-const WINDOW: Duration = Duration::from_secs(1);
+const RATE_WINDOW: Duration = Duration::from_secs(1);
 /// The number of tracked addresses at which the listener starts to forget idle addresses, whose token buckets have refilled.
-const SWEEP_FROM: usize = 1_024;
+const ADDRESS_CLEANUP_THRESHOLD: usize = 1_024;
 
 /// The connection limits, which apply to each listener separately. Changed limits affect only new connections.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -75,7 +75,7 @@ impl Rates {
         let now = clock::uptime();
         let bucket = self
             .all
-            .get_or_insert_with(|| Bucket::new(now, WINDOW, WINDOW));
+            .get_or_insert_with(|| Bucket::new(now, RATE_WINDOW, RATE_WINDOW));
         bucket.take(now, 1.0 / rate)
     }
 
@@ -88,16 +88,16 @@ impl Rates {
         let now = clock::uptime();
         if self.by_ip.len() >= self.sweep_at {
             self.by_ip
-                .retain(|_, bucket| bucket.balance(now) < WINDOW.as_secs_f64());
-            self.sweep_at = SWEEP_FROM.max(2 * self.by_ip.len());
+                .retain(|_, bucket| bucket.balance(now) < RATE_WINDOW.as_secs_f64());
+            self.sweep_at = ADDRESS_CLEANUP_THRESHOLD.max(2 * self.by_ip.len());
         }
         let bucket = self
             .by_ip
             .entry(ip)
-            .or_insert_with(|| Bucket::new(now, WINDOW, WINDOW));
+            .or_insert_with(|| Bucket::new(now, RATE_WINDOW, RATE_WINDOW));
         let cost = 1.0 / rate;
         // A rejected connection is not charged, or a client that keeps retrying would never be accepted.
-        (bucket.balance(now) - cost >= -WINDOW.as_secs_f64()).then(|| bucket.take(now, cost))
+        (bucket.balance(now) - cost >= -RATE_WINDOW.as_secs_f64()).then(|| bucket.take(now, cost))
     }
 }
 
@@ -177,12 +177,12 @@ mod tests {
         let delays: Vec<_> = (0..100).map(|_| rates.delay(&quota, slow)).collect();
         assert_eq!(delays[0], Some(Duration::ZERO));
         assert!(delays.iter().flatten().any(|delay| !delay.is_zero()) && delays.contains(&None));
-        assert!(delays.iter().flatten().all(|delay| *delay <= WINDOW));
+        assert!(delays.iter().flatten().all(|delay| *delay <= RATE_WINDOW));
         assert_eq!(rates.delay(&quota, other), Some(Duration::ZERO));
     }
 
     #[test]
-    fn an_address_gets_its_place_back_and_is_forgotten() {
+    fn closed_connections_stop_counting_towards_the_per_ip_limit() {
         let quota = Arc::new(ConnectionQuota::new(10, 2));
         let table = ByIp::new(quota.clone());
         let [one, other] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse().unwrap());

@@ -31,9 +31,9 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
 pub(crate) use self::end::{End, client_id};
-use self::turn::{Turn, give_way};
+use self::turn::{Turn, yield_to_other_tasks};
 use super::admit::Admitted;
-use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
+use super::buffer::{Budget, LARGE_BUFFER_BYTES, Pool, SMALL_BUFFER_BYTES, Share};
 use super::last_read;
 use super::output::{Output, Progress};
 use super::pace::StallDetector;
@@ -48,9 +48,9 @@ const SIZE_BYTES: usize = 4;
 const TURN_BYTES: usize = 4 << 20;
 const TURN_TIME: Duration = Duration::from_micros(500);
 /// No request starts while unsent responses occupy this much memory.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const UNSENT_RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// When a frame is longer than all earlier frames of its connection, its buffer grows to this multiple of the bytes received so far.
-const GROWTH: usize = 4;
+const BUFFER_GROWTH_FACTOR: usize = 4;
 /// The extra bytes that a read requests beyond a short frame's expected length. A read that returns less shows that the socket is empty.
 const READ_AHEAD: usize = 4 << 10;
 /// An idle connection frees its queues if their capacity exceeds this number of entries.
@@ -74,7 +74,7 @@ pub struct ConnectionLimits {
 pub(crate) struct Shared {
     pub(crate) pool: RefCell<Pool>,
     pub(crate) budget: Arc<Budget>,
-    /// If set, frames of at most [`SMALL`] bytes are charged to this budget instead of `budget`.
+    /// If set, frames of at most [`SMALL_BUFFER_BYTES`] bytes are charged to this budget instead of `budget`.
     pub(crate) small_budget: Option<Arc<Budget>>,
     pub(crate) limits: ConnectionLimits,
     /// How long an incomplete frame may stall before its connection is closed.
@@ -85,7 +85,7 @@ pub(crate) struct Shared {
 const IDLE_MAX: Duration = Duration::from_hours(365 * 24);
 
 impl Shared {
-    fn idle(&self) -> Duration {
+    fn idle_timeout(&self) -> Duration {
         self.limits.idle.min(IDLE_MAX)
     }
 }
@@ -149,9 +149,9 @@ impl Slot {
                 break;
             }
             let waker = Waker::from(wakeup.clone());
-            self.stopwatch.waited();
+            self.stopwatch.record_remote_time();
             let polled = pending.as_mut().poll(&mut Context::from_waker(&waker));
-            turn.note(self.stopwatch.worked());
+            turn.record_handler_run(self.stopwatch.record_local_time());
             match polled {
                 Poll::Ready(reply) => {
                     self.state = reply.into();
@@ -226,7 +226,7 @@ impl<S: Service> Connection<S> {
             client_id: None,
             freed: None,
             stopping,
-            idle: Box::pin(tokio::time::sleep_until(active + shared.idle())),
+            idle: Box::pin(tokio::time::sleep_until(active + shared.idle_timeout())),
             active,
             last_read: active,
             shared,
@@ -256,7 +256,7 @@ impl<S: Service> Connection<S> {
         loop {
             let mut progress = self.start_frames(turn);
             progress |= self.poll_slots(turn, cx);
-            progress |= self.collect_answers();
+            progress |= self.queue_ready_responses();
             let written = self.poll_write(cx)?;
             progress |= self.finish_sent();
             if self.is_drained() {
@@ -264,7 +264,7 @@ impl<S: Service> Connection<S> {
             }
             let is_over = written == Poll::Ready(Progress::Yield) || read >= TURN_BYTES;
             if is_over || (progress && turn.is_over()) {
-                give_way(cx);
+                yield_to_other_tasks(cx);
                 return Poll::Pending;
             }
             match self.poll_read(cx)? {
@@ -326,7 +326,7 @@ impl<S: Service> Connection<S> {
                         .and_then(|session| session.intercept(&frame));
                     let reply =
                         own.unwrap_or_else(|| self.service.start_holding(frame, holding.clone()));
-                    turn.note(stopwatch.worked());
+                    turn.record_handler_run(stopwatch.record_local_time());
                     let state = State::from(reply);
                     let is_last = matches!(state, State::Close(_));
                     self.slots.push_back(Slot {
@@ -384,7 +384,7 @@ impl<S: Service> Connection<S> {
         self.end.is_none()
             && self.throttle.is_none()
             && self.slots.len() + self.output.response_count() < self.shared.limits.in_flight_count
-            && self.output.size() < ANSWER_BYTES_MAX
+            && self.output.size() < UNSENT_RESPONSE_BYTES_MAX
             && !matches!(last, Some(State::Held(_) | State::Close(_)))
     }
 
@@ -393,7 +393,7 @@ impl<S: Service> Connection<S> {
         let Some(size) = frame::announced_size(&self.buffer, limit)? else {
             return Ok(None);
         };
-        if !self.take_share(size) || self.buffer.len() - SIZE_BYTES < size {
+        if !self.reserve_frame_memory(size) || self.buffer.len() - SIZE_BYTES < size {
             return Ok(None);
         }
         if self.longest_frame == 0 {
@@ -408,11 +408,11 @@ impl<S: Service> Connection<S> {
         Ok(frame::cut(&mut self.buffer, limit)?.zip(self.share.take()))
     }
 
-    /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL`, but at most the frame's
-    /// `size`. If that fails, returns false and arranges a wake-up for when bytes are released.
-    fn take_share(&mut self, size: usize) -> bool {
+    /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL_BUFFER_BYTES`, but at most the
+    /// frame's `size`. If that fails, returns false and arranges a wake-up for when bytes are released.
+    fn reserve_frame_memory(&mut self, size: usize) -> bool {
         let received = self.buffer.len() - SIZE_BYTES;
-        let wanted = size.min((2 * received).max(SMALL)).max(1);
+        let wanted = size.min((2 * received).max(SMALL_BUFFER_BYTES)).max(1);
         if self
             .share
             .as_ref()
@@ -421,7 +421,7 @@ impl<S: Service> Connection<S> {
             return true;
         }
         let small = self.shared.small_budget.as_ref();
-        let small = small.filter(|_| size <= SMALL);
+        let small = small.filter(|_| size <= SMALL_BUFFER_BYTES);
         let widest = small.unwrap_or(&self.shared.budget);
         // Subscribe before trying to reserve, so that no release in between is missed. The listener's budget signals every release,
         // including this connection's own.
@@ -451,7 +451,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Moves the completed requests at the front of the queue to the output. Returns whether there were any.
-    fn collect_answers(&mut self) -> bool {
+    fn queue_ready_responses(&mut self) -> bool {
         let mut progress = false;
         let is_decided = |slot: &mut Slot| {
             matches!(
@@ -463,7 +463,7 @@ impl<S: Service> Connection<S> {
             progress = true;
             match slot.state {
                 State::Ready(response) => {
-                    slot.stopwatch.answered(response.segments.len);
+                    slot.stopwatch.set_response_bytes(response.segments.len);
                     self.sending.push_back(slot.stopwatch);
                     self.output.push(response, slot.holding);
                 }
@@ -511,7 +511,7 @@ impl<S: Service> Connection<S> {
             return Ok(Poll::Pending);
         }
         if self.stream.poll_read_ready(cx)?.is_pending() {
-            self.stream.wait_for(self.missing(), cx)?;
+            self.stream.wait_for(self.missing_frame_bytes(), cx)?;
             return Ok(Poll::Pending);
         }
         let room = self.make_room();
@@ -534,7 +534,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Bytes that the frame in the buffer still lacks; 0 while its size is not known.
-    fn missing(&self) -> usize {
+    fn missing_frame_bytes(&self) -> usize {
         let size = frame::announced_size(&self.buffer, self.shared.limits.frame_bytes);
         let whole = size.ok().flatten().map_or(0, |size| SIZE_BYTES + size);
         whole.saturating_sub(self.buffer.len())
@@ -542,13 +542,13 @@ impl<S: Service> Connection<S> {
 
     /// Whether the next frame is incomplete, and the limits allow reading more of it.
     fn wants_bytes(&self) -> bool {
-        self.may_start() && self.allowance() > 0
+        self.may_start() && self.read_allowance() > 0
     }
 
     /// The number of bytes that may be read before more budget has to be reserved.
-    fn allowance(&self) -> usize {
+    fn read_allowance(&self) -> usize {
         match self.buffer.len().checked_sub(SIZE_BYTES) {
-            None => SMALL,
+            None => SMALL_BUFFER_BYTES,
             Some(received) => {
                 let share = self.share.as_ref().map_or(0, Share::size);
                 share.saturating_sub(received)
@@ -563,24 +563,29 @@ impl<S: Service> Connection<S> {
     fn make_room(&mut self) -> usize {
         let limit = self.shared.limits.frame_bytes;
         let announced = frame::announced_size(&self.buffer, limit).ok().flatten();
-        let whole = SIZE_BYTES + announced.unwrap_or_else(|| self.last_frame.min(LARGE));
+        let whole =
+            SIZE_BYTES + announced.unwrap_or_else(|| self.last_frame.min(LARGE_BUFFER_BYTES));
         let received = self.buffer.len();
-        let is_usual = whole <= SIZE_BYTES + self.longest_frame.max(SMALL);
+        let is_usual = whole <= SIZE_BYTES + self.longest_frame.max(SMALL_BUFFER_BYTES);
         let wanted = if is_usual {
             whole
         } else {
-            whole.min(GROWTH * received)
+            whole.min(BUFFER_GROWTH_FACTOR * received)
         };
         let capacity = self.buffer.capacity();
         if received == capacity || (is_usual && whole > capacity) {
-            let room = wanted.max(received + 1).max(SMALL);
+            let room = wanted.max(received + 1).max(SMALL_BUFFER_BYTES);
             let mut next = self.shared.pool.borrow_mut().take(room);
             next.extend_from_slice(&self.buffer);
             let full = std::mem::replace(&mut self.buffer, next);
             self.shared.pool.borrow_mut().put(full);
         }
-        let ahead = if whole < SMALL { READ_AHEAD } else { 0 };
-        let missing = (whole.saturating_sub(received) + ahead).min(self.allowance());
+        let ahead = if whole < SMALL_BUFFER_BYTES {
+            READ_AHEAD
+        } else {
+            0
+        };
+        let missing = (whole.saturating_sub(received) + ahead).min(self.read_allowance());
         missing.min(self.buffer.capacity() - received).max(1)
     }
 
@@ -625,7 +630,7 @@ impl<S: Service> Connection<S> {
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.idle.as_mut().poll(cx));
-            let idle_at = self.active + self.shared.idle();
+            let idle_at = self.active + self.shared.idle_timeout();
             if idle_at <= Instant::now() && self.slots.is_empty() {
                 return Poll::Ready(());
             }

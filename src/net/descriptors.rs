@@ -53,14 +53,14 @@ impl Descriptors {
             for_nodes: Arc::new(Semaphore::new(shares.nodes)),
             for_tools: Arc::new(Semaphore::new(shares.tools)),
         };
-        descriptors.divide();
+        descriptors.recompute_limits();
         Arc::new(descriptors)
     }
 
     /// Registers the node's data directories, whose limits on open segment files are managed here from now on.
     pub fn set_directories(&self, directories: Vec<SegmentFiles>) {
         *self.directories.lock() = directories;
-        self.divide();
+        self.recompute_limits();
     }
 
     /// How many connections one HTTP listener may have.
@@ -69,7 +69,7 @@ impl Descriptors {
     }
 
     /// Recomputes the limits for client connections and for segment files from their current use.
-    fn divide(&self) -> Room {
+    fn recompute_limits(&self) -> ClientCapacity {
         let directories = self.directories.lock();
         let uses = directories.iter().map(|files| DirectoryUse {
             open_files: files.open_count(),
@@ -81,7 +81,7 @@ impl Descriptors {
         for files in directories.iter() {
             files.set_limit(self.shares.segment_limit(used) / directories.len());
         }
-        Room {
+        ClientCapacity {
             limit,
             free: limit.saturating_sub(used),
         }
@@ -89,7 +89,7 @@ impl Descriptors {
 }
 
 /// The current limit on client connections, and the unused part of that limit.
-struct Room {
+struct ClientCapacity {
     limit: usize,
     free: usize,
 }
@@ -111,8 +111,8 @@ impl ListenerDescriptors {
     /// which is counted in `refused`.
     pub(crate) fn enter(&self, address: IpAddr, refused: &Counter) -> DescriptorGuard {
         let descriptors = self.descriptors.clone();
-        let room = descriptors.divide();
-        if shares::takes_silent(room.limit, room.free) {
+        let room = descriptors.recompute_limits();
+        if shares::accepts_unidentified(room.limit, room.free) {
             let holder = descriptors
                 .holdings
                 .holder(principal::ANONYMOUS, "", address);
@@ -167,11 +167,16 @@ impl DescriptorGuard {
 
     /// Called at the connection's first request. Charges the descriptor to the client, or to the reserve for nodes or for the command line.
     /// Fails if the client may have no more connections.
-    fn settle(&mut self, caller: Caller, principal: &str, client_id: &str) -> Result<(), Refusal> {
+    fn charge_to_caller(
+        &mut self,
+        caller: Caller,
+        principal: &str,
+        client_id: &str,
+    ) -> Result<(), Refusal> {
         // Release the provisional charge first, so that the connection is not counted twice.
         self.place = None;
         let descriptors = &self.descriptors;
-        let room = descriptors.divide();
+        let room = descriptors.recompute_limits();
         let reserve = match caller {
             Caller::Node => Some(&descriptors.for_nodes),
             // The command line uses its reserve only on a nearly full node, or long-running commands would exhaust the reserve too early.
@@ -196,6 +201,6 @@ impl DescriptorGuard {
 impl Drop for DescriptorGuard {
     fn drop(&mut self) {
         self.place = None;
-        self.descriptors.divide();
+        self.descriptors.recompute_limits();
     }
 }

@@ -41,7 +41,7 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     let looking = tokio::spawn(async move {
         let found = lookup_host((host.as_str(), port)).await;
         if let Err(error) = &found {
-            warn_seldom(
+            warn_rate_limited(
                 &host,
                 format_args!("waiting for {host} to resolve, to connect to it: {error}"),
             );
@@ -53,7 +53,7 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Logs why `host` is unreachable. The warning is rate-limited, because callers retry many times per second.
-pub(super) fn warn_seldom(host: &str, reason: std::fmt::Arguments<'_>) {
+pub(super) fn warn_rate_limited(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
     let mut said = LAST_WARNED.lock();
     let last = said.get(host);

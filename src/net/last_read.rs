@@ -2,7 +2,8 @@
 //! the same bytes.
 //!
 //! - The cache keeps its hold on the file range, so the file's bytes cannot change while they are cached (S5).
-//! - That hold also keeps the file open, so a core clears its cache before it sleeps. A core that never sleeps clears it after [`KEPT`].
+//! - That hold also keeps the file open, so a core clears its cache before it sleeps. A core that never sleeps clears it after
+//!   [`CACHE_LIFETIME`].
 
 use std::cell::RefCell;
 use std::io;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 use crate::reply::FileSlice;
 
 /// How long a range stays cached. This is long enough to answer hundreds of readers.
-const KEPT: Duration = Duration::from_millis(10);
+const CACHE_LIFETIME: Duration = Duration::from_millis(10);
 
 struct LastRead {
     slice: FileSlice,
@@ -27,12 +28,15 @@ thread_local! {
 }
 
 /// Returns the bytes of `slice` from this thread's cache, or else calls `read` and caches the result.
-pub(super) fn share(
+pub(super) fn read_cached(
     slice: &FileSlice,
     read: impl FnOnce() -> io::Result<Bytes>,
 ) -> io::Result<Bytes> {
     LAST.with_borrow_mut(|last| {
-        if let Some(last) = last.as_ref().filter(|last| is_same(&last.slice, slice)) {
+        if let Some(last) = last
+            .as_ref()
+            .filter(|last| is_same_range(&last.slice, slice))
+        {
             return Ok(last.bytes.clone());
         }
         let bytes = read()?;
@@ -45,7 +49,7 @@ pub(super) fn share(
     })
 }
 
-fn is_same(one: &FileSlice, other: &FileSlice) -> bool {
+fn is_same_range(one: &FileSlice, other: &FileSlice) -> bool {
     let files = || one.file.file().zip(other.file.file());
     (one.position, one.len) == (other.position, other.len)
         && files().is_some_and(|(one, other)| std::ptr::addr_eq(one, other))
@@ -56,9 +60,9 @@ pub(super) fn forget() {
     LAST.set(None);
 }
 
-/// Clears this thread's cache if its entry is older than [`KEPT`].
+/// Clears this thread's cache if its entry is older than [`CACHE_LIFETIME`].
 pub(super) fn expire() {
-    LAST.with_borrow_mut(|last| last.take_if(|last| last.at.elapsed() >= KEPT));
+    LAST.with_borrow_mut(|last| last.take_if(|last| last.at.elapsed() >= CACHE_LIFETIME));
 }
 
 #[cfg(test)]
@@ -103,7 +107,7 @@ mod tests {
         assert_eq!(read(&one, 2, 4), "cdef");
         assert_eq!(read(&other, 2, 4), "wxyz");
         assert_eq!((Arc::strong_count(&one), Arc::strong_count(&other)), (1, 2));
-        LAST.with_borrow_mut(|last| last.as_mut().unwrap().at -= KEPT);
+        LAST.with_borrow_mut(|last| last.as_mut().unwrap().at -= CACHE_LIFETIME);
         expire();
         assert_eq!(Arc::strong_count(&other), 1);
     }

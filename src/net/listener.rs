@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::sync::Notify;
 
-use super::buffer::{Budget, SMALL};
+use super::buffer::{Budget, SMALL_BUFFER_BYTES};
 use super::by_ip::{ByIp, ConnectionQuota, Rates};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
@@ -26,10 +26,10 @@ use super::descriptors::{Descriptors, ListenerDescriptors};
 /// The pause after `accept` has failed, for example because no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The separate budget for small requests is the main budget divided by this number.
-const SMALL_PART: usize = 8;
+const SMALL_BUDGET_DIVISOR: usize = 8;
 /// The range to which the limit on unauthenticated connections is clamped. Each such connection may hold a small buffer, so the limit is
 /// computed as the number of small buffers that fit into `in_flight_bytes`.
-const STRANGERS: (usize, usize) = (256, 4_096);
+const UNAUTHENTICATED_LIMIT_RANGE: (usize, usize) = (256, 4_096);
 
 /// The settings and limits of a listener and its data cores.
 #[derive(Clone, Debug)]
@@ -243,7 +243,7 @@ impl Server {
         start: &F,
     ) -> Result<Self, StartError> {
         let guard = Guard {
-            small_in_flight_bytes: Some(config.in_flight_bytes / SMALL_PART),
+            small_in_flight_bytes: Some(config.in_flight_bytes / SMALL_BUDGET_DIVISOR),
             ..Guard::default()
         };
         Self::start_guarded(listener, config, guard, start)
@@ -264,7 +264,8 @@ impl Server {
         let stopping = Arc::new(Notify::new());
         let accepting = Arc::new(AtomicBool::new(true));
         let unauthenticated = Arc::<Counter>::default();
-        let strangers_max = (config.in_flight_bytes / SMALL).clamp(STRANGERS.0, STRANGERS.1);
+        let strangers_max = (config.in_flight_bytes / SMALL_BUFFER_BYTES)
+            .clamp(UNAUTHENTICATED_LIMIT_RANGE.0, UNAUTHENTICATED_LIMIT_RANGE.1);
         let core = |index| {
             let config = CoreConfig {
                 index,
@@ -390,7 +391,7 @@ impl AcceptLoop {
                 Ok((socket, peer)) => {
                     // A dual-stack socket reports IPv4 peers in the form ::ffff:1.2.3.4.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    self.deal(socket, peer);
+                    self.assign_or_refuse(socket, peer);
                     pause(self.rates.pause(&self.quota));
                 }
                 Err(error) => self.pause_after(&error),
@@ -398,7 +399,7 @@ impl AcceptLoop {
         }
     }
 
-    fn deal(&mut self, socket: std::net::TcpStream, peer: SocketAddr) {
+    fn assign_or_refuse(&mut self, socket: std::net::TcpStream, peer: SocketAddr) {
         let Some(of_ip) = self.by_ip.admit(peer.ip()) else {
             tracing::warn!(listener = %self.name, %peer, "refused a connection: too many from this address (max.connections.per.ip)");
             self.counts.refused.add(1);
@@ -455,16 +456,16 @@ mod tests {
 
     /// A service that counts its requests and never answers them.
     #[derive(Clone, Default)]
-    struct Mute(Arc<AtomicUsize>);
+    struct UnresponsiveService(Arc<AtomicUsize>);
 
-    impl Service for Mute {
+    impl Service for UnresponsiveService {
         fn start(&self, _frame: BytesMut) -> Reply {
             self.0.fetch_add(1, Ordering::Release);
             Reply::waiting(std::future::pending())
         }
     }
 
-    impl CoreStart for Mute {
+    impl CoreStart for UnresponsiveService {
         type Service = Self;
 
         fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Self> {
@@ -472,7 +473,7 @@ mod tests {
         }
     }
 
-    fn server(core_count: usize, grace: Duration, service: &Mute) -> Server {
+    fn server(core_count: usize, grace: Duration, service: &UnresponsiveService) -> Server {
         let any = "127.0.0.1:0".parse().unwrap();
         let listener = Listener::bind("TEST".to_owned(), any, SocketOptions::default()).unwrap();
         let config = ListenerConfig {
@@ -496,7 +497,7 @@ mod tests {
     fn cores_wait_for_their_requests_at_the_same_time() {
         const CORES: usize = 8;
         let grace = Duration::from_secs(1);
-        let mute = Mute::default();
+        let mute = UnresponsiveService::default();
         let servers = [(); 2].map(|()| server(CORES, grace, &mute));
         let clients: Vec<_> = servers
             .iter()
@@ -520,8 +521,8 @@ mod tests {
 
     /// Regression: after an interface lost its address, the node could not shut down, because it could not connect to its own listener.
     #[test]
-    fn a_listener_that_nobody_reaches_stops() {
-        let mut server = server(1, Duration::from_secs(5), &Mute::default());
+    fn an_unreachable_listener_can_still_be_stopped() {
+        let mut server = server(1, Duration::from_secs(5), &UnresponsiveService::default());
         let real = server.address;
         // Port 0 can't be connected to.
         server.address = "127.0.0.1:0".parse().unwrap();

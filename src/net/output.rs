@@ -107,7 +107,7 @@ impl Output {
                     turn = turn.saturating_sub(u64::from(before - slice.len));
                     sent
                 }
-                (Some(_), socket) => self.load(socket.is_some(), end).and_then(|()| {
+                (Some(_), socket) => self.load_file_ranges(socket.is_some(), end).and_then(|()| {
                     let before = self.size;
                     let written = self.write_bytes(stream);
                     let count = u64::try_from(before - self.size).unwrap_or(u64::MAX);
@@ -142,7 +142,7 @@ impl Output {
     }
 
     /// Reads file ranges near the front of the queue into memory, if they are too short for `sendfile` or must be encrypted.
-    fn load(&mut self, is_plain: bool, end: Instant) -> io::Result<()> {
+    fn load_file_ranges(&mut self, is_plain: bool, end: Instant) -> io::Result<()> {
         let (piece, most) = if is_plain {
             (sendfile::CHUNK_MAX, TURN_BYTES)
         } else {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-use super::buffer::SMALL;
+use super::buffer::SMALL_BUFFER_BYTES;
 
 /// The number of progress checks in each window.
 const CHECKS_PER_WINDOW: u32 = 12;
@@ -81,7 +81,7 @@ impl StallDetector {
                 continue;
             }
             let is_over = now >= window.begin.0 + self.within;
-            let is_slow = is_over && received.saturating_sub(window.begin.1) < SMALL;
+            let is_slow = is_over && received.saturating_sub(window.begin.1) < SMALL_BUFFER_BYTES;
             if is_slow || (is_awaited && received == window.last_look.1) {
                 return Poll::Ready(());
             }
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn slow_is_not_stalled_and_each_frame_has_its_time() {
+    async fn a_frame_stalls_only_if_it_grows_too_little_in_a_window() {
         const WITHIN: Duration = Duration::from_millis(100);
         let mut pace = StallDetector::new(WITHIN);
         let mut is_stalled = |received: Option<usize>| {
@@ -115,15 +115,21 @@ mod tests {
         };
         assert!(!is_stalled(Some(4)));
         tokio::time::sleep(2 * WITHIN).await;
-        assert!(!is_stalled(Some(4 + SMALL)), "it brought enough");
+        assert!(
+            !is_stalled(Some(4 + SMALL_BUFFER_BYTES)),
+            "it brought enough"
+        );
         tokio::time::sleep(2 * WITHIN).await;
-        assert!(is_stalled(Some(4 + SMALL + 1)), "one byte is not enough");
+        assert!(
+            is_stalled(Some(4 + SMALL_BUFFER_BYTES + 1)),
+            "one byte is not enough"
+        );
         assert!(!is_stalled(None));
         assert!(!is_stalled(Some(4)), "another frame");
     }
 
     /// Simulates the passing of `time`.
-    async fn pass(pace: &mut StallDetector, time: Duration) {
+    async fn advance_time(pace: &mut StallDetector, time: Duration) {
         let window = pace.window.as_mut().unwrap();
         window.begin.0 -= time;
         window.last_look.0 -= time;
@@ -138,13 +144,13 @@ mod tests {
         let mut pace = StallDetector::new(WITHIN);
         assert!(pace.poll_stalled(4, true, &mut cx).is_pending());
         for received in 5..9 {
-            pass(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
+            advance_time(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
             let stalled = pace.poll_stalled(received, true, &mut cx);
             assert!(stalled.is_pending(), "it moves");
         }
-        pass(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
+        advance_time(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
         assert!(pace.poll_stalled(8, false, &mut cx).is_pending());
-        pass(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
+        advance_time(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
         assert!(pace.poll_stalled(8, true, &mut cx).is_ready());
     }
 }

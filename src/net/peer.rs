@@ -28,7 +28,7 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
-use super::buffer::SMALL;
+use super::buffer::SMALL_BUFFER_BYTES;
 use super::dial;
 use super::stream::Stream;
 
@@ -39,7 +39,7 @@ const CORRELATION_BYTES: usize = 4;
 const BUFFER_LIFE: Duration = Duration::from_secs(5);
 
 /// The fraction of a SASL session's lifetime during which new requests may start.
-const SESSION_USED: f64 = 0.85;
+const USABLE_SESSION_FRACTION: f64 = 0.85;
 
 /// The limits and timeouts of an outgoing connection.
 #[derive(Clone, Copy, Debug)]
@@ -164,7 +164,7 @@ impl PeerConnection {
         let mut way = security;
         loop {
             match (
-                Self::open_one_way(address, limits, way).await,
+                Self::open_without_fallback(address, limits, way).await,
                 &way.fallback,
             ) {
                 (
@@ -177,7 +177,7 @@ impl PeerConnection {
                     Some(next),
                 ) => way = next,
                 (Err(error @ (PeerError::Tls(_) | PeerError::Login(_))), None) => {
-                    dial::warn_seldom(
+                    dial::warn_rate_limited(
                         address.0,
                         format_args!(
                             "the TLS handshake or authentication with {}:{} failed: {error}",
@@ -191,7 +191,7 @@ impl PeerConnection {
         }
     }
 
-    async fn open_one_way(
+    async fn open_without_fallback(
         address: (&str, u16),
         limits: PeerLimits,
         security: &ClientSecurity,
@@ -208,17 +208,17 @@ impl PeerConnection {
             Some(tls) => secure::encrypt(stream, address.0, tls, limits.connect).await?,
             None => Stream::Plain(stream),
         };
-        let mut connection = Self::over(stream, limits);
+        let mut connection = Self::from_stream(stream, limits);
         if let Some(login) = &security.login {
             let began = Instant::now();
             let lifetime = secure::log_in(&connection, login, limits.connect).await?;
-            connection.stale_at =
-                lifetime.and_then(|lifetime| began.checked_add(lifetime.mul_f64(SESSION_USED)));
+            connection.stale_at = lifetime
+                .and_then(|lifetime| began.checked_add(lifetime.mul_f64(USABLE_SESSION_FRACTION)));
         }
         Ok(connection)
     }
 
-    fn over(stream: Stream, limits: PeerLimits) -> Self {
+    fn from_stream(stream: Stream, limits: PeerLimits) -> Self {
         let (reader, socket) = tokio::io::split(stream);
         let (pending, waiting) = mpsc::channel(limits.in_flight_count.max(1));
         let is_broken = Arc::new(AtomicBool::new(false));
@@ -266,7 +266,7 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<Bytes, PeerError> {
-        self.timed(within, async { self.send(encode).await?.await })
+        self.with_timeout(within, async { self.send(encode).await?.await })
             .await
     }
 
@@ -279,7 +279,7 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<Awaited, PeerError> {
-        self.timed(within, self.send(encode)).await
+        self.with_timeout(within, self.send(encode)).await
     }
 
     /// Sends a frame that gets no answer.
@@ -291,15 +291,15 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<(), PeerError> {
-        self.timed(within, async {
+        self.with_timeout(within, async {
             let mut writer = self.writer.lock().await;
-            let frame = encode(writer.advance()).map_err(PeerError::Encode)?;
+            let frame = encode(writer.take_correlation_id()).map_err(PeerError::Encode)?;
             self.write(&mut writer, &frame).await
         })
         .await
     }
 
-    async fn timed<T>(
+    async fn with_timeout<T>(
         &self,
         within: Duration,
         work: impl Future<Output = Result<T, PeerError>>,
@@ -321,7 +321,7 @@ impl PeerConnection {
         let (answer, answered) = oneshot::channel();
         // Hold the lock during the write, so that the pending requests are queued in the order in which they are sent.
         let mut writer = self.writer.lock().await;
-        let correlation_id = writer.advance();
+        let correlation_id = writer.take_correlation_id();
         let frame = encode(correlation_id).map_err(PeerError::Encode)?;
         let pending = Pending {
             correlation_id,
@@ -358,7 +358,7 @@ impl PeerConnection {
 }
 
 impl Writer {
-    fn advance(&mut self) -> i32 {
+    fn take_correlation_id(&mut self) -> i32 {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1) & i32::MAX;
         id
@@ -374,7 +374,7 @@ async fn read_answers(
     received_bytes: Arc<AtomicU64>,
 ) {
     let (mut buffer, mut made) = (BytesMut::new(), Instant::now());
-    while let Some(pending) = next(&mut reader, &mut waiting, &is_broken).await {
+    while let Some(pending) = next_pending_request(&mut reader, &mut waiting, &is_broken).await {
         if made.elapsed() > BUFFER_LIFE {
             (buffer, made) = (BytesMut::new(), Instant::now());
         }
@@ -387,7 +387,9 @@ async fn read_answers(
         )
         .await;
         let failed = outcome.is_err();
-        let is_long = outcome.as_ref().is_ok_and(|frame| frame.len() > SMALL);
+        let is_long = outcome
+            .as_ref()
+            .is_ok_and(|frame| frame.len() > SMALL_BUFFER_BYTES);
         if failed {
             is_broken.store(true, Ordering::Release);
         }
@@ -405,7 +407,7 @@ async fn read_answers(
 
 /// Waits for the next pending request, and marks the connection as broken if it closes in the meantime. Otherwise the next caller would
 /// send on a dead connection, and could not know whether its request had arrived.
-async fn next(
+async fn next_pending_request(
     reader: &mut BufReader<ReadHalf<Stream>>,
     waiting: &mut mpsc::Receiver<Pending>,
     is_broken: &AtomicBool,
@@ -438,7 +440,7 @@ async fn read_answer(
     while buffer.len() < size {
         let missing = size - buffer.len();
         if !buffer.try_reclaim(missing) {
-            buffer.reserve(missing.min(buffer.len().max(SMALL)));
+            buffer.reserve(missing.min(buffer.len().max(SMALL_BUFFER_BYTES)));
         }
         let read = reader.read_buf(&mut buffer.limit(missing)).await;
         let count = read.map_err(PeerError::Closed)?;

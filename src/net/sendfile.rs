@@ -49,7 +49,7 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
 pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
     let count = usize::try_from(slice.len.min(most)).unwrap_or(usize::MAX);
     let bytes = if slice.len <= most.min(SENDFILE_MIN) {
-        last_read::share(slice, || read_front(slice, count))?
+        last_read::read_cached(slice, || read_front(slice, count))?
     } else {
         read_front(slice, count)?
     };

@@ -134,7 +134,7 @@ impl Session {
         match &*self.state.borrow() {
             State::Exchanging(login, exchange) => exchange
                 .refusal()
-                .map(|refusal| named(login.mechanism, refusal)),
+                .map(|refusal| prefix_with_mechanism(login.mechanism, refusal)),
             State::Idle => None,
         }
     }
@@ -148,11 +148,11 @@ impl Session {
             State::Exchanging(login, exchange) => {
                 self.clone().continue_login(login, exchange, frame.clone())
             }
-            State::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin() => {
-                self.clone().begin(frame.clone())
+            State::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin_login() => {
+                self.clone().handle_handshake(frame.clone())
             }
             State::Idle if self.is_pending() => {
-                return (key != ApiKey::ApiVersions.code()).then(|| unexpected(key));
+                return (key != ApiKey::ApiVersions.code()).then(|| reject_before_login(key));
             }
             State::Idle => Reply::Close(self.reason_to_end()?),
         };
@@ -178,7 +178,7 @@ impl Session {
 
     /// Whether a SASL handshake may start a login. Re-authentication is rate-limited, and is allowed only for a session that expires.
     /// Otherwise the service answers the handshake, as on a listener without SASL.
-    fn may_begin(&self) -> bool {
+    fn may_begin_login(&self) -> bool {
         self.established.borrow().as_ref().is_none_or(|session| {
             session.ends.is_some()
                 && session
@@ -187,9 +187,9 @@ impl Session {
         })
     }
 
-    fn begin(self: Rc<Self>, frame: BytesMut) -> Reply {
+    fn handle_handshake(self: Rc<Self>, frame: BytesMut) -> Reply {
         Reply::held(async move {
-            let (asked, mut body) = match header(&frame) {
+            let (asked, mut body) = match decode_header(&frame) {
                 Ok(found) => found,
                 Err(reason) => return Reply::Close(reason),
             };
@@ -208,7 +208,7 @@ impl Session {
                 .mechanisms()
                 .map(|one| one.name().into())
                 .collect();
-            let error_code = match self.agree(&name, asked.version == 0) {
+            let error_code = match self.negotiate_mechanism(&name, asked.version == 0) {
                 Ok(login) => {
                     self.is_pending.set(true);
                     self.state
@@ -220,7 +220,7 @@ impl Session {
                     ErrorCode::IllegalSaslState
                 }
                 Err(refusal) => {
-                    self.fail(refusal).await;
+                    self.fail_login(refusal).await;
                     ErrorCode::UnsupportedSaslMechanism
                 }
             };
@@ -232,7 +232,7 @@ impl Session {
         })
     }
 
-    fn agree(&self, name: &str, is_bare: bool) -> Result<Login, Refusal> {
+    fn negotiate_mechanism(&self, name: &str, is_bare: bool) -> Result<Login, Refusal> {
         let offered = self.policy.users.offered(name);
         let (mechanism, lifetime) = offered.ok_or_else(|| {
             Refusal(format!(
@@ -260,13 +260,13 @@ impl Session {
     fn continue_login(self: Rc<Self>, login: Login, exchange: Exchange, frame: BytesMut) -> Reply {
         Reply::held(async move {
             if login.is_bare {
-                let answer = self.step(login, exchange, &frame).await;
+                let answer = self.process_sasl_message(login, exchange, &frame).await;
                 let bare = answer.and_then(|(message, _)| frame::encode_bare(&message).ok());
                 return bare.map_or(Reply::Silent, |segments| Reply::Ready(segments.into()));
             }
-            let (asked, mut body) = match header(&frame) {
+            let (asked, mut body) = match decode_header(&frame) {
                 Ok((asked, _)) if asked.api != ApiKey::SaslAuthenticate => {
-                    return self.interrupted(asked).await;
+                    return self.reject_during_login(asked).await;
                 }
                 Ok(found) => found,
                 Err(reason) => return Reply::Close(reason),
@@ -280,7 +280,7 @@ impl Session {
                     });
                 }
             };
-            let response = match self.step(login, exchange, &message).await {
+            let response = match self.process_sasl_message(login, exchange, &message).await {
                 Some((message, lifetime)) => SaslAuthenticateResponse {
                     auth_bytes: message.into(),
                     session_lifetime_ms: lifetime.map_or(0, |time| {
@@ -299,12 +299,12 @@ impl Session {
     }
 
     /// The reply to a request that comes between a handshake and the end of its login.
-    async fn interrupted(&self, asked: RequestId) -> Reply {
+    async fn reject_during_login(&self, asked: RequestId) -> Reply {
         let error_code = ErrorCode::IllegalSaslState;
         let served = asked.api.served();
         let reply = match asked.api {
             _ if !(served.min..=served.max).contains(&asked.version) => {
-                return unexpected(asked.api.code());
+                return reject_before_login(asked.api.code());
             }
             ApiKey::ApiVersions => {
                 let response = ApiVersionsResponse {
@@ -320,9 +320,9 @@ impl Session {
                 };
                 asked.answer(|writer, version| response.encode(writer, version))
             }
-            api => return unexpected(api.code()),
+            api => return reject_before_login(api.code()),
         };
-        self.fail(Refusal(format!(
+        self.fail_login(Refusal(format!(
             "a request ({}) came in the middle of the login",
             asked.api
         )))
@@ -332,7 +332,7 @@ impl Session {
 
     /// Processes one SASL message. Returns the server's reply and, after the last step, the session's lifetime. Returns `None` if the login
     /// has failed.
-    async fn step(
+    async fn process_sasl_message(
         &self,
         login: Login,
         exchange: Exchange,
@@ -352,7 +352,8 @@ impl Session {
         match stepped {
             Ok(answer) => Some(answer),
             Err(refusal) => {
-                self.fail(named(login.mechanism, &refusal)).await;
+                self.fail_login(prefix_with_mechanism(login.mechanism, &refusal))
+                    .await;
                 None
             }
         }
@@ -391,14 +392,14 @@ impl Session {
         Ok(lifetime)
     }
 
-    async fn fail(&self, refusal: Refusal) {
+    async fn fail_login(&self, refusal: Refusal) {
         self.is_pending.set(true);
         tokio::time::sleep(self.policy.failure_delay).await;
         self.login_result.replace(Some(Err(refusal)));
     }
 }
 
-fn header(frame: &[u8]) -> Result<(RequestId, Reader<'_>), CloseReason> {
+fn decode_header(frame: &[u8]) -> Result<(RequestId, Reader<'_>), CloseReason> {
     let mut reader = Reader::new(frame);
     let RequestHeader {
         api,
@@ -416,11 +417,11 @@ fn header(frame: &[u8]) -> Result<(RequestId, Reader<'_>), CloseReason> {
     ))
 }
 
-fn named(mechanism: Mechanism, refusal: &Refusal) -> Refusal {
+fn prefix_with_mechanism(mechanism: Mechanism, refusal: &Refusal) -> Refusal {
     Refusal(format!("{mechanism}: {refusal}"))
 }
 
-fn unexpected(key: i16) -> Reply {
+fn reject_before_login(key: i16) -> Reply {
     let request =
         ApiKey::from_code(key).map_or_else(|| format!("key {key}"), |api| api.to_string());
     Reply::Close(CloseReason::Refused(Refusal(format!(

@@ -34,7 +34,7 @@ impl Stopwatch {
     }
 
     /// Counts the time since the last measurement as time in which the handler ran.
-    pub(super) fn worked(&mut self) -> Lap {
+    pub(super) fn record_local_time(&mut self) -> Lap {
         let time = lap(&mut self.mark);
         self.served.local += time;
         let api_key = self.served.api_key;
@@ -42,11 +42,11 @@ impl Stopwatch {
     }
 
     /// Counts the time since the last measurement as time in which the handler waited.
-    pub(super) fn waited(&mut self) {
+    pub(super) fn record_remote_time(&mut self) {
         self.served.remote += lap(&mut self.mark);
     }
 
-    pub(super) fn answered(&mut self, response_bytes: u64) {
+    pub(super) fn set_response_bytes(&mut self, response_bytes: u64) {
         self.served.response_bytes = response_bytes;
     }
 

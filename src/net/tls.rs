@@ -18,7 +18,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 use tokio::net::TcpStream;
 
-use super::buffer::SMALL;
+use super::buffer::SMALL_BUFFER_BYTES;
 use super::low_water::LowWater;
 use super::sendfile;
 
@@ -46,7 +46,7 @@ impl TlsStream {
     ) -> io::Result<(Box<Self>, Option<CertificateDer<'static>>)> {
         let mut stream = Box::new(Self {
             socket,
-            tls: begin().map_err(invalid)?.into(),
+            tls: begin().map_err(invalid_data_error)?.into(),
             received: BytesMut::new(),
             low_water: LowWater::default(),
         });
@@ -62,9 +62,11 @@ impl TlsStream {
                     return Err(closed_early());
                 }
             }
-            let fed = stream.feed().inspect_err(|_| {
+            let fed = stream.feed_rustls().inspect_err(|_| {
                 // Drain the socket. Closing it with unread bytes would reset the connection, and the TLS alert could be lost.
-                let _ = stream.socket.try_read_buf(&mut Vec::with_capacity(SMALL));
+                let _ = stream
+                    .socket
+                    .try_read_buf(&mut Vec::with_capacity(SMALL_BUFFER_BYTES));
             });
             if fed? == 0 {
                 return Err(closed_early());
@@ -80,21 +82,21 @@ impl TlsStream {
     }
 
     /// Passes some received bytes to rustls and returns their number, which is 0 once the peer has sent `close_notify`.
-    fn feed(&mut self) -> io::Result<usize> {
+    fn feed_rustls(&mut self) -> io::Result<usize> {
         let count = self.tls.read_tls(&mut (&mut self.received).reader())?;
-        self.process()?;
+        self.process_records()?;
         Ok(count)
     }
 
     /// Processes the received TLS records. Returns whether plaintext is available or the peer has closed its side. After a failure, rustls
     /// keeps returning the same error.
-    fn process(&mut self) -> io::Result<bool> {
+    fn process_records(&mut self) -> io::Result<bool> {
         match self.tls.process_new_packets() {
             Ok(state) => Ok(state.plaintext_bytes_to_read() > 0 || state.peer_has_closed()),
             Err(error) => {
                 // Send the TLS alert, if that is possible without blocking.
                 let _ = self.try_flush(false);
-                Err(invalid(error))
+                Err(invalid_data_error(error))
             }
         }
     }
@@ -108,11 +110,11 @@ impl TlsStream {
 
     /// Decrypts received bytes until plaintext is available. Returns whether there is plaintext or the peer has closed its side.
     fn is_readable(&mut self) -> io::Result<bool> {
-        while !self.has_data() && !self.process()? {
+        while !self.has_data() && !self.process_records()? {
             if self.received.is_empty() {
                 return Ok(false);
             }
-            self.feed()?;
+            self.feed_rustls()?;
         }
         Ok(true)
     }
@@ -133,7 +135,7 @@ impl TlsStream {
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         ready!(self.socket.poll_read_ready(cx))?;
-        self.received.reserve(SMALL);
+        self.received.reserve(SMALL_BUFFER_BYTES);
         // `read_buf` treats a short read as an empty socket, so further packets can accumulate before the next read.
         pin!(self.socket.read_buf(&mut self.received)).poll(cx)
     }
@@ -245,7 +247,7 @@ impl<F: FnMut(&[IoSlice<'_>]) -> io::Result<usize>> Write for Sender<F> {
     }
 }
 
-fn invalid(error: rustls::Error) -> io::Error {
+fn invalid_data_error(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 

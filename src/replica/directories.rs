@@ -205,17 +205,17 @@ impl Directories {
 
     /// Whether the log has more than its active segment, as far as the journal knows.
     pub(crate) fn holds_inactive_segments(&self, replica: &Replica) -> bool {
-        let state = self.state(replica);
+        let state = self.journal_state(replica);
         state.is_some_and(|state| state.active_base > state.log_start)
     }
 
     /// Whether the log has any record, as far as the journal knows.
     pub(crate) fn holds_records(&self, replica: &Replica) -> bool {
-        let state = self.state(replica);
+        let state = self.journal_state(replica);
         state.is_some_and(|state| state.log_end > state.log_start)
     }
 
-    fn state(&self, replica: &Replica) -> Option<LogState> {
+    fn journal_state(&self, replica: &Replica) -> Option<LogState> {
         let home = replica.directory().and_then(|id| self.find(id));
         home.and_then(|dir| dir.log(log_key(replica.key())))
     }
@@ -227,9 +227,9 @@ impl Directories {
         }
         let (key, assigned) = (replica.key(), replica.assigned_directory());
         let home = self.directory_with_log(key, assigned).map(|dir| dir.id());
-        let home = home.or_else(|| self.find(assigned).map(|_| self.plan(key, assigned)));
+        let home = home.or_else(|| self.find(assigned).map(|_| self.plan_log(key, assigned)));
         let is_open = assigned == DIRECTORY_UNASSIGNED;
-        if let Some(home) = home.or_else(|| is_open.then(|| self.choose(key)).flatten()) {
+        if let Some(home) = home.or_else(|| is_open.then(|| self.choose_directory(key)).flatten()) {
             replica.set_directory(home);
         }
     }
@@ -241,7 +241,11 @@ impl Directories {
     }
 
     /// Returns the directory of a replica that is about to be opened, choosing one if necessary.
-    fn home(&self, replica: &Replica, is_led: bool) -> Result<&Arc<LogDir>, OpenFailure> {
+    fn resolve_directory(
+        &self,
+        replica: &Replica,
+        is_led: bool,
+    ) -> Result<&Arc<LogDir>, OpenFailure> {
         self.assign_if_possible(replica);
         if replica.directory().is_none() {
             // Either the metadata name an unknown directory or mark the replica as lost, or the replica is new and no directory can accept
@@ -253,7 +257,9 @@ impl Directories {
                 some if is_new && some < self.dirs.len() => return Err(OpenFailure::Unavailable),
                 _ => return Err(OpenFailure::Offline),
             }
-            let home = (!is_led).then(|| self.choose(replica.key())).flatten();
+            let home = (!is_led)
+                .then(|| self.choose_directory(replica.key()))
+                .flatten();
             replica.set_directory(home.ok_or(OpenFailure::Unavailable)?);
         }
         let home = replica.directory().and_then(|id| self.find(id));
@@ -262,7 +268,7 @@ impl Directories {
 
     /// Chooses a directory for a new log among those that accept new logs. Prefers the directory that was requested for the replica, and
     /// otherwise takes the one with the fewest existing and planned logs.
-    fn choose(&self, key: ReplicaKey) -> Option<DirectoryId> {
+    fn choose_directory(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let wished = self.requested.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
         let mut cordoned = self.cordoned();
@@ -277,7 +283,7 @@ impl Directories {
         let count = |dir: &&Arc<LogDir>| dir.log_count() + self.planned.lock().count(dir.id());
         let chosen = usable.clone().find(|dir| Some(dir.id()) == wished);
         let chosen = chosen.or_else(|| usable.min_by_key(count))?.id();
-        Some(self.plan(key, chosen))
+        Some(self.plan_log(key, chosen))
     }
 
     /// Records the preferred directory for a replica that this broker does not have yet.
@@ -285,7 +291,7 @@ impl Directories {
         self.requested.lock().insert(key, directory);
     }
 
-    fn plan(&self, key: ReplicaKey, home: DirectoryId) -> DirectoryId {
+    fn plan_log(&self, key: ReplicaKey, home: DirectoryId) -> DirectoryId {
         if self.dirs.len() > 1 {
             self.planned.lock().insert(key, home);
         }
@@ -293,7 +299,7 @@ impl Directories {
     }
 
     /// Stops counting the replica towards its chosen directory's number of logs, because its log will now never be created.
-    pub(crate) fn unplan(&self, key: ReplicaKey) {
+    pub(crate) fn forget_planned_log(&self, key: ReplicaKey) {
         self.planned.lock().remove(key);
     }
 
@@ -303,7 +309,7 @@ impl Directories {
     }
 
     /// Returns the shared view of a log that has never been written to. A leader passes the epoch that the view should contain.
-    pub(crate) fn unwritten(&self, leader_epoch: Option<LeaderEpoch>) -> Arc<LogView> {
+    pub(crate) fn unwritten_view(&self, leader_epoch: Option<LeaderEpoch>) -> Arc<LogView> {
         let mut shared = self.unwritten.lock();
         if let Some(view) = shared.get(&leader_epoch).and_then(Weak::upgrade) {
             return view;
@@ -335,7 +341,7 @@ impl Directories {
     }
 
     /// Creates and opens the log of a replica that does not have one yet.
-    pub(crate) fn make(self: &Arc<Self>, replica: Arc<Replica>, config: Arc<LogConfig>) {
+    pub(crate) fn create_log(self: &Arc<Self>, replica: Arc<Replica>, config: Arc<LogConfig>) {
         if let Some(dir) = self.directory_or_fail(&replica, true) {
             self.open_in(&dir, replica, config);
         }
@@ -343,7 +349,7 @@ impl Directories {
 
     /// Returns the replica's directory. If there is none, reports the failure to the replica and returns `None`.
     fn directory_or_fail(&self, replica: &Replica, is_led: bool) -> Option<Arc<LogDir>> {
-        let home = self.home(replica, is_led).cloned();
+        let home = self.resolve_directory(replica, is_led).cloned();
         home.map_err(|failure| {
             if failure == OpenFailure::Offline {
                 tracing::error!(

@@ -27,7 +27,7 @@ use crate::throttle::Throttle;
 use mover::Mover;
 
 /// The pause before retrying a move that cannot proceed.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A broker's moves between directories, and the throttle of the thread that copies them.
 #[derive(Debug)]
@@ -134,7 +134,12 @@ impl DirectoryMoves {
     }
 
     /// Makes `to` the replica's destination, and cancels any move to another directory. `home` returns the replica's current directory.
-    fn want(&self, key: ReplicaKey, to: DirectoryId, home: impl FnOnce() -> Option<DirectoryId>) {
+    fn request_move(
+        &self,
+        key: ReplicaKey,
+        to: DirectoryId,
+        home: impl FnOnce() -> Option<DirectoryId>,
+    ) {
         let mut moves = self.moves.lock();
         if moves.wanted.get(&key).is_some_and(|future| future.to == to) {
             return;
@@ -203,10 +208,10 @@ impl DirectoryMoves {
     }
 
     /// Waits until there is work, and returns the current moves. Returns `None` when the node shuts down.
-    fn next(&self, has_waiting: bool) -> Option<Vec<Move>> {
+    fn wait_for_moves(&self, has_waiting: bool) -> Option<Vec<Move>> {
         let mut moves = self.moves.lock();
         if has_waiting && !moves.is_over {
-            moves = self.changed.wait_timeout(moves, PAUSE);
+            moves = self.changed.wait_timeout(moves, RETRY_PAUSE);
         }
         while !moves.is_over && moves.wanted.is_empty() && moves.changed.is_empty() {
             moves = self.changed.wait(moves);
@@ -223,7 +228,7 @@ impl DirectoryMoves {
     }
 
     /// Records the progress of a move.
-    fn note(&self, wanted: Move, size_bytes: u64, copied_end: Offset) {
+    fn record_progress(&self, wanted: Move, size_bytes: u64, copied_end: Offset) {
         if let Some(future) = self.moves.lock().future_of(wanted) {
             (future.size_bytes, future.copied_end) = (size_bytes, copied_end);
         }
@@ -258,7 +263,8 @@ impl Replicas {
         if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
             return Err(MoveRefusal::Offline);
         }
-        self.directory_moves().want(key, to, || replica.directory());
+        self.directory_moves()
+            .request_move(key, to, || replica.directory());
         Ok(())
     }
 
@@ -271,7 +277,7 @@ impl Replicas {
             });
             for found in futures {
                 if let Some(key) = replica_key(found) {
-                    self.directory_moves().want(key, dir.id(), || None);
+                    self.directory_moves().request_move(key, dir.id(), || None);
                 }
             }
         }

@@ -215,7 +215,7 @@ impl combining::Writer<Event> for Driver {
         self.handle_damage(now);
         self.count_producers();
         self.publish();
-        self.answer();
+        self.answer_requests();
         self.resume_later();
         self.plan_chores();
     }
@@ -266,23 +266,23 @@ impl Driver {
         match event {
             Event::Request(request) => {
                 if request.is_write() {
-                    self.make_if_led(now);
+                    self.create_log_if_leader(now);
                 }
                 if self.must_wait() {
                     self.waiting.add(now, request);
                 } else {
-                    self.ask(now, request);
+                    self.start_request(now, request);
                 }
             }
             Event::Resume => self.resume(now),
             Event::Open => self.open(now),
-            Event::Make => self.make(now),
+            Event::Make => self.create_log(now),
             Event::Depart(taker) => self.hand_out_log(&taker),
-            Event::Opened(result) => self.opened(now, *result),
+            Event::Opened(result) => self.on_opened(now, *result),
             Event::Repair(order) => self.order_repair(now, *order),
             Event::Repaired(result, is_done) => {
-                self.opened(now, *result);
-                self.repaired(now, is_done);
+                self.on_opened(now, *result);
+                self.on_repaired(now, is_done);
             }
             Event::Play(part) => self.assign_role(now, part),
             Event::FollowerFetch(fetch) => {
@@ -293,12 +293,12 @@ impl Driver {
                 }
                 // The fetch may be a delayed one. Publishing a new view makes the follower's session report its true position again.
                 self.turn.is_changed |= self.core.is_set_back_by(&fetch);
-                self.decide(now, effect::Event::FollowerFetch(fetch));
+                self.run_core(now, effect::Event::FollowerFetch(fetch));
             }
             Event::FromLeader(answer) => self.apply_fetch_response(now, *answer),
             Event::Mirror(asked) => self.mirror(now, *asked),
             Event::Tiered(told) => self.handle_tier_message(now, *told),
-            Event::IsrAnswered(partition_epoch, answer) => self.decide(
+            Event::IsrAnswered(partition_epoch, answer) => self.run_core(
                 now,
                 effect::Event::IsrAnswered {
                     partition_epoch,
@@ -306,14 +306,14 @@ impl Driver {
                 },
             ),
             Event::FollowerGone(id, since) => {
-                self.decide(now, effect::Event::FollowerGone(id, since));
+                self.run_core(now, effect::Event::FollowerGone(id, since));
             }
-            Event::Chore(chore) => self.attend(now, chore),
+            Event::Chore(chore) => self.run_chore(now, chore),
             Event::Configure(config) => self.configure(now, config),
             Event::Log(event) => self.log_event(now, event),
             Event::Tick => {
                 self.waiting.expire(now);
-                self.decide(now, effect::Event::Tick);
+                self.run_core(now, effect::Event::Tick);
             }
             Event::Producers(to) => {
                 let producers = match &mut self.log {
@@ -326,23 +326,23 @@ impl Driver {
                     let _ = to.send(producers);
                 }
             }
-            Event::Offline => self.end(now, effect::Event::Offline, Disposal::Keep),
+            Event::Offline => self.stop_replica(now, effect::Event::Offline, Disposal::Keep),
             Event::Evict(eviction, refusal) => {
                 let disposal = eviction
                     .judge()
                     .map_or(Disposal::Keep, |_| Disposal::Evict(eviction));
-                self.end(now, effect::Event::Stop(refusal), disposal);
+                self.stop_replica(now, effect::Event::Stop(refusal), disposal);
                 if let Some(replica) = self.replica.upgrade() {
                     self.directories.breaches().remove(&replica.key());
                 }
             }
             Event::Close(closing) => {
-                self.end(now, effect::Event::Resign, Disposal::Close(closing));
+                self.stop_replica(now, effect::Event::Resign, Disposal::Close(closing));
             }
         }
     }
 
-    fn ask(&mut self, now: MonoMillis, request: Request) {
+    fn start_request(&mut self, now: MonoMillis, request: Request) {
         // If the log cannot be opened or created, report a storage error. After a "not the leader" error, the client would refresh its
         // metadata and come straight back to this broker.
         let is_unavailable = match &self.log {
@@ -368,8 +368,8 @@ impl Driver {
                         Author::InEpoch(epoch)
                     }
                 };
-                let ticket = self.ticket(by, Some(batch));
-                self.decide(
+                let ticket = self.register_request(by, Some(batch));
+                self.run_core(
                     now,
                     effect::Event::Produce {
                         ticket,
@@ -384,8 +384,8 @@ impl Driver {
                 deadline,
                 by,
             }) => {
-                let ticket = self.ticket(by, None);
-                self.decide(
+                let ticket = self.register_request(by, None);
+                self.run_core(
                     now,
                     effect::Event::DeleteRecords {
                         ticket,
@@ -398,18 +398,18 @@ impl Driver {
     }
 
     fn leads(&self) -> bool {
-        matches!(self.core.standing(), RoleState::Leads(_))
+        matches!(self.core.role_state(), RoleState::Leads(_))
     }
 
     /// Starts creating the log if this broker leads and the log does not exist. A replica that does not lead refuses clients' writes, so it
     /// creates no log here.
-    fn make_if_led(&mut self, now: MonoMillis) {
+    fn create_log_if_leader(&mut self, now: MonoMillis) {
         if self.leads() {
-            self.make(now);
+            self.create_log(now);
         }
     }
 
-    fn ticket(&mut self, by: AskedBy, batch: Option<Batch>) -> Ticket {
+    fn register_request(&mut self, by: AskedBy, batch: Option<Batch>) -> Ticket {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
         self.asked.insert(
@@ -424,13 +424,13 @@ impl Driver {
     }
 
     /// Passes an event to the core, and carries out the resulting effects.
-    fn decide(&mut self, now: MonoMillis, event: effect::Event) {
+    fn run_core(&mut self, now: MonoMillis, event: effect::Event) {
         let mut effects = std::mem::take(&mut self.turn.effects);
         self.core.handle(now, event, &mut effects);
         for effect in effects.drain(..) {
             self.execute(now, effect);
         }
-        // An effect may have called `decide` again. The list that such a call leaves here is empty, so it can be overwritten.
+        // An effect may have called `run_core` again. The list that such a call leaves here is empty, so it can be overwritten.
         self.turn.effects = effects;
     }
 
@@ -497,13 +497,13 @@ impl Driver {
     }
 
     /// Reports the log's current bounds to the core.
-    fn moved(&mut self, now: MonoMillis) {
+    fn on_bounds_changed(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         if let Log::Open(log) = &self.log {
             let bounds = bounds(log);
             self.core
                 .before_growth(bounds.end, |follower| self.last_fetches.of(follower));
-            self.decide(now, effect::Event::Moved(bounds));
+            self.run_core(now, effect::Event::Moved(bounds));
         }
     }
 
@@ -525,7 +525,7 @@ impl Driver {
         }
         if let Some(AssignedRole::Lead(leadership)) = &self.part {
             let mut effects = Effects::new();
-            self.core.lead_later(leadership, &mut effects);
+            self.core.on_pending_leadership(leadership, &mut effects);
             for effect in effects {
                 self.execute(now, effect);
             }
@@ -536,7 +536,7 @@ impl Driver {
     fn apply_pending_role(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
-        let is_ready = self.reach_floor(now);
+        let is_ready = self.align_with_remote_log(now);
         let Some(part) = self.part.take_if(|_| is_ready) else {
             return;
         };
@@ -556,7 +556,7 @@ impl Driver {
                 high_watermark,
             },
         };
-        self.decide(now, event);
+        self.run_core(now, event);
         self.check_invariants(now);
     }
 
@@ -567,6 +567,6 @@ impl Driver {
             self.earlier_producers = None;
         }
         self.config = config;
-        self.decide(now, effect::Event::Configure(settings));
+        self.run_core(now, effect::Event::Configure(settings));
     }
 }

@@ -234,7 +234,7 @@ impl Replica {
             return;
         }
         if !self.is_open_asked.swap(true, Ordering::AcqRel) {
-            self.post(Event::Open);
+            self.post_event(Event::Open);
         }
     }
 
@@ -275,30 +275,30 @@ impl Replica {
     }
 
     /// Asks the driver to create the files of a log that has never been written to.
-    pub(crate) fn ask_for_files(&self) {
-        self.post(Event::Make);
+    pub(crate) fn request_log_creation(&self) {
+        self.post_event(Event::Make);
     }
 
     /// Takes the log from the driver for a move to another directory. Returns `None` if the log is not available now.
-    pub(crate) fn depart(&self) -> Option<PartitionLog> {
+    pub(crate) fn take_log_for_move(&self) -> Option<PartitionLog> {
         let (log, taken) = mpsc::sync_channel(1);
-        self.post(Event::Depart(log));
+        self.post_event(Event::Depart(log));
         taken.recv().ok()
     }
 
     /// Passes the result of opening the log to the driver.
     pub(crate) fn opened(&self, result: Result<OpenedLog, OpenFailure>) {
-        self.post(Event::Opened(Box::new(result)));
+        self.post_event(Event::Opened(Box::new(result)));
     }
 
     /// Passes the result of reopening the log after a repair to the driver. `is_done` says whether the repair succeeded.
     pub(crate) fn repaired(&self, result: Result<OpenedLog, OpenFailure>, is_done: bool) {
-        self.post(Event::Repaired(Box::new(result), is_done));
+        self.post_event(Event::Repaired(Box::new(result), is_done));
     }
 
     /// Gives the replica the role that the metadata assign to it.
-    pub(crate) fn play(&self, part: AssignedRole) {
-        self.post(Event::Play(part));
+    pub(crate) fn assign_role(&self, part: AssignedRole) {
+        self.post_event(Event::Play(part));
     }
 
     /// Reports a follower's fetch position to this leader. Meant for the request threads, because it also processes the queued requests.
@@ -326,7 +326,7 @@ impl Replica {
     /// Tells a leader that the follower is no longer allowed in the ISR, for example because it was fenced or is shutting down.
     pub(crate) fn follower_gone(&self, follower: BrokerId, since: ImageVersion) {
         if matches!(**self.view(), View::Led(_)) {
-            self.post(Event::FollowerGone(follower, since));
+            self.post_event(Event::FollowerGone(follower, since));
         }
     }
 
@@ -335,7 +335,7 @@ impl Replica {
         if chore == Chore::ExpireProducers {
             self.is_expiring.store(true, Ordering::Release);
         }
-        self.post(Event::Chore(chore));
+        self.post_event(Event::Chore(chore));
     }
 
     /// Whether [`Self::attend`] may have done only part of the chore, and should be called again after a pause.
@@ -358,12 +358,12 @@ impl Replica {
     /// Applies new settings.
     pub(crate) fn configure(&self, config: Arc<PartitionConfig>) {
         self.config.store(config.clone());
-        self.post(Event::Configure(config));
+        self.post_event(Event::Configure(config));
     }
 
     /// Passes a notification from the storage crate to the driver.
     pub(crate) fn log_event(&self, event: LogEvent) {
-        self.post(Event::Log(event));
+        self.post_event(Event::Log(event));
     }
 
     /// Times out the requests whose deadlines have passed. Meant for the request threads, because it also processes the queued requests.
@@ -395,7 +395,7 @@ impl Replica {
         /// How many producers are copied before the thread's other tasks get a turn.
         const SLICE_COUNT: usize = 4096;
         let (to, states) = tokio::sync::oneshot::channel();
-        self.post(Event::Producers(to));
+        self.post_event(Event::Producers(to));
         let states = states.await.ok()?;
         let mut producers = Vec::with_capacity(states.len());
         for (id, entry) in states.iter() {
@@ -409,22 +409,22 @@ impl Replica {
 
     /// Takes the replica offline because its directory has failed.
     pub(crate) fn offline(&self) {
-        self.post(Event::Offline);
+        self.post_event(Event::Offline);
     }
 
     /// Stops a replica that is no longer assigned to this broker. Further requests get `refusal`.
     pub(crate) fn evict(&self, eviction: Eviction, refusal: Refusal) {
-        self.post(Event::Evict(eviction, refusal));
+        self.post_event(Event::Evict(eviction, refusal));
     }
 
     /// Closes the log cleanly for a shutdown, and then drops `closing`.
     pub(crate) fn close(&self, closing: Closing) {
-        self.post(Event::Close(closing));
+        self.post_event(Event::Close(closing));
     }
 
     /// Queues an event, and processes it if the lock is free. Queued client requests are left to the worker thread, because the caller may
     /// be a thread that must not spend time on appends.
-    fn post(&self, event: Event) {
+    fn post_event(&self, event: Event) {
         self.lock.complete(event);
         if self.lock.run_completions() {
             self.queue_for_worker();

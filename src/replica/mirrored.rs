@@ -51,7 +51,7 @@ impl Replica {
         step: Step,
     ) -> Result<(), NotTaken> {
         let (done, answer) = oneshot::channel();
-        self.post(Event::Mirror(Box::new(StepRequest {
+        self.post_event(Event::Mirror(Box::new(StepRequest {
             step,
             leader_epoch,
             log_end,

@@ -18,9 +18,9 @@ const PRODUCER_BYTES: u64 = 200;
 /// The number of intervals into which `producer.id.expiration.ms` is divided. A client's new ids are counted per interval.
 const SLICE_COUNT: u32 = 8;
 /// The number of recent shares that `add` searches for a match before it creates a new share.
-const SEARCH_MAX: usize = 64;
+const SEARCHED_SHARES_MAX: usize = 64;
 /// The maximum number of shares that one call of `expire` removes.
-const EXPIRY_MAX: usize = 10_000;
+const EXPIRED_SHARES_MAX: usize = 10_000;
 
 /// Checks whether the client `holder` may add another producer id to a partition.
 pub(crate) fn admit(holder: &Holder) -> Result<(), Refusal> {
@@ -60,7 +60,7 @@ impl ProducerHolds {
     /// Charges a new producer id to the client `holder`.
     pub(crate) fn add(&mut self, holder: &Holder, now: WallMillis, expiration: Duration) {
         self.attributed += 1;
-        let mut latest = self.shares.iter_mut().rev().take(SEARCH_MAX);
+        let mut latest = self.shares.iter_mut().rev().take(SEARCHED_SHARES_MAX);
         match latest.find(|share| share.holder == *holder && now < share.slice_end) {
             Some(share) => share.hold.resize(size_of_ids(share.hold.size().count + 1)),
             None => self.shares.push_back(Share {
@@ -71,10 +71,10 @@ impl ProducerHolds {
         }
     }
 
-    /// Removes the shares that are older than `expiration`. Call [`Self::measure`] afterwards, to account for ids that are still in use.
+    /// Removes the shares that are older than `expiration`. Call [`Self::set_total`] afterwards, to account for ids that are still in use.
     pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) {
         let is_over = |share: &&Share| share.slice_end.saturating_add(expiration) <= now;
-        let oldest = self.shares.iter().take(EXPIRY_MAX);
+        let oldest = self.shares.iter().take(EXPIRED_SHARES_MAX);
         let count = oldest.take_while(is_over).count();
         for share in self.shares.drain(..count) {
             self.attributed -= share.hold.size().count;
@@ -82,7 +82,7 @@ impl ProducerHolds {
     }
 
     /// Sets the total number of charged ids to `count`. Any excess is taken from the oldest shares, because their ids expire first.
-    pub(crate) fn measure(&mut self, count: u64, holdings: &Arc<Holdings>) {
+    pub(crate) fn set_total(&mut self, count: u64, holdings: &Arc<Holdings>) {
         while self.attributed > count
             && let Some(oldest) = self.shares.front_mut()
         {
@@ -129,7 +129,7 @@ mod tests {
         ];
         for (now, count, shares) in steps {
             holds.expire(WallMillis::from_millis(now), EXPIRATION);
-            holds.measure(count, &holdings);
+            holds.set_total(count, &holdings);
             let held = holds.shares.iter().map(|share| share.hold.size().count);
             assert_eq!(held.collect::<Vec<_>>(), shares, "{now}");
             assert_eq!(holdings.total(Kind::ProducerIds), size_of_ids(count));

@@ -19,7 +19,7 @@ impl Replicas {
     pub fn recovering_count(&self) -> usize {
         let is_pending = |replica: &Arc<Replica>| {
             let is_offline = matches!(**replica.view(), View::Refused(Refusal::Offline));
-            !is_offline && !replica.trouble().is_known
+            !is_offline && !replica.damage_state().is_known
         };
         // Count the unscanned logs first. A scan marks a damaged log as salvaged before it marks it as recovered, so a scan that finishes
         // between the two counts is not missed.

@@ -137,7 +137,7 @@ impl Damaged {
 }
 
 impl Replica {
-    pub(crate) fn trouble(&self) -> MutexGuard<'_, DamageState> {
+    pub(crate) fn damage_state(&self) -> MutexGuard<'_, DamageState> {
         self.trouble.lock()
     }
 
@@ -153,7 +153,7 @@ impl Replica {
             ),
             View::Closed | View::Refused(_) => return None,
         };
-        let trouble = self.trouble().clone();
+        let trouble = self.damage_state().clone();
         let epochs = log.epoch_starts().rchunks(EPOCHS_MAX).next();
         Some(Condition {
             leader_epoch,
@@ -162,7 +162,7 @@ impl Replica {
             log_start: log.log_start(),
             high_watermark,
             log_end: log.log_end(),
-            holes: merged(trouble.holes),
+            holes: merge_adjacent(trouble.holes),
             is_suspect: trouble.is_suspect,
             is_in_doubt: self.is_in_doubt.load(std::sync::atomic::Ordering::Relaxed)
                 || log.log_end() < trouble.former_end,
@@ -172,14 +172,16 @@ impl Replica {
 
     /// Whether this follower has heard from the leader of `leader_epoch` that its log is a prefix of the leader's.
     pub fn is_aligned_in(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.trouble().aligned == Some(leader_epoch)
+        self.damage_state().aligned == Some(leader_epoch)
     }
 
     /// Returns the leader epoch and the log, if this replica leads or its current leader has confirmed that the two logs agree.
-    fn aligned(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
+    fn aligned_log(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
         match &**self.view() {
             View::Led(led) => Some((led.state.leader_epoch, led.log.clone())),
-            View::Followed(followed) if self.trouble().aligned == Some(followed.leader_epoch) => {
+            View::Followed(followed)
+                if self.damage_state().aligned == Some(followed.leader_epoch) =>
+            {
                 // The view is loaded again, because the first one may be from before the truncation that aligned the log.
                 let View::Followed(now) = &**self.view() else {
                     return None;
@@ -195,11 +197,11 @@ impl Replica {
     pub fn needs(&self) -> Vec<Need> {
         let DamageState {
             is_suspect, holes, ..
-        } = self.trouble().clone();
+        } = self.damage_state().clone();
         if is_suspect {
-            self.post(Event::Tick);
+            self.post_event(Event::Tick);
         }
-        let Some((leader_epoch, _)) = self.aligned().filter(|_| !is_suspect) else {
+        let Some((leader_epoch, _)) = self.aligned_log().filter(|_| !is_suspect) else {
             return Vec::new();
         };
         holes
@@ -215,7 +217,7 @@ impl Replica {
     /// is not aligned in the same epoch, or cannot read its log.
     pub fn lend(&self, need: &Need, bytes_max: u64) -> Option<Lent> {
         let (_, log) = self
-            .aligned()
+            .aligned_log()
             .filter(|(epoch, _)| *epoch == need.leader_epoch)?;
         // Verify the records again when reading them, because they are about to become the other replica's only copy.
         log.distrust();
@@ -225,14 +227,14 @@ impl Replica {
     /// Fills the start of `need` with the records from another replica. The receiver reports whether the patch succeeded.
     pub fn patch(&self, need: Need, lent: Lent) -> oneshot::Receiver<bool> {
         let (done, answer) = oneshot::channel();
-        self.post(Event::Repair(Box::new(Order::Patch { need, lent, done })));
+        self.post_event(Event::Repair(Box::new(Order::Patch { need, lent, done })));
         answer
     }
 
     /// Skips the lost records, if this replica leads and `holes` are exactly its holes. The receiver gets the skipped ranges.
     pub fn skip(&self, holes: Vec<Range<Offset>>) -> oneshot::Receiver<Vec<Range<Offset>>> {
         let (done, answer) = oneshot::channel();
-        self.post(Event::Repair(Box::new(Order::Skip { holes, done })));
+        self.post_event(Event::Repair(Box::new(Order::Skip { holes, done })));
         answer
     }
 }
@@ -290,7 +292,7 @@ pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Opti
 }
 
 /// Merges adjacent ranges. The input must be in ascending order.
-pub(crate) fn merged(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
+pub(crate) fn merge_adjacent(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
     let mut all: Vec<Range<Offset>> = Vec::new();
     for range in ranges {
         match all.last_mut() {
@@ -323,7 +325,7 @@ impl Replicas {
             .unwrap_or_default();
         // Report no more than the start of the first hole, because after a patch the cleaner processes the log again from there.
         replica
-            .trouble()
+            .damage_state()
             .holes
             .first()
             .map_or(cleaned_to, |hole| cleaned_to.min(hole.start))

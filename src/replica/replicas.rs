@@ -238,7 +238,7 @@ impl Replicas {
             || self.directory_moves.switching().is_some_and(is_stuck)
             || matches!(**replica.view(), View::Refused(Refusal::Offline))
             || matches!(dir.status(log_key(key)), LogStatus::Offline(_));
-        let trouble = replica.trouble();
+        let trouble = replica.damage_state();
         let is_damaged = trouble.is_damage()
             || (!trouble.is_known && replica.assigned_directory() == DIRECTORY_DAMAGED);
         Some(match (is_lost, is_damaged) {
@@ -308,11 +308,11 @@ impl Replicas {
             changes
                 .iter()
                 .filter(|c| map.find(&c.key).is_none())
-                .map(|c| self.make(c))
+                .map(|c| self.new_replica(c))
                 .collect()
         };
         if !new.is_empty() {
-            self.change(|map| {
+            self.update_map(|map| {
                 for replica in new {
                     map.insert(replica.key(), replica);
                 }
@@ -323,13 +323,13 @@ impl Replicas {
                 if change.config.tiering.is_some() {
                     replica.learn_of_tier(image);
                 }
-                self.play(replica, change.partition);
+                self.apply_partition_metadata(replica, change.partition);
             }
         }
     }
 
     /// Tells a replica whether it leads or follows, and the fetchers whether to fetch for it.
-    fn play(&self, replica: Arc<Replica>, partition: &PartitionImage) {
+    fn apply_partition_metadata(&self, replica: Arc<Replica>, partition: &PartitionImage) {
         let key = replica.key();
         let assigned = directory_of(partition, self.me);
         replica.assign_directory(assigned);
@@ -354,11 +354,11 @@ impl Replicas {
                 .store(home.is_in_doubt(log_key(key)), Ordering::Relaxed);
         }
         if partition.leader == Some(self.me) {
-            replica.play(AssignedRole::Lead(leadership(partition)));
-            self.order(FetchOrder::Stop(key));
+            replica.assign_role(AssignedRole::Lead(leadership(partition)));
+            self.send_fetch_order(FetchOrder::Stop(key));
             return;
         }
-        replica.play(AssignedRole::Follow(Following {
+        replica.assign_role(AssignedRole::Follow(Following {
             leader: partition.leader,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
@@ -366,7 +366,7 @@ impl Replicas {
             is_recovering: partition.recovery_state == RecoveryState::Recovering,
             is_replaced: assigned == DIRECTORY_DAMAGED && partition.leader.is_some(),
         }));
-        self.order(match partition.leader {
+        self.send_fetch_order(match partition.leader {
             Some(leader) => FetchOrder::Follow {
                 replica,
                 leader,
@@ -386,7 +386,7 @@ impl Replicas {
             && self.directories.knows_unclean_elections()
     }
 
-    fn order(&self, order: FetchOrder) {
+    fn send_fetch_order(&self, order: FetchOrder) {
         // The send fails only during a shutdown, when the fetchers have exited.
         let _ = self.outbound.fetch_orders.send(order);
     }
@@ -422,9 +422,9 @@ impl Replicas {
             _ => Eviction::Reassigned,
         };
         let mut gone = Vec::new();
-        self.change(|map| gone.extend(keys.iter().filter_map(|key| map.remove(key))));
+        self.update_map(|map| gone.extend(keys.iter().filter_map(|key| map.remove(key))));
         for replica in &gone {
-            self.order(FetchOrder::Stop(replica.key()));
+            self.send_fetch_order(FetchOrder::Stop(replica.key()));
             replica.evict(eviction, refusal);
         }
     }
@@ -435,15 +435,15 @@ impl Replicas {
         for replica in &kept {
             replica.is_kept.store(true, Ordering::Release);
         }
-        self.change(|map| {
+        self.update_map(|map| {
             for key in keys {
                 map.remove(key);
             }
         });
         for replica in &kept {
-            self.order(FetchOrder::Stop(replica.key()));
+            self.send_fetch_order(FetchOrder::Stop(replica.key()));
             replica.evict(Eviction::TopicDeleted { is_kept: true }, Refusal::Gone);
-            self.directories.unplan(replica.key());
+            self.directories.forget_planned_log(replica.key());
         }
     }
 
@@ -538,10 +538,10 @@ impl Replicas {
 
     /// Removes all replicas from the map. This breaks the reference cycle from the directories through the map to the replicas and back.
     pub fn forget(&self) {
-        self.change(|map| *map = Map::default());
+        self.update_map(|map| *map = Map::default());
     }
 
-    fn make(&self, change: &PartitionChange<'_>) -> Arc<Replica> {
+    fn new_replica(&self, change: &PartitionChange<'_>) -> Arc<Replica> {
         Replica::new(
             (change.key, change.topic.clone(), self.me),
             self.partition_config(change.config, change.key),
@@ -564,7 +564,7 @@ impl Replicas {
         config
     }
 
-    fn change(&self, change: impl FnOnce(&mut Map)) {
+    fn update_map(&self, change: impl FnOnce(&mut Map)) {
         let _one = self.changing.lock();
         let mut map = Map::clone(&self.map.all.load());
         change(&mut map);

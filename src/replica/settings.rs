@@ -131,7 +131,7 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
         segment: SegmentConfig {
             bytes: segment_size(topic),
             age: segment_age_max(topic),
-            jitter: part_of(topic.segment_jitter_max.min(segment_age_max(topic)), jitter),
+            jitter: jitter_below(topic.segment_jitter_max.min(segment_age_max(topic)), jitter),
             index_bytes: topic.index_size_max,
             index_interval_bytes: topic.index_interval,
         },
@@ -197,7 +197,7 @@ fn compaction(topic: &TopicConfig) -> CompactionConfig {
 }
 
 /// Returns a duration below `max` that differs from log to log, so that the logs do not all roll at once.
-fn part_of(max: Duration, jitter: u64) -> Duration {
+fn jitter_below(max: Duration, jitter: u64) -> Duration {
     let millis = u64::try_from(max.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(if millis == 0 { 0 } else { jitter % millis })
 }
@@ -246,7 +246,7 @@ mod tests {
 
     /// Regression: a jitter larger than the maximum segment age made each segment roll at its second batch.
     #[test]
-    fn the_jitter_is_a_part_of_the_age() {
+    fn the_jitter_stays_below_the_maximum_segment_age() {
         let (topic, storage) = config(&[
             ("log.cleanup.policy", "compact"),
             ("log.cleaner.max.compaction.lag.ms", "60000"),

@@ -34,15 +34,15 @@ mod directory_moves;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]
-struct Heard(Mutex<Vec<Option<String>>>);
+struct RecordedResults(Mutex<Vec<Option<String>>>);
 
-impl Heard {
+impl RecordedResults {
     fn of(&self, part: usize) -> Option<String> {
         self.0.lock().get(part).cloned().flatten()
     }
 }
 
-impl Asker for Heard {
+impl Asker for RecordedResults {
     fn decided(&self, part: usize, outcome: Result<Done, RequestError>) {
         let text = match outcome {
             Ok(done) => format!("at {} from {}", done.base_offset, done.log_start),
@@ -55,9 +55,9 @@ impl Asker for Heard {
 }
 
 #[derive(Debug, Default)]
-struct Seen(Mutex<Vec<Change>>);
+struct RecordedChanges(Mutex<Vec<Change>>);
 
-impl Watch for Seen {
+impl Watch for RecordedChanges {
     fn changed(&self, change: Change) {
         self.0.lock().push(change);
     }
@@ -95,7 +95,7 @@ struct World {
     replicas: Replicas,
     /// The worker thread's queue, which `run_io` processes.
     line: Mutex<mpsc::Receiver<Arc<Replica>>>,
-    heard: Arc<Heard>,
+    heard: Arc<RecordedResults>,
     leader_epoch: u16,
     flags: Vec<(String, String)>,
 }
@@ -261,7 +261,7 @@ impl World {
         world
     }
 
-    fn ask(&self, request: impl FnOnce(AskedBy) -> Request) -> usize {
+    fn submit_request(&self, request: impl FnOnce(AskedBy) -> Request) -> usize {
         let part = {
             let mut heard = self.heard.0.lock();
             heard.push(None);
@@ -303,7 +303,7 @@ impl World {
             holding,
         };
         let deadline = clock::mono().saturating_add(wait);
-        self.ask(|by| {
+        self.submit_request(|by| {
             Request::Produce(Produce {
                 batch,
                 acks,
@@ -315,7 +315,7 @@ impl World {
 
     fn delete_before(&self, before: Option<Offset>) -> usize {
         let deadline = clock::mono().saturating_add(LONG);
-        self.ask(|by| {
+        self.submit_request(|by| {
             Request::DeleteRecords(DeleteRecords {
                 before,
                 deadline,
@@ -324,7 +324,7 @@ impl World {
         })
     }
 
-    fn heard(&self, part: usize) -> Option<String> {
+    fn result_of(&self, part: usize) -> Option<String> {
         self.heard.of(part)
     }
 
@@ -336,7 +336,7 @@ impl World {
     }
 
     /// Returns the offset and the leader epoch of each batch that a consumer can read.
-    fn visible(&self) -> Vec<(i64, i32)> {
+    fn visible_batches(&self) -> Vec<(i64, i32)> {
         let led = self.led();
         let limits = ReadLimits {
             bytes_max: u64::MAX,
@@ -386,7 +386,7 @@ fn batch(count: usize, size: usize) -> Vec<u8> {
     clippy::unnecessary_wraps,
     reason = "compared with what may not have been said yet"
 )]
-fn said(text: &str) -> Option<String> {
+fn some_text(text: &str) -> Option<String> {
     Some(text.to_owned())
 }
 
@@ -396,10 +396,10 @@ fn a_log_is_made_when_something_is_written_to_it() {
     let world = World::new(&[]);
     assert!(matches!(**world.replica().view(), View::Closed));
     let part = world.produce(Acks::All, LONG);
-    assert_eq!(world.heard(part), None, "there is none yet");
+    assert_eq!(world.result_of(part), None, "there is none yet");
     world.run_io();
-    assert_eq!(world.heard(part), said("at 0 from 0"));
-    assert_eq!(world.visible(), [(0, 0)]);
+    assert_eq!(world.result_of(part), some_text("at 0 from 0"));
+    assert_eq!(world.visible_batches(), [(0, 0)]);
 }
 
 /// Regression: a request for a topic's offsets created and synced a directory for each of its partitions.
@@ -411,9 +411,9 @@ fn reading_an_unwritten_partition_creates_no_files() {
     let led = world.led();
     let bounds = (led.log.log_start(), led.log.log_end(), led.high_watermark());
     assert_eq!(bounds, (Offset::ZERO, Offset::ZERO, Offset::ZERO));
-    assert!(world.visible().is_empty());
+    assert!(world.visible_batches().is_empty());
     assert_eq!(world.delete_before(None), 0);
-    assert_eq!(world.heard(0), said("at 0 from 0"));
+    assert_eq!(world.result_of(0), some_text("at 0 from 0"));
     world.leader_epoch = 3;
     world.lead();
     let end_of = |epoch: u16| {
@@ -427,8 +427,8 @@ fn reading_an_unwritten_partition_creates_no_files() {
     // The first record gets the leader epoch that began while the log had no files.
     let part = world.produce(Acks::All, LONG);
     world.run_io();
-    assert_eq!(world.heard(part), said("at 0 from 0"));
-    assert_eq!(world.visible(), [(0, 3)]);
+    assert_eq!(world.result_of(part), some_text("at 0 from 0"));
+    assert_eq!(world.visible_batches(), [(0, 3)]);
     let end_of_first = world.led().log.end_offset_for(LeaderEpoch::from(3_u16));
     assert_eq!(end_of_first.map(|found| found.end.get()), Some(1));
 }
@@ -462,7 +462,7 @@ fn a_follower_that_can_not_cut_its_log_yet_cuts_it_later() {
 /// Regression: a new leader's log started exactly at the end of a follower's diverged records. The leader had no epoch left to reveal the
 /// divergence, so the follower kept those records and their producer state.
 #[test]
-fn a_follower_drops_what_its_leader_can_not_compare() {
+fn a_follower_discards_its_log_if_the_leader_cannot_detect_a_divergence() {
     // Each case has the leader epoch of the second response, the high watermark of the first, and the log's expected last epoch.
     for (epoch, committed, left) in [(4_u16, 0_u32, None), (4, 1, Some(3)), (3, 0, Some(3))] {
         let mut world = World::opened(&[]);
@@ -548,13 +548,13 @@ fn a_request_waiting_for_its_log_times_out() {
     // This request is submitted last, because submitting another one could already expire it.
     let late = world.produce(Acks::All, SHORT);
     world.clock.skip(SHORT * 2);
-    assert_eq!(world.heard(late), None);
+    assert_eq!(world.result_of(late), None);
     world.replica().tick();
-    assert!(world.heard(late).is_some());
-    assert_eq!(world.heard(in_time), None);
+    assert!(world.result_of(late).is_some());
+    assert_eq!(world.result_of(in_time), None);
     world.run_io();
-    assert_eq!(world.heard(in_time), said("at 0 from 0"));
-    assert_eq!(world.visible(), [(0, 0)]);
+    assert_eq!(world.result_of(in_time), some_text("at 0 from 0"));
+    assert_eq!(world.visible_batches(), [(0, 0)]);
 }
 
 /// A waiting batch counts against the memory budget, even if its request has been answered or its connection has closed.
@@ -571,13 +571,13 @@ fn a_batch_holds_its_share_until_it_is_appended_or_dropped() {
     assert_eq!(Arc::strong_count(&holding), 3);
     world.clock.skip(SHORT * 2);
     world.replica().tick();
-    assert!(world.heard(dropped).is_some());
+    assert!(world.result_of(dropped).is_some());
     assert_eq!(Arc::strong_count(&holding), 2);
     world.dir.run_pending();
     assert_eq!(Arc::strong_count(&holding), 2);
     world.replica().work_for(4);
     assert_eq!(Arc::strong_count(&holding), 1);
-    assert_eq!(world.heard(appended), None, "it waits for its flush");
+    assert_eq!(world.result_of(appended), None, "it waits for its flush");
 }
 
 #[test]
@@ -587,27 +587,27 @@ fn requests_waiting_for_a_log_run_in_order() {
     let delete = world.delete_before(None);
     let second = world.produce(Acks::All, LONG);
     world.run_io();
-    assert_eq!(world.heard(first), said("at 0 from 0"));
-    assert_eq!(world.heard(delete), said("at 0 from 1"));
-    assert_eq!(world.heard(second), said("at 1 from 1"));
+    assert_eq!(world.result_of(first), some_text("at 0 from 0"));
+    assert_eq!(world.result_of(delete), some_text("at 0 from 1"));
+    assert_eq!(world.result_of(second), some_text("at 1 from 1"));
 }
 
 /// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a data core fully busy.
 #[test]
-fn a_log_that_can_not_be_made_is_left_alone_for_a_while() {
+fn a_failed_log_creation_is_retried_after_a_pause() {
     let world = World::new(&[]);
     world.disk.limit_space(Some(0));
     let start = clock::mono();
     let refused = world.produce(Acks::All, LONG);
     world.run_io();
-    let offline = said("the partition's directory is offline");
-    assert_eq!(world.heard(refused), offline);
+    let offline = some_text("the partition's directory is offline");
+    assert_eq!(world.result_of(refused), offline);
     assert_eq!(world.led().log.log_end(), Offset::ZERO, "it can be read");
     world.disk.limit_space(None);
     let is_refused = || {
         let part = world.produce(Acks::All, LONG);
         world.run_io();
-        world.heard(part) == offline
+        world.result_of(part) == offline
     };
     assert!(is_refused() || clock::mono().since(start) >= OPEN_PAUSE);
     while is_refused() {
@@ -629,7 +629,7 @@ fn a_log_with_an_occupied_path_is_retried_and_does_not_block_shutdown() {
         world.disk.plant(&path, text.into_bytes());
         let refused = world.produce(Acks::All, LONG);
         world.run_io();
-        assert!(world.heard(refused).is_some());
+        assert!(world.result_of(refused).is_some());
         (world, path)
     };
     let (world, _) = taken();
@@ -641,7 +641,7 @@ fn a_log_with_an_occupied_path_is_retried_and_does_not_block_shutdown() {
     loop {
         let served = world.produce(Acks::All, LONG);
         world.run_io();
-        if world.heard(served) == said("at 0 from 0") {
+        if world.result_of(served) == some_text("at 0 from 0") {
             return;
         }
         assert!(clock::mono().since(start) < LONG, "it is never made");
@@ -674,38 +674,41 @@ fn appends_are_visible_when_they_are_acknowledged() {
     let world = World::opened(&[]);
     for (count, at) in [(3, 0), (1, 3), (2, 4)] {
         let part = world.produce_bytes(Acks::All, LONG, &batch(count, 5));
-        assert_eq!(world.heard(part), said(&format!("at {at} from 0")));
+        assert_eq!(world.result_of(part), some_text(&format!("at {at} from 0")));
     }
-    assert_eq!(world.visible(), [(0, 0), (3, 0), (4, 0)]);
+    assert_eq!(world.visible_batches(), [(0, 0), (3, 0), (4, 0)]);
     assert_eq!(world.led().high_watermark(), Offset::from(6_u32));
 }
 
 /// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed.
 #[test]
-fn with_flush_on_ack_nothing_is_told_before_its_flush() {
+fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
     let world = World::opened(&[("flush.on.ack", "true")]);
     let all = world.produce(Acks::All, LONG);
     let leader = world.produce(Acks::Leader, LONG);
     let none = world.produce(Acks::None, LONG);
-    assert_eq!((world.heard(all), world.heard(leader)), (None, None));
-    assert_eq!(world.heard(none), said("at 2 from 0"));
-    assert!(world.visible().is_empty(), "R7");
+    assert_eq!(
+        (world.result_of(all), world.result_of(leader)),
+        (None, None)
+    );
+    assert_eq!(world.result_of(none), some_text("at 2 from 0"));
+    assert!(world.visible_batches().is_empty(), "R7");
     world.run_io();
-    assert_eq!(world.heard(all), said("at 0 from 0"));
+    assert_eq!(world.result_of(all), some_text("at 0 from 0"));
     world.run_io();
-    assert_eq!(world.heard(leader), said("at 1 from 0"));
-    assert_eq!(world.visible().len(), 3);
+    assert_eq!(world.result_of(leader), some_text("at 1 from 0"));
+    assert_eq!(world.visible_batches().len(), 3);
 }
 
 /// Regression: with `flush.messages=1`, a write was acknowledged before its fsync. Kafka's users rely on that setting for durability.
 #[test]
 fn only_a_flush_after_each_message_delays_the_acknowledgement() {
-    for (count, before_flush) in [("1", None), ("2", said("at 0 from 0"))] {
+    for (count, before_flush) in [("1", None), ("2", some_text("at 0 from 0"))] {
         let world = World::opened(&[("log.flush.interval.messages", count)]);
         let part = world.produce(Acks::Leader, LONG);
-        assert_eq!(world.heard(part), before_flush);
+        assert_eq!(world.result_of(part), before_flush);
         world.run_io();
-        assert_eq!(world.heard(part), said("at 0 from 0"));
+        assert_eq!(world.result_of(part), some_text("at 0 from 0"));
     }
 }
 
@@ -717,13 +720,13 @@ fn a_failed_flush_is_never_a_success() {
     let part = world.produce(Acks::All, LONG);
     world.run_io();
     assert_eq!(
-        world.heard(part),
-        said("the partition's directory is offline")
+        world.result_of(part),
+        some_text("the partition's directory is offline")
     );
     let later = world.produce(Acks::Leader, LONG);
     assert_eq!(
-        world.heard(later),
-        said("the partition's directory is offline")
+        world.result_of(later),
+        some_text("the partition's directory is offline")
     );
     assert!(matches!(
         **world.replica().view(),
@@ -733,23 +736,26 @@ fn a_failed_flush_is_never_a_success() {
 
 /// Decision 0022: appends fail while the disk is full, and succeed again once it has space. Existing records stay readable.
 #[test]
-fn a_full_disk_refuses_and_heals() {
+fn a_full_disk_refuses_appends_and_stays_readable() {
     let world = World::opened(&[]);
     let first = world.produce(Acks::All, LONG);
     world.disk.limit_space(Some(20));
     let refused = world.produce_bytes(Acks::All, LONG, &batch(1, 5000));
-    assert_eq!(world.heard(first), said("at 0 from 0"));
+    assert_eq!(world.result_of(first), some_text("at 0 from 0"));
     assert_eq!(
-        world.heard(refused),
-        said("the write failed: no space left on the disk")
+        world.result_of(refused),
+        some_text("the write failed: no space left on the disk")
     );
     let refused = world.produce(Acks::Leader, LONG);
-    assert_eq!(world.heard(refused), said("no space left on the disk"));
-    assert_eq!(world.visible(), [(0, 0)]);
+    assert_eq!(
+        world.result_of(refused),
+        some_text("no space left on the disk")
+    );
+    assert_eq!(world.visible_batches(), [(0, 0)]);
 }
 
 #[test]
-fn a_batch_that_breaks_a_rule_does_not_harm_its_neighbours() {
+fn an_invalid_batch_does_not_fail_the_others_in_its_write() {
     let world = World::new(&[]);
     let good = world.produce(Acks::All, LONG);
     let mut damaged = batch(1, 10);
@@ -759,15 +765,15 @@ fn a_batch_that_breaks_a_rule_does_not_harm_its_neighbours() {
     let also_good = world.produce(Acks::All, LONG);
     // All four requests wait for the log, so they are processed in one turn.
     world.run_io();
-    assert_eq!(world.heard(good), said("at 0 from 0"));
+    assert_eq!(world.result_of(good), some_text("at 0 from 0"));
     assert!(
-        world.heard(bad).unwrap().contains("crc"),
+        world.result_of(bad).unwrap().contains("crc"),
         "{:?}",
-        world.heard(bad)
+        world.result_of(bad)
     );
-    assert!(world.heard(none).is_some());
-    assert_eq!(world.heard(also_good), said("at 1 from 0"));
-    assert_eq!(world.visible(), [(0, 0), (1, 0)]);
+    assert!(world.result_of(none).is_some());
+    assert_eq!(world.result_of(also_good), some_text("at 1 from 0"));
+    assert_eq!(world.visible_batches(), [(0, 0), (1, 0)]);
 }
 
 #[test]
@@ -778,9 +784,9 @@ fn appends_larger_than_one_group_use_several_writes() {
         .collect();
     world.run_io();
     for (at, part) in parts.into_iter().enumerate() {
-        assert_eq!(world.heard(part), said(&format!("at {at} from 0")));
+        assert_eq!(world.result_of(part), some_text(&format!("at {at} from 0")));
     }
-    assert_eq!(world.visible().len(), 5);
+    assert_eq!(world.visible_batches().len(), 5);
 }
 
 #[test]
@@ -789,10 +795,10 @@ fn a_deadline_ends_the_wait_for_a_flush() {
     let part = world.produce(Acks::All, Duration::ZERO);
     world.replica().tick();
     let late = "timed out waiting for all in-sync replicas to acknowledge the write";
-    assert_eq!(world.heard(part), said(late));
+    assert_eq!(world.result_of(part), some_text(late));
     // The flush finishes after the timeout, and must not answer the request a second time.
     world.run_io();
-    assert_eq!(world.visible().len(), 1);
+    assert_eq!(world.visible_batches().len(), 1);
 }
 
 #[test]
@@ -802,13 +808,13 @@ fn a_new_epoch_is_stamped_and_what_waited_under_the_old_one_is_refused() {
     world.leader_epoch = 1;
     world.lead();
     assert_eq!(
-        world.heard(old),
-        said("this broker does not lead the partition")
+        world.result_of(old),
+        some_text("this broker does not lead the partition")
     );
     let new = world.produce(Acks::All, LONG);
     world.run_io();
-    assert_eq!(world.heard(new), said("at 1 from 0"));
-    assert_eq!(world.visible(), [(0, 0), (1, 1)]);
+    assert_eq!(world.result_of(new), some_text("at 1 from 0"));
+    assert_eq!(world.visible_batches(), [(0, 0), (1, 1)]);
     assert_eq!(world.led().state.epoch_start, Offset::from(1_u32));
 }
 
@@ -819,21 +825,21 @@ fn deleted_records_are_gone_for_readers() {
         world.produce(Acks::All, LONG);
     }
     let part = world.delete_before(Some(Offset::from(3_u32)));
-    assert_eq!(world.heard(part), said("at 0 from 3"));
-    assert_eq!(world.visible(), [(3, 0), (4, 0)]);
+    assert_eq!(world.result_of(part), some_text("at 0 from 3"));
+    assert_eq!(world.visible_batches(), [(3, 0), (4, 0)]);
     let all = world.delete_before(None);
-    assert_eq!(world.heard(all), said("at 0 from 5"));
+    assert_eq!(world.result_of(all), some_text("at 0 from 5"));
     let beyond = world.delete_before(Some(Offset::from(6_u32)));
     assert_eq!(
-        world.heard(beyond),
-        said("the offset is out of the partition's range")
+        world.result_of(beyond),
+        some_text("the offset is out of the partition's range")
     );
 }
 
 #[test]
 fn watchers_hear_how_many_bytes_became_visible() {
     let world = World::opened(&[]);
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(RecordedChanges::default());
     let watching = world.replica().watch(seen.clone());
     let bytes = batch(2, 30);
     world.produce_bytes(Acks::Leader, LONG, &bytes);
@@ -870,8 +876,8 @@ fn a_partition_deleted_while_it_is_opened_is_removed_too() {
     world.run_io();
     world.run_io();
     assert_eq!(
-        world.heard(part),
-        said("the partition is not on this broker")
+        world.result_of(part),
+        some_text("the partition is not on this broker")
     );
     assert_eq!(world.dir.log_count(), 0);
     drop(replica);
@@ -887,7 +893,7 @@ fn what_was_flushed_survives_a_power_cut() {
         for _ in 0..4 {
             let part = world.produce(Acks::All, LONG);
             world.run_io();
-            assert!(world.heard(part).unwrap().starts_with("at"));
+            assert!(world.result_of(part).unwrap().starts_with("at"));
             acknowledged += 1;
         }
         world.produce(Acks::All, LONG);
@@ -898,9 +904,9 @@ fn what_was_flushed_survives_a_power_cut() {
         world.replica().ask_open();
         world.run_io();
         assert!(
-            world.visible().len() >= acknowledged,
+            world.visible_batches().len() >= acknowledged,
             "seed {seed}: {:?}",
-            world.visible()
+            world.visible_batches()
         );
     }
 }
@@ -918,15 +924,15 @@ fn a_log_that_waits_for_its_scan_is_opened_after_it() {
     let world = World::unrecovered_on(disk, flags);
     let part = world.produce(Acks::All, LONG);
     world.run_io();
-    assert_eq!(world.heard(part), None);
+    assert_eq!(world.result_of(part), None);
     assert!(matches!(**world.replica().view(), View::Closed));
     world.replicas.recover().unwrap();
     world.run_io();
     world.run_io();
     assert!(
-        world.heard(part).unwrap().starts_with("at"),
+        world.result_of(part).unwrap().starts_with("at"),
         "{:?}",
-        world.heard(part)
+        world.result_of(part)
     );
 }
 
@@ -968,7 +974,7 @@ fn retention_applies_to_a_closed_log() {
     world.replica().ask_open();
     world.run_io();
     let next = world.produce(Acks::All, LONG);
-    assert_eq!(world.heard(next), said("at 3 from 3"));
+    assert_eq!(world.result_of(next), some_text("at 3 from 3"));
 }
 
 impl World {
@@ -1002,15 +1008,15 @@ impl World {
 
 /// Regression: a leader that could not create its log answered "not the leader", so the client refreshed its metadata and came back.
 #[test]
-fn a_leader_without_room_for_its_log_says_so() {
+fn a_leader_that_cannot_create_its_log_reports_a_storage_error() {
     let world = World::new(&[]);
     world.disk.limit_space(Some(0));
     let part = world.produce(Acks::All, LONG);
     world.run_io();
-    let offline = said("the partition's directory is offline");
-    assert_eq!(world.heard(part), offline);
+    let offline = some_text("the partition's directory is offline");
+    assert_eq!(world.result_of(part), offline);
     let again = world.produce(Acks::All, LONG);
-    assert_eq!(world.heard(again), offline);
+    assert_eq!(world.result_of(again), offline);
 }
 
 /// A shutdown waits only for the logs that can be closed.
@@ -1048,7 +1054,7 @@ fn a_clean_stop_closes_every_log() {
     assert_eq!(again.dir.clean_broker_epoch(), Some(3));
     again.replica().ask_open();
     again.run_io();
-    assert_eq!(again.visible(), [(0, 0)]);
+    assert_eq!(again.visible_batches(), [(0, 0)]);
 }
 
 /// KAFKA-7415: a leader must record its epoch before its first write, or it cannot tell followers where the earlier epochs end.

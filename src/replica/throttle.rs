@@ -16,7 +16,7 @@ use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
 
 /// The longest idle time for which unused bandwidth is saved up.
-const SAVED_MAX: Duration = Duration::from_secs(1);
+const BURST_WINDOW: Duration = Duration::from_secs(1);
 
 /// The side of replication to which a throttle applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Default for Throttle {
             bucket: Mutex::new(TokenBucket::new(
                 Duration::ZERO,
                 0.0,
-                SAVED_MAX,
+                BURST_WINDOW,
                 f64::INFINITY,
             )),
         }
@@ -85,7 +85,7 @@ impl Throttle {
         // A copy of the bucket shows how long the next byte would wait.
         let wait = bucket.clone().take_bytes(now, rate, 1);
         // The caller asks again within a second, because an operator may raise the rate.
-        (!wait.is_zero()).then(|| wait.clamp(Duration::from_millis(1), SAVED_MAX))
+        (!wait.is_zero()).then(|| wait.clamp(Duration::from_millis(1), BURST_WINDOW))
     }
 
     /// Charges transferred bytes to the throttle.
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_rest_saves_one_second() {
+    fn an_idle_throttle_allows_a_burst_of_one_second() {
         let throttle = Throttle::default();
         throttle.set(Some(1000));
         assert_eq!(throttle.closed_for(at(3_600_000)), None);
@@ -176,7 +176,7 @@ mod tests {
         );
         throttle.set(Some(0));
         for now in [1, 5_000, 500_000] {
-            assert_eq!(throttle.closed_for(at(now)), Some(SAVED_MAX));
+            assert_eq!(throttle.closed_for(at(now)), Some(BURST_WINDOW));
         }
         throttle.set(None);
         assert_eq!(throttle.closed_for(at(9)), None);

@@ -27,7 +27,7 @@ impl Replica {
 
     /// Like [`Self::drop_uploaded`], but checks against the remote log from the last call of [`Self::learn_of_tier`].
     pub fn start_locally_at(&self, leader_epoch: LeaderEpoch, offset: Offset) {
-        self.tell(TierMessage::Remove(Removal::Uploaded {
+        self.post_tier_message(TierMessage::Remove(Removal::Uploaded {
             leader_epoch,
             below: offset,
             recorded: None,
@@ -37,7 +37,7 @@ impl Replica {
     /// Deletes the local records below `below`, if the `recorded` remote log reaches that offset and this broker still leads in
     /// `leader_epoch`.
     pub fn drop_uploaded(&self, leader_epoch: LeaderEpoch, below: Offset, recorded: &RemoteLog) {
-        self.tell(TierMessage::Remove(Removal::Uploaded {
+        self.post_tier_message(TierMessage::Remove(Removal::Uploaded {
             leader_epoch,
             below,
             recorded: Some(Floor::of(recorded).end),
@@ -47,7 +47,7 @@ impl Replica {
     /// Gives a follower the producer state of records that precede its local log. The state is applied once the log start reaches the end
     /// of `earlier`.
     pub fn inherit_producers(&self, earlier: ProducerStates) {
-        self.tell(TierMessage::Producers(earlier));
+        self.post_tier_message(TierMessage::Producers(earlier));
     }
 
     /// Passes the state of the partition's remote log from the metadata to the driver.
@@ -61,13 +61,13 @@ impl Replica {
             image.may_have_forgotten_uploads(topic, partition)
                 || image.remote().is_overtaken(topic, partition)
         });
-        self.tell(TierMessage::Policy(Tier {
+        self.post_tier_message(TierMessage::Policy(Tier {
             floor: image.remote().log(topic, partition).map(Floor::of),
             no_writes_until: held.map(|it| it.leader_epoch),
         }));
     }
 
-    fn tell(&self, told: TierMessage) {
-        self.post(Event::Tiered(Box::new(told)));
+    fn post_tier_message(&self, told: TierMessage) {
+        self.post_event(Event::Tiered(Box::new(told)));
     }
 }

@@ -41,7 +41,7 @@ pub(crate) enum End {
 
 impl End {
     /// Whether the reason deserves a warning, as a client's protocol error does.
-    fn is_fault(&self) -> bool {
+    fn deserves_warning(&self) -> bool {
         match self {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Displaced | Self::Frame(_) => true,
             // `NoRoom` gets no warning here, because `Holdings`, which limits each client's resources, logs its own refusals.
@@ -58,7 +58,7 @@ impl End {
     }
 
     /// Describes the reason, together with the mistake that usually causes it.
-    fn explained(&self) -> String {
+    fn describe_with_hint(&self) -> String {
         match self {
             // The first bytes of another protocol may have been read as a frame size.
             Self::Frame(FrameError::TooLarge { size, .. }) => match &size.to_be_bytes() {
@@ -83,8 +83,8 @@ impl End {
 
     /// Logs the end of a connection in one line.
     pub(crate) fn log(&self, peer: SocketAddr, client_id: Option<&str>) {
-        if self.is_fault() {
-            tracing::warn!(%peer, client_id, reason = %self.explained(), "closed a connection");
+        if self.deserves_warning() {
+            tracing::warn!(%peer, client_id, reason = %self.describe_with_hint(), "closed a connection");
         } else {
             tracing::debug!(%peer, client_id, reason = %self, "connection ended");
         }

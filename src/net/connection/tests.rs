@@ -301,7 +301,7 @@ fn a_held_request_holds_back_the_start_of_later_ones() {
 }
 
 #[test]
-fn a_request_without_an_answer_gets_none() {
+fn a_silent_reply_sends_no_response() {
     let node = Node::start(limits());
     let mut client = node.connect();
     client
@@ -324,7 +324,7 @@ fn unanswered_requests_before_the_end_of_the_stream_are_started() {
 }
 
 #[test]
-fn what_precedes_a_closing_request_is_answered_and_nothing_after_it_starts() {
+fn a_close_answers_earlier_requests_and_starts_no_later_ones() {
     let node = Node::start(limits());
     let mut client = node.connect();
     client.write_all(&frames(&["a1", "x2", "a3"])).unwrap();
@@ -372,11 +372,11 @@ fn frames_longer_than_a_buffer_come_through_whole() {
     let mut client = node.connect();
     let sizes = [
         1,
-        SMALL - 4,
-        SMALL,
-        SMALL + 1,
-        LARGE,
-        LARGE + 1,
+        SMALL_BUFFER_BYTES - 4,
+        SMALL_BUFFER_BYTES,
+        SMALL_BUFFER_BYTES + 1,
+        LARGE_BUFFER_BYTES,
+        LARGE_BUFFER_BYTES + 1,
         3 << 20,
         10,
         1 << 20,
@@ -570,7 +570,7 @@ fn an_idle_connection_is_closed() {
 
 /// Regression: one client announced a large frame and never sent it. It held the whole budget, so the node answered no requests.
 #[test]
-fn a_frame_that_stands_still_gives_its_share_back() {
+fn a_stalled_frame_releases_its_memory() {
     let guard = Guard {
         frame_within: Duration::from_millis(500),
         ..Guard::default()
@@ -588,7 +588,7 @@ fn a_frame_that_stands_still_gives_its_share_back() {
 
 /// Votes and heartbeats are small frames. They must get through even if snapshots and forwarded requests fill the budget.
 #[test]
-fn small_frames_do_not_wait_for_what_large_ones_hold() {
+fn small_frames_have_a_separate_memory_budget() {
     let guard = Guard {
         small_in_flight_bytes: Some(1 << 20),
         ..Guard::default()
@@ -599,7 +599,7 @@ fn small_frames_do_not_wait_for_what_large_ones_hold() {
     large.write_all(&(8_u32 << 20).to_be_bytes()).unwrap();
     assert_eq!(read_text(&mut large), "a1");
     let mut client = node.connect();
-    for size in [1, SMALL] {
+    for size in [1, SMALL_BUFFER_BYTES] {
         client.write_all(&frame(&body(size, size))).unwrap();
         assert!(read_frame(&mut client) == body(size, size));
     }

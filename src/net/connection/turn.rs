@@ -30,7 +30,7 @@ impl Turn {
         self.began.elapsed() >= TURN_TIME
     }
 
-    pub(super) fn note(&self, lap: Lap) {
+    pub(super) fn record_handler_run(&self, lap: Lap) {
         if self.longest.get().is_none_or(|it| lap.time > it.time) {
             self.longest.set(Some(lap));
         }
@@ -52,7 +52,7 @@ impl Turn {
 
 /// Schedules this task to continue after the core has polled its sockets and run its other tasks. If the task simply woke itself, it would
 /// run again first.
-pub(super) fn give_way(cx: &mut Context<'_>) {
+pub(super) fn yield_to_other_tasks(cx: &mut Context<'_>) {
     let others = std::pin::pin!(tokio::task::yield_now());
     let _ = others.poll(cx);
 }

@@ -52,7 +52,7 @@ impl<S: Service> AccountedService<S> {
         }
     }
 
-    fn settle(&self, first_frame: &[u8]) -> Result<(), Refusal> {
+    fn charge_connection(&self, first_frame: &[u8]) -> Result<(), Refusal> {
         let Some(pass) = &self.pass else {
             return Ok(());
         };
@@ -60,7 +60,8 @@ impl<S: Service> AccountedService<S> {
         let client_id = client_id(first_frame).unwrap_or_default();
         let is_private_call = PrivateRequest::decode(first_frame).is_ok();
         let caller = Caller::of(principal, &client_id, is_private_call);
-        pass.borrow_mut().settle(caller, principal, &client_id)
+        pass.borrow_mut()
+            .charge_to_caller(caller, principal, &client_id)
     }
 }
 
@@ -73,7 +74,7 @@ impl<S: Service> Service for AccountedService<S> {
 
     fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
         let is_first = !self.is_settled.replace(true);
-        if is_first && let Err(refusal) = self.settle(&frame) {
+        if is_first && let Err(refusal) = self.charge_connection(&frame) {
             return Reply::Close(CloseReason::NoRoom(refusal));
         }
         self.service.start_holding(frame, holding)

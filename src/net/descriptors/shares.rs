@@ -11,10 +11,10 @@ use crate::peers::{BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID};
 /// The memory of an idle connection, including the kernel's socket.
 pub(super) const CONNECTION_BYTES: usize = 8 << 10;
 /// A core's runtime has three descriptors, and the core reads its disk counters through a fourth.
-const PER_CORE: usize = 4;
+const DESCRIPTORS_PER_CORE: usize = 4;
 /// The minimum reserve for the node's own use: its other threads, the journals, the quorum's log, briefly opened files, and outgoing
 /// connections.
-const OWN_MIN: usize = 96;
+const OWN_DESCRIPTORS_MIN: usize = 96;
 /// The number of client connections that a node allows even under a very low limit of open files.
 const CLIENTS_MIN: usize = 32;
 
@@ -72,7 +72,7 @@ impl Shares {
         let lobby = (total / 64).clamp(16, 1024);
         let nodes = (total / 32).max(48);
         let tools = (total / 256).clamp(8, 256);
-        let own = OWN_MIN + total / 64;
+        let own = OWN_DESCRIPTORS_MIN + total / 64;
         let of_listeners = process.http_listeners * http + process.listeners * lobby;
         // The reserves get at most a third of the descriptors. Under a very low limit, full reserves would leave none for real work.
         let reserved = (own + of_listeners + nodes + tools).min(total / 3);
@@ -81,7 +81,7 @@ impl Shares {
             lobby,
             nodes,
             tools,
-            common: total.saturating_sub(reserved + process.cores * PER_CORE),
+            common: total.saturating_sub(reserved + process.cores * DESCRIPTORS_PER_CORE),
             total,
             clients_max: process.memory_bytes / 2 / CONNECTION_BYTES,
         }
@@ -121,7 +121,7 @@ impl Shares {
 
 /// Whether a connection that has sent no request yet may use one of the clients' descriptors. The last eighth of `limit` is kept for
 /// clients that have identified themselves with a request.
-pub(super) fn takes_silent(limit: usize, free: usize) -> bool {
+pub(super) fn accepts_unidentified(limit: usize, free: usize) -> bool {
     free > limit / 8
 }
 
@@ -163,7 +163,7 @@ mod tests {
         }
     }
 
-    fn using(open_files: usize, logs: usize) -> DirectoryUse {
+    fn directory_use(open_files: usize, logs: usize) -> DirectoryUse {
         DirectoryUse { open_files, logs }
     }
 
@@ -172,11 +172,15 @@ mod tests {
         let shares = Shares::of(process(20_000));
         let cases: [(&str, &[DirectoryUse], usize); 6] = [
             ("no logs", &[], 16_747),
-            ("few logs", &[using(100, 100)], 16_747),
-            ("old segments", &[using(6_000, 100)], 11_947),
-            ("logs in use", &[using(6_000, 50_000)], 8_997),
-            ("uneven disks", &[using(2_000, 2_000), using(0, 0)], 11_997),
-            ("very many logs", &[using(10_000, 50_000)], 5_000),
+            ("few logs", &[directory_use(100, 100)], 16_747),
+            ("old segments", &[directory_use(6_000, 100)], 11_947),
+            ("logs in use", &[directory_use(6_000, 50_000)], 8_997),
+            (
+                "uneven disks",
+                &[directory_use(2_000, 2_000), directory_use(0, 0)],
+                11_997,
+            ),
+            ("very many logs", &[directory_use(10_000, 50_000)], 5_000),
         ];
         for (name, directories, expected) in cases {
             let limit = shares.client_limit(directories.iter().copied());
@@ -190,9 +194,10 @@ mod tests {
     fn the_shares_never_exceed_the_limit_together() {
         for total in [1_024, 4_096, 20_000, 1 << 20] {
             let shares = Shares::of(process(total));
-            let reserved = OWN_MIN + shares.http + 2 * shares.lobby + shares.nodes + shares.tools;
+            let reserved =
+                OWN_DESCRIPTORS_MIN + shares.http + 2 * shares.lobby + shares.nodes + shares.tools;
             for open in [0, total / 10, total / 2, total * 2 / 3] {
-                let clients = shares.client_limit([using(open, open)].into_iter());
+                let clients = shares.client_limit([directory_use(open, open)].into_iter());
                 let segments = shares.segment_limit(clients);
                 assert!(segments >= open.max(total / 16), "{total} {open}");
                 assert!(reserved + clients + segments < total, "{total} {open}");
@@ -214,7 +219,7 @@ mod tests {
         let shares = Shares::of(process(250));
         let segments = shares.segment_limit(10);
         assert!(segments > 125, "{segments}");
-        let clients = shares.client_limit([using(segments, 1_000)].into_iter());
+        let clients = shares.client_limit([directory_use(segments, 1_000)].into_iter());
         assert_eq!(clients, CLIENTS_MIN);
     }
 }

@@ -8,7 +8,7 @@ use crate::peers::FOLLOWER_CLIENT_ID;
 
 const HOST: [u8; 4] = [10, 0, 0, 1];
 
-fn entrance() -> ListenerDescriptors {
+fn listener_descriptors() -> ListenerDescriptors {
     let process = Process {
         open_files_max: 1024,
         memory_bytes: 1 << 30,
@@ -26,12 +26,12 @@ fn connect(
 ) -> Option<DescriptorGuard> {
     let mut pass = entrance.enter(HOST.into(), &Counter::default());
     let caller = Caller::of(principal, client_id, false);
-    let verdict = pass.settle(caller, principal, client_id);
+    let verdict = pass.charge_to_caller(caller, principal, client_id);
     verdict.is_ok().then_some(pass)
 }
 
 /// Opens connections until one is refused.
-fn leak(entrance: &ListenerDescriptors, client_id: &str) -> Vec<DescriptorGuard> {
+fn connect_until_refused(entrance: &ListenerDescriptors, client_id: &str) -> Vec<DescriptorGuard> {
     let more = std::iter::from_fn(|| connect(entrance, principal::ANONYMOUS, client_id));
     let leaked: Vec<_> = more.take(1024).collect();
     assert!(leaked.len() < 1024, "{client_id} was never refused");
@@ -44,9 +44,9 @@ fn is_displaced(pass: &mut DescriptorGuard) -> bool {
 }
 
 #[test]
-fn a_leak_is_refused_first_and_gets_its_room_back() {
-    let entrance = entrance();
-    let mut leaked = leak(&entrance, "leak");
+fn a_leaking_client_is_refused_until_it_closes_connections() {
+    let entrance = listener_descriptors();
+    let mut leaked = connect_until_refused(&entrance, "leak");
     assert!(leaked.len() > 512, "{}", leaked.len());
     assert!(connect(&entrance, principal::ANONYMOUS, "other").is_some());
     leaked.truncate(500);
@@ -55,12 +55,12 @@ fn a_leak_is_refused_first_and_gets_its_room_back() {
 
 #[test]
 fn nodes_and_the_command_line_connect_to_a_full_node() {
-    let entrance = entrance();
-    let _leaked = ["a", "b", "c", "d", "e"].map(|id| leak(&entrance, id));
+    let entrance = listener_descriptors();
+    let _leaked = ["a", "b", "c", "d", "e"].map(|id| connect_until_refused(&entrance, id));
     assert!(connect(&entrance, principal::ANONYMOUS, "other").is_none());
     let shares = entrance.descriptors.shares;
-    let tools = leak(&entrance, OWN_CLIENT_ID);
-    let followers = leak(&entrance, FOLLOWER_CLIENT_ID);
+    let tools = connect_until_refused(&entrance, OWN_CLIENT_ID);
+    let followers = connect_until_refused(&entrance, FOLLOWER_CLIENT_ID);
     assert_eq!(tools.len(), shares.tools);
     assert_eq!(followers.len(), shares.nodes);
     assert!(connect(&entrance, principal::NODE, "").is_some());
@@ -68,7 +68,7 @@ fn nodes_and_the_command_line_connect_to_a_full_node() {
 
 #[test]
 fn silent_connections_displace_their_own_and_leave_room() {
-    let entrance = entrance();
+    let entrance = listener_descriptors();
     let refused = Counter::default();
     let mut silent = Vec::new();
     let mut elsewhere = None;

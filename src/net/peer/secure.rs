@@ -22,7 +22,7 @@ use crate::stream::Stream;
 use crate::tls::TlsStream;
 
 /// The version of `SaslHandshake` and `SaslAuthenticate`. Every broker since Kafka 2.2 supports it, and it reports the session's lifetime.
-const VERSION: i16 = 1;
+const SASL_API_VERSION: i16 = 1;
 
 pub(super) async fn encrypt(
     socket: TcpStream,
@@ -57,8 +57,8 @@ pub(super) async fn log_in(
     let request = SaslHandshakeRequest {
         mechanism: mechanism.name().into(),
     };
-    let frame = ask(connection, &request, within).await?;
-    let response = read::<SaslHandshakeRequest<'_>>(&frame)?;
+    let frame = send_sasl_request(connection, &request, within).await?;
+    let response = decode_sasl_response::<SaslHandshakeRequest<'_>>(&frame)?;
     if response.error_code.is_error() {
         return Err(PeerError::Login(match &*response.mechanisms {
             [] => format!("the listener has no {mechanism} logins"),
@@ -73,8 +73,8 @@ pub(super) async fn log_in(
         let request = SaslAuthenticateRequest {
             auth_bytes: message.into(),
         };
-        let frame = ask(connection, &request, within).await?;
-        let response = read::<SaslAuthenticateRequest<'_>>(&frame)?;
+        let frame = send_sasl_request(connection, &request, within).await?;
+        let response = decode_sasl_response::<SaslAuthenticateRequest<'_>>(&frame)?;
         if response.error_code != ErrorCode::None {
             let told = response.error_message.as_deref();
             return Err(PeerError::Login(
@@ -93,7 +93,7 @@ pub(super) async fn log_in(
     }
 }
 
-async fn ask<R: Request>(
+async fn send_sasl_request<R: Request>(
     connection: &PeerConnection,
     request: &R,
     within: Duration,
@@ -101,19 +101,19 @@ async fn ask<R: Request>(
     let encode = |correlation_id| {
         let header = RequestHeader {
             api: R::API,
-            version: VERSION,
+            version: SASL_API_VERSION,
             correlation_id,
             client_id: None,
         };
-        encode_request(&header, |writer| request.encode(writer, VERSION))
+        encode_request(&header, |writer| request.encode(writer, SASL_API_VERSION))
     };
     connection.call(encode, within).await
 }
 
-fn read<R: Request>(frame: &[u8]) -> Result<R::Response<'_>, PeerError> {
+fn decode_sasl_response<R: Request>(frame: &[u8]) -> Result<R::Response<'_>, PeerError> {
     let mut reader = Reader::new(frame);
-    let response = decode_response_header(&mut reader, R::API, VERSION)
-        .and_then(|_| R::decode_response(&mut reader, VERSION));
+    let response = decode_response_header(&mut reader, R::API, SASL_API_VERSION)
+        .and_then(|_| R::decode_response(&mut reader, SASL_API_VERSION));
     response.map_err(|error| {
         PeerError::Login(format!("cannot decode the response to {}: {error}", R::API))
     })

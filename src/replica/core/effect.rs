@@ -44,7 +44,7 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     /// Builds the ISR proposal with which the leader `me` agrees to hand its leadership over: the current ISR without `me`.
-    pub(crate) fn grant(&self, me: BrokerId) -> Effect {
+    pub(crate) fn handover_proposal(&self, me: BrokerId) -> Effect {
         let others = self.isr.iter().filter(|id| **id != me);
         Effect::ProposeIsr {
             leader_epoch: self.leader_epoch,

@@ -53,9 +53,9 @@ impl Follower {
         }
     }
 
-    pub(crate) fn moved(&mut self, bounds: LogBounds) {
+    pub(crate) fn on_bounds_changed(&mut self, bounds: LogBounds) {
         self.set_bounds(bounds);
-        self.clamp(self.high_watermark);
+        self.set_high_watermark(self.high_watermark);
     }
 
     fn set_bounds(&mut self, bounds: LogBounds) {
@@ -63,13 +63,13 @@ impl Follower {
         self.bounds = bounds;
     }
 
-    fn clamp(&mut self, high_watermark: Offset) {
+    fn set_high_watermark(&mut self, high_watermark: Offset) {
         self.high_watermark =
             HighWatermark::at_start_of_epoch(high_watermark, &self.bounds).offset();
     }
 
     /// Takes the leader's high watermark and log start from a fetch response whose records the driver has already appended.
-    pub(crate) fn replicated(
+    pub(crate) fn on_replicated(
         &mut self,
         leader_epoch: LeaderEpoch,
         state: LeaderState,
@@ -80,7 +80,7 @@ impl Follower {
         if leader_epoch != self.following.leader_epoch {
             return;
         }
-        self.clamp(state.high_watermark);
+        self.set_high_watermark(state.high_watermark);
         if state.log_start.min(self.high_watermark) > bounds.start {
             effects.push(Effect::Remove(Removal::LeaderDeleted(state.log_start)));
         }
@@ -101,7 +101,7 @@ impl Follower {
     }
 
     /// Requests a truncation after the leader has reported that the two logs diverge.
-    pub(crate) fn diverged(
+    pub(crate) fn on_diverged(
         &self,
         leader_epoch: LeaderEpoch,
         (epoch, end): (LeaderEpoch, Offset),
@@ -139,7 +139,7 @@ impl Follower {
     }
 
     /// Resets the high watermark to the new log start after the whole log was discarded (KAFKA-9491).
-    pub(crate) fn restarted(&mut self, bounds: LogBounds) {
+    pub(crate) fn on_log_reset(&mut self, bounds: LogBounds) {
         self.set_bounds(bounds);
         self.high_watermark = bounds.start;
     }

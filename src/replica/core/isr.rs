@@ -71,7 +71,7 @@ impl Isr {
     }
 
     /// Whether the committed ISR satisfies `min.insync.replicas`. That minimum is capped at the number of replicas that count towards it.
-    pub(crate) fn suffices(&self, min_insync_replicas: MinInsyncReplicas) -> bool {
+    pub(crate) fn meets_minimum(&self, min_insync_replicas: MinInsyncReplicas) -> bool {
         let wanted = min_insync_replicas.of(self.settled_count);
         self.committed.len() >= wanted.min(self.settled_count)
     }
@@ -99,9 +99,9 @@ mod tests {
         assert!(!isr.may_contain(third));
         isr.commit(set(&[1, 2, 3]));
         isr.propose(epoch, set(&[1]));
-        assert!(isr.may_contain(third) && isr.suffices(MinInsyncReplicas::Given(3)));
+        assert!(isr.may_contain(third) && isr.meets_minimum(MinInsyncReplicas::Given(3)));
         isr.commit(set(&[1]));
-        assert!(!isr.may_contain(third) && !isr.suffices(MinInsyncReplicas::Derived));
+        assert!(!isr.may_contain(third) && !isr.meets_minimum(MinInsyncReplicas::Derived));
     }
 
     /// Regression: after a topic grew to three replicas, its leader kept using a minimum of one, while the controller assumed two.
@@ -109,7 +109,7 @@ mod tests {
     fn the_minimum_follows_the_replicas_that_count_now() {
         for (settled, is_enough) in [(1, true), (2, true), (3, false), (5, false)] {
             let alone = Isr::new(set(&[1]), settled);
-            assert_eq!(alone.suffices(MinInsyncReplicas::Derived), is_enough);
+            assert_eq!(alone.meets_minimum(MinInsyncReplicas::Derived), is_enough);
         }
     }
 }

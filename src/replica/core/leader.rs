@@ -37,7 +37,7 @@ impl Waiting {
         self.0.insert((end, ticket), deadline);
     }
 
-    fn settle(&mut self, reached: Offset, outcome: Outcome, effects: &mut Effects) {
+    fn complete_requests(&mut self, reached: Offset, outcome: Outcome, effects: &mut Effects) {
         while let Some(first) = self.0.first_entry()
             && first.key().0 <= reached
         {
@@ -177,14 +177,14 @@ impl Leader {
             let progress =
                 progress.or_insert_with(|| Box::new(Progress::at_start(now, is_in_sync)));
             if !is_in_sync && self.isr.committed().contains(id) {
-                progress.refused();
+                progress.mark_rejected();
             }
         }
         self.isr = Isr::new(leadership.isr, leadership.settled_count);
     }
 
     /// Records a follower's fetch, which may advance the high watermark and expand the ISR.
-    pub(crate) fn fetched(
+    pub(crate) fn on_follower_fetch(
         &mut self,
         now: MonoMillis,
         fetch: &FollowerFetch,
@@ -197,9 +197,9 @@ impl Leader {
         if fetch.leader_epoch != self.epoch {
             return;
         }
-        progress.fetched(now, fetch);
+        progress.record_fetch(now, fetch);
         self.advance(now, settings, effects);
-        self.expand(fetch.follower, effects);
+        self.maybe_expand_isr(fetch.follower, effects);
     }
 
     /// See [`Progress::is_set_back_by`].
@@ -221,7 +221,7 @@ impl Leader {
         }
         for (id, progress) in &mut self.followers {
             if progress.log_end() == Some(self.bounds.end) && self.isr.may_contain(*id) {
-                progress.confirm(last_fetch_of(*id));
+                progress.mark_caught_up(last_fetch_of(*id));
             }
         }
     }
@@ -255,13 +255,13 @@ impl Leader {
         effects: &mut Effects,
     ) {
         if let Some(progress) = self.followers.get_mut(&follower) {
-            progress.gone(since);
+            progress.mark_ineligible(since);
             self.advance(now, settings, effects);
         }
     }
 
     /// Proposes adding the follower to the ISR, if it is eligible and has caught up.
-    fn expand(&mut self, follower: BrokerId, effects: &mut Effects) {
+    fn maybe_expand_isr(&mut self, follower: BrokerId, effects: &mut Effects) {
         let Some(progress) = self.followers.get(&follower) else {
             return;
         };
@@ -274,7 +274,7 @@ impl Leader {
         {
             let mut members = self.isr.committed().clone();
             members.insert(follower);
-            self.propose(members, effects);
+            self.propose_isr(members, effects);
         }
     }
 
@@ -298,11 +298,11 @@ impl Leader {
             .filter(keeps_up)
             .collect();
         if members.len() < self.isr.committed().len() {
-            self.propose(members, effects);
+            self.propose_isr(members, effects);
         }
     }
 
-    fn propose(&mut self, members: BTreeSet<BrokerId>, effects: &mut Effects) {
+    fn propose_isr(&mut self, members: BTreeSet<BrokerId>, effects: &mut Effects) {
         let epoch_of = |id: &BrokerId| self.followers.get(id)?.broker_epoch();
         effects.push(Effect::ProposeIsr {
             leader_epoch: self.epoch,
@@ -346,7 +346,7 @@ impl Leader {
             IsrAnswer::NotApplied => {
                 for id in self.isr.revert() {
                     if let Some(progress) = self.followers.get_mut(&id) {
-                        progress.refused();
+                        progress.mark_rejected();
                     }
                 }
                 self.advance(now, settings, effects);
@@ -371,7 +371,7 @@ impl Leader {
         effects: &mut Effects,
     ) {
         let is_promised_by_all = acks == Acks::All;
-        if is_promised_by_all && !self.isr.suffices(settings.min_insync_replicas) {
+        if is_promised_by_all && !self.isr.meets_minimum(settings.min_insync_replicas) {
             let outcome = Outcome::Refused(Refusal::NotEnoughReplicas);
             effects.push(Effect::Answer { ticket, outcome });
             return;
@@ -387,7 +387,7 @@ impl Leader {
 
     /// Answers the request for an appended batch, or makes it wait as `acks` requires. `end` is the batch's end offset, which can be below
     /// the log's end, for example for a duplicate.
-    pub(crate) fn appended(
+    pub(crate) fn on_appended(
         &mut self,
         now: MonoMillis,
         (ticket, acks, deadline): (Ticket, Acks, MonoMillis),
@@ -412,7 +412,7 @@ impl Leader {
                 });
             }
         }
-        self.settle(effects);
+        self.complete_requests(effects);
     }
 
     pub(crate) fn delete_records(
@@ -430,11 +430,11 @@ impl Leader {
             effects.push(Effect::Remove(Removal::DeleteRecords(to)));
         }
         self.for_log_start.add(to, ticket, deadline);
-        self.settle(effects);
+        self.complete_requests(effects);
     }
 
     /// Records the log's new bounds, advances the high watermark, and answers the requests that are now complete.
-    pub(crate) fn moved(
+    pub(crate) fn on_bounds_changed(
         &mut self,
         now: MonoMillis,
         bounds: LogBounds,
@@ -447,7 +447,7 @@ impl Leader {
     }
 
     /// Resets the state after a mirror has truncated or discarded the log. The followers' progress referred to the old log.
-    pub(crate) fn restarted(&mut self, now: MonoMillis, bounds: LogBounds) {
+    pub(crate) fn on_log_reset(&mut self, now: MonoMillis, bounds: LogBounds) {
         self.high_watermark = HighWatermark::at_start_of_epoch(self.high_watermark(), &bounds);
         self.epoch_start = bounds.end;
         self.bounds = bounds;
@@ -465,7 +465,7 @@ impl Leader {
         } else {
             self.bounds.end
         };
-        if self.isr.suffices(settings.min_insync_replicas) {
+        if self.isr.meets_minimum(settings.min_insync_replicas) {
             let (isr, end) = (&self.isr, self.bounds.end);
             // Also wait for a caught-up follower outside the ISR, because it is about to join.
             let counts = |id: &BrokerId, progress: &Progress| {
@@ -481,7 +481,7 @@ impl Leader {
             self.flush_in_flight = true;
             effects.push(Effect::Flush);
         }
-        self.settle(effects);
+        self.complete_requests(effects);
         self.grant_handover_if_safe(effects);
     }
 
@@ -502,15 +502,18 @@ impl Leader {
             &mut self.for_flush,
             &mut self.for_log_start,
         ] {
-            waiting.settle(Offset::MAX, Outcome::Refused(refusal), effects);
+            waiting.complete_requests(Offset::MAX, Outcome::Refused(refusal), effects);
         }
     }
 
-    fn settle(&mut self, effects: &mut Effects) {
-        self.for_high_watermark
-            .settle(self.high_watermark.offset(), Outcome::Done, effects);
+    fn complete_requests(&mut self, effects: &mut Effects) {
+        self.for_high_watermark.complete_requests(
+            self.high_watermark.offset(),
+            Outcome::Done,
+            effects,
+        );
         self.for_flush
-            .settle(self.bounds.flushed_end, Outcome::Done, effects);
+            .complete_requests(self.bounds.flushed_end, Outcome::Done, effects);
         // A deletion is complete once it has reached every possible ISR member, and every eligible follower that has fetched.
         let log_start = self
             .followers
@@ -522,6 +525,6 @@ impl Leader {
             .map(|(_, progress)| progress.log_start())
             .fold(self.bounds.start, Ord::min);
         self.for_log_start
-            .settle(log_start, Outcome::Deleted { log_start }, effects);
+            .complete_requests(log_start, Outcome::Deleted { log_start }, effects);
     }
 }

@@ -87,7 +87,7 @@ impl Partition {
         }
     }
 
-    pub(crate) fn standing(&self) -> RoleState {
+    pub(crate) fn role_state(&self) -> RoleState {
         match &self.role {
             Role::Unassigned => RoleState::Refuses(Refusal::NotLeader),
             Role::Ended(refusal) => RoleState::Refuses(*refusal),
@@ -115,7 +115,7 @@ impl Partition {
     }
 
     /// The end of the remote log, unless that log has never had a record.
-    pub(crate) fn floor(&self) -> Option<Floor> {
+    pub(crate) fn remote_log_end(&self) -> Option<Floor> {
         self.tier.as_ref()?.floor.filter(|it| it.end > Offset::ZERO)
     }
 
@@ -128,7 +128,7 @@ impl Partition {
 
     /// The high watermark, or `None` if the replica neither leads nor follows.
     pub(crate) fn high_watermark(&self) -> Option<Offset> {
-        Some(self.standing().position()?.1)
+        Some(self.role_state().position()?.1)
     }
 
     /// Whether the partition needs periodic [`Event::CheckIsr`] events. If not, they have no effect until some other event arrives.
@@ -152,9 +152,9 @@ impl Partition {
 
     /// Called when this broker is to lead, but its log is not ready. If the controller asks for a handover of that leadership, a replica
     /// that is not leading yet agrees at once, because it has acknowledged no writes.
-    pub(crate) fn lead_later(&self, leadership: &Leadership, effects: &mut Effects) {
+    pub(crate) fn on_pending_leadership(&self, leadership: &Leadership, effects: &mut Effects) {
         if leadership.is_handing_over && !matches!(self.role, Role::Leader(_)) {
-            effects.push(leadership.grant(self.me));
+            effects.push(leadership.handover_proposal(self.me));
         }
     }
 
@@ -176,7 +176,7 @@ impl Partition {
                 self.follow(following, bounds, high_watermark, effects);
             }
             Event::FollowerFetch(fetch) => {
-                self.with_leader(|leader| leader.fetched(now, &fetch, settings, effects));
+                self.with_leader(|leader| leader.on_follower_fetch(now, &fetch, settings, effects));
             }
             Event::FollowerGone(follower, since) => self.with_leader(|leader| {
                 leader.follower_gone(now, (follower, since), settings, effects);
@@ -201,7 +201,7 @@ impl Partition {
                 state,
                 bounds,
             } => self.with_follower(|follower| {
-                follower.replicated(leader_epoch, state, bounds, effects);
+                follower.on_replicated(leader_epoch, state, bounds, effects);
                 follower.flush(settings, effects);
             }),
             Event::Diverged {
@@ -210,7 +210,7 @@ impl Partition {
                 end,
                 own,
             } => self.with_follower(|follower| {
-                follower.diverged(leader_epoch, (epoch, end), own, effects);
+                follower.on_diverged(leader_epoch, (epoch, end), own, effects);
             }),
             Event::OutOfRange {
                 leader_epoch,
@@ -220,8 +220,8 @@ impl Partition {
                 follower.out_of_range(leader_epoch, (start, end), effects);
             }),
             Event::Restarted(bounds) => {
-                self.with_follower(|follower| follower.restarted(bounds));
-                self.with_leader(|leader| leader.restarted(now, bounds));
+                self.with_follower(|follower| follower.on_log_reset(bounds));
+                self.with_leader(|leader| leader.on_log_reset(now, bounds));
             }
             Event::Configure(settings) => {
                 self.settings = settings;
@@ -241,7 +241,7 @@ impl Partition {
                 deadline,
             } => {
                 let held = self.tier.as_ref().and_then(|it| it.no_writes_until);
-                if let Some(leader) = self.leader_for((ticket, author), held, effects) {
+                if let Some(leader) = self.leader_for_write((ticket, author), held, effects) {
                     leader.produce((ticket, acks, deadline), settings, effects);
                 }
             }
@@ -252,7 +252,7 @@ impl Partition {
                 end,
             } => {
                 if let Some(leader) = self.leader(ticket, effects) {
-                    leader.appended(now, (ticket, acks, deadline), end, settings, effects);
+                    leader.on_appended(now, (ticket, acks, deadline), end, settings, effects);
                 }
             }
             Event::DeleteRecords {
@@ -260,7 +260,8 @@ impl Partition {
                 before,
                 deadline,
             } => {
-                if let Some(leader) = self.leader_for((ticket, Author::Client), None, effects) {
+                if let Some(leader) = self.leader_for_write((ticket, Author::Client), None, effects)
+                {
                     leader.delete_records((ticket, before, deadline), effects);
                 }
             }
@@ -270,9 +271,9 @@ impl Partition {
                 }
             }
             Event::Moved(bounds) => match &mut self.role {
-                Role::Leader(leader) => leader.moved(now, bounds, settings, effects),
+                Role::Leader(leader) => leader.on_bounds_changed(now, bounds, settings, effects),
                 Role::Follower(follower) => {
-                    follower.moved(bounds);
+                    follower.on_bounds_changed(bounds);
                     follower.flush(settings, effects);
                 }
                 Role::Unassigned | Role::Ended(_) => {}
@@ -379,7 +380,7 @@ impl Partition {
 
     /// Like [`Self::leader`], but also refuses the request if the log is mirrored and `author` may not write to it, or if the author's
     /// leader epoch is outdated. Leader epochs up to and including `held` accept no writes either.
-    fn leader_for(
+    fn leader_for_write(
         &mut self,
         (ticket, author): (Ticket, Author),
         held: Option<LeaderEpoch>,

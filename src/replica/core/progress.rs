@@ -47,7 +47,7 @@ impl Progress {
     }
 
     /// Records a fetch whose leader epoch the caller has checked. Ignores a delayed fetch from an older broker epoch.
-    pub(crate) fn fetched(&mut self, now: MonoMillis, fetch: &FollowerFetch) {
+    pub(crate) fn record_fetch(&mut self, now: MonoMillis, fetch: &FollowerFetch) {
         if fetch.broker_epoch < self.broker_epoch {
             return;
         }
@@ -69,33 +69,33 @@ impl Progress {
         self.log_end = Some(fetch.offset);
         self.log_start = fetch.log_start;
         self.broker_epoch = fetch.broker_epoch;
-        self.is_eligible = self.admits(fetch);
+        self.is_eligible = self.is_eligible_fetch(fetch);
     }
 
     /// Whether `fetch` reports less progress than is already recorded, as a delayed fetch from an abandoned connection can.
     pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
         Some(fetch.offset) < self.log_end
             || fetch.log_start < self.log_start
-            || (self.is_eligible && !self.admits(fetch))
+            || (self.is_eligible && !self.is_eligible_fetch(fetch))
     }
 
-    fn admits(&self, fetch: &FollowerFetch) -> bool {
+    fn is_eligible_fetch(&self, fetch: &FollowerFetch) -> bool {
         fetch.is_eligible && fetch.judged_by >= self.gone_since
     }
 
     /// Records that the follower still had the leader's whole log at the time `at`.
-    pub(crate) fn confirm(&mut self, at: Option<MonoMillis>) {
+    pub(crate) fn mark_caught_up(&mut self, at: Option<MonoMillis>) {
         self.caught_up_at = self.caught_up_at.max(at);
     }
 
     /// Marks the follower as ineligible for the ISR as of the metadata version `since`.
-    pub(crate) fn gone(&mut self, since: ImageVersion) {
+    pub(crate) fn mark_ineligible(&mut self, since: ImageVersion) {
         self.is_eligible = false;
         self.gone_since = self.gone_since.max(since);
     }
 
     /// Records that the controller has rejected the follower or removed it from the ISR. Commits do not wait for it until it fetches again.
-    pub(crate) fn refused(&mut self) {
+    pub(crate) fn mark_rejected(&mut self) {
         self.is_eligible = false;
     }
 
@@ -160,22 +160,22 @@ mod tests {
     fn stale_metadata_and_stale_broker_epochs_are_ignored() {
         let now = MonoMillis::ZERO;
         let mut progress = Progress::at_start(now, true);
-        progress.gone(ImageVersion(5));
+        progress.mark_ineligible(ImageVersion(5));
         let judged_by = |version| FollowerFetch {
             judged_by: ImageVersion(version),
             broker_epoch: BrokerEpoch::from_wire(7),
             ..fetch(9, 10)
         };
-        progress.fetched(now, &judged_by(4));
+        progress.record_fetch(now, &judged_by(4));
         assert!(!progress.is_eligible());
-        progress.fetched(now, &judged_by(5));
+        progress.record_fetch(now, &judged_by(5));
         assert!(progress.is_eligible());
         let of_before = FollowerFetch {
             broker_epoch: BrokerEpoch::from_wire(6),
             offset: Offset::from(10_u32),
             ..judged_by(6)
         };
-        progress.fetched(now, &of_before);
+        progress.record_fetch(now, &of_before);
         assert_eq!(progress.log_end(), Some(Offset::from(9_u32)));
         assert_eq!(progress.broker_epoch(), BrokerEpoch::from_wire(7));
     }
@@ -191,7 +191,7 @@ mod tests {
                     sent_end,
                     ..fetch(acknowledged(end), end)
                 };
-                progress.fetched(MonoMillis::from_millis(end.into()), &fetch);
+                progress.record_fetch(MonoMillis::from_millis(end.into()), &fetch);
             }
             progress.is_caught_up(MonoMillis::from_millis(500), Offset::from(500_u32), LAG_MAX)
         };
@@ -208,15 +208,15 @@ mod tests {
         let at = MonoMillis::from_millis;
         let end = Offset::from(40_u32);
         let mut progress = Progress::at_start(at(0), true);
-        progress.fetched(at(80), &fetch(0, 10));
-        progress.fetched(at(160), &fetch(10, 20));
+        progress.record_fetch(at(80), &fetch(0, 10));
+        progress.record_fetch(at(160), &fetch(10, 20));
         assert!(progress.is_caught_up(at(170), end, LAG_MAX), "as of 80");
-        progress.fetched(at(240), &fetch(15, 40));
+        progress.record_fetch(at(240), &fetch(15, 40));
         assert!(
             !progress.is_caught_up(at(240), end, LAG_MAX),
             "still as of 80"
         );
-        progress.fetched(at(250), &fetch(40, 40));
+        progress.record_fetch(at(250), &fetch(40, 40));
         assert!(
             progress.is_caught_up(at(9_999), end, LAG_MAX),
             "it has everything"

@@ -53,22 +53,22 @@ impl<C: Fn() -> bool> Mover<C> {
     pub(super) fn run(&self) {
         let mut copies: BTreeMap<ReplicaKey, (u64, Box<FutureLog>)> = BTreeMap::new();
         let mut has_waiting = false;
-        while let Some(wanted) = self.moves().next(has_waiting) {
+        while let Some(wanted) = self.moves().wait_for_moves(has_waiting) {
             let mut begun = std::mem::take(&mut copies);
             has_waiting = false;
-            self.update_disks(None);
+            self.update_future_dirs(None);
             for wanted in wanted {
                 let copy = begun
                     .remove(&wanted.key)
                     .filter(|(number, _)| *number == wanted.number);
-                let course = self.take_turn(wanted, copy.map(|(_, copy)| *copy));
+                let course = self.advance_move(wanted, copy.map(|(_, copy)| *copy));
                 has_waiting |= !matches!(course, MoveStatus::Over);
                 if let MoveStatus::Copying(copy) = course {
                     copies.insert(wanted.key, (wanted.number, copy));
                 }
             }
         }
-        self.update_disks(None);
+        self.update_future_dirs(None);
     }
 
     fn moves(&self) -> &DirectoryMoves {
@@ -81,7 +81,7 @@ impl<C: Fn() -> bool> Mover<C> {
 
     /// Creates the `-future` directory of each new move, and removes that of each ended move. After a restart, these directories determine
     /// which moves resume. The replica `copying` is skipped until a later call.
-    fn update_disks(&self, copying: Option<ReplicaKey>) {
+    fn update_future_dirs(&self, copying: Option<ReplicaKey>) {
         for (key, to, is_wanted) in self.moves().take_changed(copying) {
             let (Some(dir), log) = (
                 self.dir(to).filter(|dir| dir.failure().is_none()),
@@ -99,11 +99,11 @@ impl<C: Fn() -> bool> Mover<C> {
         }
     }
 
-    fn take_turn(&self, wanted: Move, copy: Option<FutureLog>) -> MoveStatus {
+    fn advance_move(&self, wanted: Move, copy: Option<FutureLog>) -> MoveStatus {
         let (key, log) = (wanted.key, log_key(wanted.key));
         let replica = self.replicas.find(key.topic, key.partition);
         let course = match replica.map_or(Ok(MoveStatus::Over), |one| {
-            self.carry_out(&one, wanted, copy)
+            self.try_advance_move(&one, wanted, copy)
         }) {
             Ok(course) => course,
             Err(MoveError::Stopped) => MoveStatus::Waits,
@@ -122,7 +122,7 @@ impl<C: Fn() -> bool> Mover<C> {
         course
     }
 
-    fn carry_out(
+    fn try_advance_move(
         &self,
         replica: &Replica,
         wanted: Move,
@@ -162,16 +162,16 @@ impl<C: Fn() -> bool> Mover<C> {
         replica.ask_open();
         let Some(mut copy) = copy else {
             // The log has never been written to. Create its files, so that it can be moved like any other log.
-            replica.ask_for_files();
+            replica.request_log_creation();
             return Ok(MoveStatus::Waits);
         };
         if self.catch_up(replica, wanted, &mut copy)?
             && self.may_switch(replica, from, to)
             && self.moves().begin_switch(wanted)
         {
-            let course = match replica.depart() {
+            let course = match replica.take_log_for_move() {
                 Some(log) => self
-                    .switch(replica, log, (from, to), copy)
+                    .switch_to_copy(replica, log, (from, to), copy)
                     .map(|()| MoveStatus::Over),
                 None => Ok(MoveStatus::Copying(Box::new(copy))),
             };
@@ -195,10 +195,10 @@ impl<C: Fn() -> bool> Mover<C> {
             let (began, mut size) = (moves.clock.mono(), copy.size_bytes());
             let copied = copy.catch_up(&view, &mut |bytes, end: Offset| {
                 size += bytes;
-                moves.note(wanted, size, end);
-                self.pace(replica, wanted, bytes)
+                moves.record_progress(wanted, size, end);
+                self.throttle_copy(replica, wanted, bytes)
             })?;
-            moves.note(wanted, copy.size_bytes(), view.log_end());
+            moves.record_progress(wanted, copy.size_bytes(), view.log_end());
             if copied <= LAST_ROUND_BYTES || moves.clock.mono().since(began) <= LAST_ROUND_TIME {
                 return Ok(true);
             }
@@ -207,11 +207,11 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 
     /// Charges `bytes` to the throttle, and waits if the rate is exceeded. Returns whether the copying should continue.
-    fn pace(&self, replica: &Replica, wanted: Move, bytes: u64) -> bool {
+    fn throttle_copy(&self, replica: &Replica, wanted: Move, bytes: u64) -> bool {
         let moves = self.moves();
         moves.throttle.passed(moves.clock.mono(), bytes);
         while moves.is_wanted(wanted) && self.is_served(replica) {
-            self.update_disks(Some(wanted.key));
+            self.update_future_dirs(Some(wanted.key));
             let Some(wait) = moves.throttle.closed_for(moves.clock.mono()) else {
                 return true;
             };
@@ -222,8 +222,8 @@ impl<C: Fn() -> bool> Mover<C> {
 
     /// Whether replacing the log with its copy can be expected to finish quickly, so that writes are not blocked for long.
     fn may_switch(&self, replica: &Replica, from: &LogDir, to: &LogDir) -> bool {
-        self.works(from)
-            && self.works(to)
+        self.is_healthy(from)
+            && self.is_healthy(to)
             && replica.assigned_directory() == from.id()
             && (self.has_controller)()
     }
@@ -234,7 +234,7 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 
     /// Replaces the log with its copy. On every path, the replica receives either a reopened log or an error.
-    fn switch(
+    fn switch_to_copy(
         &self,
         replica: &Replica,
         log: PartitionLog,
@@ -271,7 +271,7 @@ impl<C: Fn() -> bool> Mover<C> {
             self.moves().wait(METADATA_POLL_INTERVAL);
         }
         let log = log_key(key);
-        self.remove_old(from, to, key);
+        self.remove_old_log(from, to, key);
         tracing::info!(%log, from = %from.path().display(), to = %to.path().display(), "a replica has moved to another directory");
         replica.opened(self.reopen(replica, to));
         Ok(())
@@ -279,19 +279,19 @@ impl<C: Fn() -> bool> Mover<C> {
 
     /// Removes the original log after a move. Stops waiting for the removal if the old disk fails, hangs or is full, so that writes are not
     /// blocked. The next start cleans up any leftovers.
-    fn remove_old(&self, from: &LogDir, to: &LogDir, key: ReplicaKey) {
+    fn remove_old_log(&self, from: &LogDir, to: &LogDir, key: ReplicaKey) {
         let (alive, ended) = mpsc::sync_channel::<()>(0);
         let eviction = Eviction::Moved {
             has_copy: to.log(log_key(key)).is_some(),
         };
         evict((from, log_key(key)), None, eviction, Duration::ZERO, alive);
         while ended.recv_timeout(WAIT_MAX) == Err(RecvTimeoutError::Timeout)
-            && self.works(from)
+            && self.is_healthy(from)
             && !from.is_disk_full()
         {}
     }
 
-    fn works(&self, dir: &LogDir) -> bool {
+    fn is_healthy(&self, dir: &LogDir) -> bool {
         dir.failure().is_none() && !self.replicas.homes().hangs(dir.id())
     }
 

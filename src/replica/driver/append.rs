@@ -83,7 +83,7 @@ impl Driver {
                 &self.traffic,
             );
             if count == 0 {
-                self.hold_back(now, appends.split_off(start));
+                self.requeue_appends(now, appends.split_off(start));
                 break;
             }
             for (id, holder) in newcomers.admitted {
@@ -93,9 +93,9 @@ impl Driver {
                 }
             }
             let log_start = log.log_start();
-            self.moved(now);
+            self.on_bounds_changed(now);
             for append in rest.iter_mut().take(count) {
-                self.appended(now, append, log_start);
+                self.finish_append(now, append, log_start);
             }
             start += count;
         }
@@ -110,7 +110,7 @@ impl Driver {
     }
 
     /// Turns batches back into waiting requests. The core must admit them again later, because this broker may no longer lead by then.
-    fn hold_back(&mut self, now: MonoMillis, appends: Vec<ToAppend>) {
+    fn requeue_appends(&mut self, now: MonoMillis, appends: Vec<ToAppend>) {
         let requests = appends.into_iter().filter_map(|append| {
             Some(Request::Produce(Produce {
                 by: self.asked.remove(&append.ticket)?.by,
@@ -122,7 +122,7 @@ impl Driver {
         self.waiting.put_back(now, requests.collect());
     }
 
-    fn appended(&mut self, now: MonoMillis, append: &mut ToAppend, log_start: Offset) {
+    fn finish_append(&mut self, now: MonoMillis, append: &mut ToAppend, log_start: Offset) {
         let (ticket, acks, deadline) = (append.ticket, append.acks, append.deadline);
         let (at, log_append_time) = match append.result.take() {
             Some(Ok(Prepared::Append {
@@ -130,7 +130,7 @@ impl Driver {
                 log_append_time,
             })) => (at, log_append_time),
             Some(Ok(Prepared::Duplicate { at }))
-                if !is_repeat(&append.batch, at, &self.config.policy) =>
+                if !is_retry(&append.batch, at, &self.config.policy) =>
             {
                 let error = RequestError::UsedSequence;
                 return self.turn.answers.push((ticket, Err(error)));
@@ -150,7 +150,7 @@ impl Driver {
             });
         }
         let end = at.last_offset.next();
-        self.decide(
+        self.run_core(
             now,
             effect::Event::Appended {
                 ticket,
@@ -164,7 +164,7 @@ impl Driver {
 
 /// Whether `batch` is a retry of `first`, which has the same sequence numbers. A producer restarts its sequence at 0 if it believes that a
 /// topic is new. In a topic that was deleted and restored, the timestamps are therefore checked too.
-fn is_repeat(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
+fn is_retry(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
     let Some(deleted_at) = batch.topic_deleted_at else {
         return true;
     };

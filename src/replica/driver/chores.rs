@@ -28,14 +28,14 @@ impl Event {
 }
 
 impl Driver {
-    pub(super) fn attend(&mut self, now: MonoMillis, chore: Chore) {
+    pub(super) fn run_chore(&mut self, now: MonoMillis, chore: Chore) {
         let next = match chore {
             Chore::CheckIsr => {
-                self.decide(now, effect::Event::CheckIsr);
+                self.run_core(now, effect::Event::CheckIsr);
                 // At the end of the turn, `plan_chores` schedules another check if one is needed.
                 Some(NEVER)
             }
-            Chore::Retain => self.retain(now),
+            Chore::Retain => self.apply_retention(now),
             Chore::ExpireProducers => self.expire_producers(),
         };
         self.entries.set(chore, next.unwrap_or(NEXT_ROUND));
@@ -72,16 +72,17 @@ impl Driver {
             count = log.producers().len() as u64;
         }
         if count != self.producer_holds.total() {
-            self.producer_holds.measure(count, &self.counters.holdings);
+            self.producer_holds
+                .set_total(count, &self.counters.holdings);
         }
     }
 
     /// Applies retention and returns when it is due again, or `None` if that is not known.
-    fn retain(&mut self, now: MonoMillis) -> Option<WallMillis> {
+    fn apply_retention(&mut self, now: MonoMillis) -> Option<WallMillis> {
         if matches!(self.log, Log::Closed | Log::Unavailable) {
-            return self.retain_closed(now);
+            return self.apply_retention_to_closed_log(now);
         }
-        self.decide(now, effect::Event::Retain);
+        self.run_core(now, effect::Event::Retain);
         match &mut self.log {
             Log::Open(log) => log.retention_due(self.clock.wall()),
             // Either the log has no records, or the event that opens it will schedule retention again.
@@ -93,7 +94,7 @@ impl Driver {
     pub(super) fn plan_chores(&mut self) {
         if !self.entries.is_in_next_round(Chore::CheckIsr)
             && (self.core.depends_on_time()
-                || self.awaits_floor()
+                || self.awaits_remote_log_alignment()
                 || self.damage.trouble.is_damage())
         {
             self.entries.set(Chore::CheckIsr, NEXT_ROUND);

@@ -23,7 +23,7 @@ const RECENT_RECORDS_MAX: u64 = 100_000;
 impl Driver {
     pub(super) fn apply_fetch_response(&mut self, now: MonoMillis, from: FromLeader) {
         let has_hole_at_end = self.hole_at_end().is_some();
-        let shares_start = self.shares_start();
+        let shares_start = self.must_match_leader_start();
         let Some(follower) = self.core.follower() else {
             return;
         };
@@ -100,12 +100,12 @@ impl Driver {
             },
         };
         self.turn.is_changed = true;
-        self.decide(now, event);
+        self.run_core(now, event);
     }
 
     /// R12: whether a follower counts as in sync only if its log starts no later than its leader's. This does not apply at older feature
     /// levels, or to a tiered follower, which can rely on the object store instead.
-    pub(super) fn shares_start(&self) -> bool {
+    pub(super) fn must_match_leader_start(&self) -> bool {
         Feature::Checkups.exists_at(self.directories.feature_level())
             && !self.core.policy().is_tiered
     }
@@ -126,10 +126,10 @@ impl Driver {
                     state,
                     bounds: LogBounds::default(),
                 };
-                self.decide(now, replicated);
+                self.run_core(now, replicated);
             }
             Answer::Records { .. } | Answer::Diverged { .. } | Answer::OutOfRange { .. } => {
-                self.make(now);
+                self.create_log(now);
             }
         }
     }

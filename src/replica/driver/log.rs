@@ -81,7 +81,7 @@ impl Driver {
     /// Applies retention to a closed log. Opens the log if it may need compaction, because the cleaner works only on open logs.
     ///
     /// Returns when retention is due again, or `None` if that is not known yet.
-    pub(super) fn retain_closed(&mut self, now: MonoMillis) -> Option<WallMillis> {
+    pub(super) fn apply_retention_to_closed_log(&mut self, now: MonoMillis) -> Option<WallMillis> {
         let replica = self.replica.upgrade()?;
         let compaction = &self.config.log.compaction;
         if !compaction.is_enabled || !self.directories.holds_records(&replica) {
@@ -118,12 +118,13 @@ impl Driver {
     }
 
     /// Starts creating the files of a log that has never been written to, unless a recent attempt has failed.
-    pub(super) fn make(&mut self, now: MonoMillis) {
+    pub(super) fn create_log(&mut self, now: MonoMillis) {
         let is_due = matches!(self.log, Log::Unwritten(after) if after <= now);
         if let Some(replica) = self.replica.upgrade().filter(|_| is_due) {
             self.turn.is_changed = true;
             self.log = Log::Making;
-            self.directories.make(replica, self.config.log.clone());
+            self.directories
+                .create_log(replica, self.config.log.clone());
         }
     }
 
@@ -146,13 +147,13 @@ impl Driver {
         }
     }
 
-    fn take_log(&mut self, mut log: PartitionLog) {
+    fn install_log(&mut self, mut log: PartitionLog) {
         log.set_config(self.config.log.clone());
         // Make the cleaner keep tombstones and transaction markers. Until this broker has heard from the other replicas, any of them may
         // still need those.
         log.hold_deletes();
         // A newly created or recovered log does not list an epoch without records, so record the current epoch again.
-        if let RoleState::Leads(state) = self.core.standing()
+        if let RoleState::Leads(state) = self.core.role_state()
             && let Some(epoch) = self.core.policy().epoch_in_log(state.leader_epoch)
         {
             log.assign_epoch(epoch);
@@ -173,17 +174,19 @@ impl Driver {
     fn on_reopened(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         match result {
             Ok(OpenedLog { log, .. }) => {
-                self.take_log(log);
+                self.install_log(log);
                 // A repair may have filled a hole, so wake the fetches that are waiting at it.
                 self.published_state = None;
                 self.check_invariants(now);
-                self.moved(now);
+                self.on_bounds_changed(now);
                 self.apply_pending_role(now);
             }
-            Err(OpenFailure::Offline) => self.end(now, effect::Event::Offline, Disposal::Keep),
+            Err(OpenFailure::Offline) => {
+                self.stop_replica(now, effect::Event::Offline, Disposal::Keep)
+            }
             // The mover reports these failures only if it has given up because the node is shutting down.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
-                self.end(now, effect::Event::Resign, Disposal::Keep);
+                self.stop_replica(now, effect::Event::Resign, Disposal::Keep);
             }
         }
     }
@@ -192,26 +195,26 @@ impl Driver {
         self.turn.is_changed = true;
         match result {
             Ok(OpenedLog { log, .. }) => {
-                self.take_log(log);
-                self.moved(now);
+                self.install_log(log);
+                self.on_bounds_changed(now);
             }
             // The waiting writes are refused. The first write after the pause triggers another attempt.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
                 self.log = Log::Unwritten(now.saturating_add(OPEN_PAUSE));
             }
             Err(OpenFailure::Offline) => {
-                self.end(now, effect::Event::Offline, Disposal::Keep);
+                self.stop_replica(now, effect::Event::Offline, Disposal::Keep);
             }
         }
     }
 
-    pub(super) fn opened(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
+    pub(super) fn on_opened(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         let is_scanned = match std::mem::replace(&mut self.log, Log::Gone) {
             Log::Opening { is_scanned } => is_scanned,
             Log::Making => return self.on_created(now, result),
             Log::Moving(_) => return self.on_reopened(now, result),
             Log::Doomed(disposal) => {
-                self.dispose(result.ok().map(|opened| opened.log), disposal);
+                self.dispose_of_log(result.ok().map(|opened| opened.log), disposal);
                 return;
             }
             other => unreachable!("only one opening is under way: {other:?}"),
@@ -222,7 +225,7 @@ impl Driver {
                 high_watermark,
             }) => {
                 self.turn.is_changed = true;
-                self.take_log(log);
+                self.install_log(log);
                 self.opened_high_watermark = high_watermark;
                 self.apply_pending_role(now);
             }
@@ -237,7 +240,7 @@ impl Driver {
                 }
             }
             Err(OpenFailure::Offline) => {
-                self.end(now, effect::Event::Offline, Disposal::Keep);
+                self.stop_replica(now, effect::Event::Offline, Disposal::Keep);
             }
         }
     }
@@ -251,14 +254,14 @@ impl Driver {
                         .add(now.as_millis().saturating_sub(asked.as_millis()));
                     self.counters.awaited_flushes.add(1);
                 }
-                self.moved(now);
+                self.on_bounds_changed(now);
             }
             LogEvent::Damaged => {
                 self.damage.is_stale = true;
                 self.with_log(|log| log.rebuild_indexes());
             }
             LogEvent::FlushFailed | LogEvent::RecoveryFailed => {
-                self.end(now, effect::Event::Offline, Disposal::Keep);
+                self.stop_replica(now, effect::Event::Offline, Disposal::Keep);
             }
             LogEvent::Recovered { .. } => match &mut self.log {
                 Log::Recovering => self.start_opening(now),
@@ -285,33 +288,40 @@ impl Driver {
                 if let Log::Open(log) = &mut self.log {
                     log.is_ready();
                 }
-                self.moved(now);
+                self.on_bounds_changed(now);
             }
         }
     }
 
     /// Stops the replica permanently. Pending requests are refused, and the log is handled as `disposal` says.
-    pub(super) fn end(&mut self, now: MonoMillis, event: effect::Event, disposal: Disposal) {
+    pub(super) fn stop_replica(
+        &mut self,
+        now: MonoMillis,
+        event: effect::Event,
+        disposal: Disposal,
+    ) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
         self.part = None;
-        self.decide(now, event);
+        self.run_core(now, event);
         match std::mem::replace(&mut self.log, Log::Gone) {
-            Log::Open(log) => self.dispose(Some(*log), disposal),
+            Log::Open(log) => self.dispose_of_log(Some(*log), disposal),
             Log::Closed | Log::Unavailable | Log::Recovering | Log::Unwritten(_) => {
-                self.dispose(None, disposal);
+                self.dispose_of_log(None, disposal);
             }
             Log::Opening { .. } | Log::Making | Log::Moving(_) => {
                 self.log = Log::Doomed(disposal);
             }
-            Log::Doomed(earlier) => self.log = Log::Doomed(later_of(earlier, disposal)),
+            Log::Doomed(earlier) => self.log = Log::Doomed(prevailing_disposal(earlier, disposal)),
             // An offline log must still be removed when its replica is deleted.
-            Log::Gone if matches!(disposal, Disposal::Evict(_)) => self.dispose(None, disposal),
+            Log::Gone if matches!(disposal, Disposal::Evict(_)) => {
+                self.dispose_of_log(None, disposal)
+            }
             Log::Gone => {}
         }
     }
 
-    fn dispose(&self, log: Option<PartitionLog>, disposal: Disposal) {
+    fn dispose_of_log(&self, log: Option<PartitionLog>, disposal: Disposal) {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
@@ -330,7 +340,7 @@ impl Driver {
 }
 
 /// Chooses between two disposals of a log that is still being opened. The later one wins, unless the earlier one is an eviction.
-fn later_of(earlier: Disposal, later: Disposal) -> Disposal {
+fn prevailing_disposal(earlier: Disposal, later: Disposal) -> Disposal {
     match (earlier, later) {
         (earlier @ Disposal::Evict(_), _) => earlier,
         (_, later) => later,

@@ -30,17 +30,17 @@ impl Driver {
     }
 
     pub(super) fn mirror(&mut self, now: MonoMillis, asked: StepRequest) {
-        let result = self.take_step(now, &asked);
+        let result = self.apply_mirror_step(now, &asked);
         self.publish();
         // If the mirror has stopped waiting, it learns the result from the view.
         let _ = asked.done.send(result);
     }
 
-    fn take_step(&mut self, now: MonoMillis, asked: &StepRequest) -> Result<(), NotTaken> {
+    fn apply_mirror_step(&mut self, now: MonoMillis, asked: &StepRequest) -> Result<(), NotTaken> {
         if !self.core.is_mirrored_in(asked.leader_epoch) {
             return Err(NotTaken::Outdated);
         }
-        self.make(now);
+        self.create_log(now);
         let log = match &mut self.log {
             Log::Open(log) if log.log_end() == asked.log_end => log,
             Log::Unwritten(_) => {
@@ -60,13 +60,13 @@ impl Driver {
                     .map_or_else(|_| count.min(1), |it| it.bytes);
                 self.turn.appended_bytes += bytes;
                 self.traffic.appended(count, bytes);
-                self.moved(now);
+                self.on_bounds_changed(now);
                 return match appended {
                     Ok(_) if count == 0 => Err(NotTaken::Invalid(
                         "the next batch is too far ahead".to_owned(),
                     )),
                     Ok(_) => Ok(()),
-                    Err(error) => Err(not_appended(&error)),
+                    Err(error) => Err(map_append_error(&error)),
                 };
             }
             Step::StartAt(start) => Removal::SourceDeleted(asked.leader_epoch, *start),
@@ -74,16 +74,16 @@ impl Driver {
         };
         self.try_remove(now, &removal).map_err(|error| match error {
             NotRemoved::Declined => NotTaken::Outdated,
-            NotRemoved::Failed(error) => not_cut(&error),
+            NotRemoved::Failed(error) => map_truncate_error(&error),
         })
     }
 }
 
-fn not_appended(error: &FollowerAppendError) -> NotTaken {
+fn map_append_error(error: &FollowerAppendError) -> NotTaken {
     match error {
         FollowerAppendError::Batch { source, .. } => NotTaken::Invalid(source.to_string()),
         FollowerAppendError::Check { source, .. } => NotTaken::Invalid(source.to_string()),
-        FollowerAppendError::Restart(error) => not_cut(error),
+        FollowerAppendError::Restart(error) => map_truncate_error(error),
         FollowerAppendError::NotWritable(PrepareError::Truncating | PrepareError::Backlogged) => {
             NotTaken::Outdated
         }
@@ -93,7 +93,7 @@ fn not_appended(error: &FollowerAppendError) -> NotTaken {
     }
 }
 
-fn not_cut(error: &TruncateError) -> NotTaken {
+fn map_truncate_error(error: &TruncateError) -> NotTaken {
     match error {
         TruncateError::Truncating => NotTaken::Outdated,
         error => NotTaken::Disk(error.to_string()),

@@ -8,7 +8,7 @@ use super::{AssignedRole, Driver, Log};
 
 impl Driver {
     pub(super) fn publish(&mut self) {
-        let standing = self.core.standing();
+        let standing = self.core.role_state();
         if !self.turn.is_changed && self.published_state == Some(standing) {
             return;
         }
@@ -19,7 +19,7 @@ impl Driver {
                 state,
                 log: self
                     .directories
-                    .unwritten(self.core.policy().epoch_in_log(state.leader_epoch)),
+                    .unwritten_view(self.core.policy().epoch_in_log(state.leader_epoch)),
             }),
             (
                 RoleState::Follows {
@@ -34,7 +34,7 @@ impl Driver {
                 is_fetchable: !is_being_made,
                 flushing_from: None,
                 reported_start: ottla_storage::Offset::ZERO,
-                log: self.directories.unwritten(None),
+                log: self.directories.unwritten_view(None),
             }),
             (RoleState::Leads(state), Log::Open(log)) => {
                 log.note_high_watermark(state.high_watermark);
@@ -88,7 +88,7 @@ impl Driver {
                 unreachable!("a partition plays its part only with an open log")
             }
         };
-        let change = self.change(&view);
+        let change = self.change_since_last_view(&view);
         let before = self.published_state.replace(standing);
         self.turn.is_changed = false;
         self.published.publish(view, change);
@@ -113,7 +113,7 @@ impl Driver {
     }
 
     /// Computes how `view` differs from the last published view.
-    fn change(&mut self, view: &View) -> Change {
+    fn change_since_last_view(&mut self, view: &View) -> Change {
         let appended_bytes = std::mem::take(&mut self.turn.appended_bytes);
         let other = Change {
             visible_bytes: 0,
@@ -154,7 +154,7 @@ impl Driver {
     }
 
     /// Sends the results of this turn's requests. The view must have been published first.
-    pub(super) fn answer(&mut self) {
+    pub(super) fn answer_requests(&mut self) {
         let mut answers = std::mem::take(&mut self.turn.answers);
         for (ticket, answer) in answers.drain(..) {
             let Some(asked) = self.asked.remove(&ticket) else {

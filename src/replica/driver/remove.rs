@@ -33,10 +33,10 @@ pub(super) enum NotRemoved {
 impl Driver {
     fn facts(&self, bounds: LogBounds, last_epoch: Option<LeaderEpoch>) -> Facts {
         Facts {
-            standing: self.core.standing(),
+            standing: self.core.role_state(),
             next_epoch: self.part.as_ref().map(AssignedRole::leader_epoch),
             policy: self.core.policy(),
-            floor: self.core.floor(),
+            floor: self.core.remote_log_end(),
             bounds,
             last_epoch,
             knows_unclean_elections: self.directories.knows_unclean_elections(),
@@ -54,18 +54,18 @@ impl Driver {
     /// Checks the invariants after the role has changed, or after the log has changed by anything other than an append.
     pub(super) fn check_invariants(&mut self, now: MonoMillis) {
         if let Some(Err(breach)) = self.facts_of_open_log().map(|facts| facts.check()) {
-            self.stop_for(now, breach);
+            self.stop_for_broken_invariant(now, breach);
         }
     }
 
-    fn stop_for(&mut self, now: MonoMillis, breach: Breach) {
+    fn stop_for_broken_invariant(&mut self, now: MonoMillis, breach: Breach) {
         if let Some(replica) = self.replica.upgrade() {
             let (topic, partition) = (replica.topic(), replica.key().partition.get());
             tracing::error!(%topic, partition, %breach, "a log breaks an invariant, so its replica \
                 stops and keeps its files; see docs/disks.md");
             self.directories.breaches().insert(replica.key(), breach);
         }
-        self.end(now, Event::Offline, Disposal::Keep);
+        self.stop_replica(now, Event::Offline, Disposal::Keep);
     }
 
     /// Like [`Self::try_remove`], but takes the replica offline after a permanent failure.
@@ -82,7 +82,7 @@ impl Driver {
                 error,
                 "could not truncate a log: the partition goes offline"
             );
-            self.end(now, Event::Offline, Disposal::Keep);
+            self.stop_replica(now, Event::Offline, Disposal::Keep);
         }
         result
     }
@@ -97,17 +97,17 @@ impl Driver {
         match facts.judge(removal) {
             Ok(step) => {
                 return self
-                    .carry_out(now, removal, step)
+                    .execute_removal(now, removal, step)
                     .map_err(NotRemoved::Failed);
             }
             Err(Objection::Unfounded) => {}
             Err(Objection::Conflict(from)) => self.note_conflict(from),
-            Err(Objection::Broken(breach)) => self.stop_for(now, breach),
+            Err(Objection::Broken(breach)) => self.stop_for_broken_invariant(now, breach),
         }
         Err(NotRemoved::Declined)
     }
 
-    fn carry_out(
+    fn execute_removal(
         &mut self,
         now: MonoMillis,
         removal: &Removal,
@@ -145,23 +145,23 @@ impl Driver {
             }
         }
         let after = bounds(log);
-        self.report(removal, step, before, after);
+        self.report_removal(removal, step, before, after);
         if matches!(
             (step, leads),
             (Step::Restart(..), _) | (Step::Truncate(..), true)
         ) {
             // Forget the published state, so that the next view wakes every waiting fetch.
             self.published_state = None;
-            self.decide(now, Event::Restarted(after));
+            self.run_core(now, Event::Restarted(after));
         } else {
-            self.moved(now);
+            self.on_bounds_changed(now);
         }
         self.check_invariants(now);
         Ok(())
     }
 
     /// Logs and counts a step, unless it has left the bounds as they were.
-    fn report(&self, removal: &Removal, step: Step, before: LogBounds, after: LogBounds) {
+    fn report_removal(&self, removal: &Removal, step: Step, before: LogBounds, after: LogBounds) {
         let is_changed = (before.start, before.end) != (after.start, after.end);
         let Some(replica) = self.replica.upgrade().filter(|_| is_changed) else {
             return;
@@ -216,7 +216,7 @@ impl Driver {
     /// own retention has expired those records too, it moves its start to `start` and returns false.
     pub(super) fn retains_below(&mut self, now: MonoMillis, start: Offset) -> bool {
         match &self.log {
-            Log::Open(log) if start > log.log_start() && self.shares_start() => {
+            Log::Open(log) if start > log.log_start() && self.must_match_leader_start() => {
                 !log.has_expired_below(start) || self.remove(now, &Removal::Expired(start)).is_err()
             }
             _ => false,

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::super::core::judge::Removal;
 use super::super::core::partition::RoleState;
-use super::super::repair::{DamageState, Lent, Need, Refetch, merged};
+use super::super::repair::{DamageState, Lent, Need, Refetch, merge_adjacent};
 use super::remove::NotRemoved;
 use super::{Driver, Log};
 
@@ -96,7 +96,7 @@ impl Driver {
             }
             self.refresh_damage();
         }
-        self.publish_trouble();
+        self.publish_damage();
     }
 
     fn refresh_damage(&mut self) {
@@ -114,7 +114,7 @@ impl Driver {
                         .iter()
                         .any(|old| old.start <= hole.start && hole.end <= old.end)
                 };
-                let new = merged(
+                let new = merge_adjacent(
                     holes
                         .iter()
                         .filter(|hole| !is_known(hole))
@@ -138,13 +138,13 @@ impl Driver {
         }
     }
 
-    fn publish_trouble(&mut self) {
+    fn publish_damage(&mut self) {
         self.damage.is_stale = false;
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
         let trouble = &self.damage.trouble;
-        let old = std::mem::replace(&mut *replica.trouble(), trouble.clone());
+        let old = std::mem::replace(&mut *replica.damage_state(), trouble.clone());
         if old != *trouble && (old.is_damage() || trouble.is_damage()) {
             self.directories
                 .damaged
@@ -167,7 +167,7 @@ impl Driver {
         };
         let holes = &self.damage.trouble.holes;
         holes.last().filter(|hole| hole.end == log.log_end())?;
-        merged(holes.clone()).pop()
+        merge_adjacent(holes.clone()).pop()
     }
 
     fn salvage_if_due(&mut self, now: MonoMillis) {
@@ -203,7 +203,7 @@ impl Driver {
 
     pub(super) fn order_repair(&mut self, now: MonoMillis, order: Order) {
         let trouble = &self.damage.trouble;
-        let aligned = match self.core.standing() {
+        let aligned = match self.core.role_state() {
             RoleState::Leads(state) => Some(state.leader_epoch),
             RoleState::Follows { following, .. } => trouble
                 .aligned
@@ -232,13 +232,14 @@ impl Driver {
                 let is_done = self
                     .remove(now, &Removal::LenderDeleted { hole, start })
                     .is_ok();
-                return self.finish(order, is_done);
+                return self.finish_repair(order, is_done);
             }
             Order::Patch { .. } => false,
             Order::Skip { holes, .. } => {
                 let removal = Removal::GivenUp {
                     confirmed: holes.as_slice().into(),
-                    holes: (!trouble.is_suspect).then(|| merged(trouble.holes.clone()).into()),
+                    holes: (!trouble.is_suspect)
+                        .then(|| merge_adjacent(trouble.holes.clone()).into()),
                 };
                 self.remove(now, &removal).is_ok()
             }
@@ -246,7 +247,7 @@ impl Driver {
         if has_begun {
             self.damage.running = Some(order);
         } else {
-            self.finish(order, false);
+            self.finish_repair(order, false);
         }
     }
 
@@ -264,12 +265,12 @@ impl Driver {
     }
 
     /// Publishes the result of a repair after the log has been reopened.
-    pub(super) fn repaired(&mut self, now: MonoMillis, is_done: bool) {
+    pub(super) fn on_repaired(&mut self, now: MonoMillis, is_done: bool) {
         self.damage.suspect_since = None;
         self.refresh_damage();
-        self.publish_trouble();
+        self.publish_damage();
         match self.damage.running.take() {
-            Some(order) => self.finish(order, is_done),
+            Some(order) => self.finish_repair(order, is_done),
             None if !is_done => {
                 self.damage.no_salvage_before = now.saturating_add(SALVAGE_PAUSE);
                 if let Some(replica) = self.replica.upgrade() {
@@ -283,7 +284,7 @@ impl Driver {
     }
 
     /// Updates the repair counters, and sends the result to the requester.
-    fn finish(&self, order: Order, is_done: bool) {
+    fn finish_repair(&self, order: Order, is_done: bool) {
         let counters = &self.counters.repairs;
         match order {
             Order::Patch { lent, done, .. } => {

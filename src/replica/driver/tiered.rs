@@ -15,7 +15,7 @@ use crate::tiered::TierMessage;
 impl Driver {
     pub(super) fn handle_tier_message(&mut self, now: MonoMillis, told: TierMessage) {
         match told {
-            TierMessage::Policy(tier) => self.decide(now, effect::Event::Tier(tier)),
+            TierMessage::Policy(tier) => self.run_core(now, effect::Event::Tier(tier)),
             TierMessage::Producers(earlier) => self.earlier_producers = Some(Box::new(earlier)),
             // A failure can be ignored, because the next round of tiered storage repeats the request.
             TierMessage::Remove(removal) => drop(self.remove(now, &removal)),
@@ -23,12 +23,13 @@ impl Driver {
     }
 
     /// If the replica is about to lead, ensures that its log continues the remote log. Returns false if the leadership has to wait.
-    pub(super) fn reach_floor(&mut self, now: MonoMillis) -> bool {
-        let (Some(floor), Some(AssignedRole::Lead(_))) = (self.core.floor(), &self.part) else {
+    pub(super) fn align_with_remote_log(&mut self, now: MonoMillis) -> bool {
+        let (Some(floor), Some(AssignedRole::Lead(_))) = (self.core.remote_log_end(), &self.part)
+        else {
             return true;
         };
         let Log::Open(log) = &self.log else {
-            self.make(now);
+            self.create_log(now);
             return false;
         };
         let view = log.view();
@@ -41,8 +42,8 @@ impl Driver {
         !matches!(self.remove(now, &removal), Err(NotRemoved::Failed(_)))
     }
 
-    /// Whether a pending leadership is waiting for [`Self::reach_floor`] to succeed.
-    pub(super) fn awaits_floor(&self) -> bool {
+    /// Whether a pending leadership is waiting for [`Self::align_with_remote_log`] to succeed.
+    pub(super) fn awaits_remote_log_alignment(&self) -> bool {
         self.part.is_some() && matches!(self.log, Log::Open(_) | Log::Unwritten(_))
     }
 
@@ -55,7 +56,7 @@ impl Driver {
         {
             log.inherit_producers(*earlier);
         }
-        if self.awaits_floor() {
+        if self.awaits_remote_log_alignment() {
             self.apply_pending_role(now);
         }
     }

@@ -51,7 +51,7 @@ impl Waiting {
     fn push(&mut self, now: MonoMillis, request: Request) {
         let deadline = request.deadline();
         if deadline <= now {
-            return refuse(request);
+            return time_out_request(request);
         }
         let next = self
             .next_deadline
@@ -125,19 +125,19 @@ impl Driver {
     pub(super) fn resume(&mut self, now: MonoMillis) {
         self.waiting.is_resuming = false;
         if self.waiting.requests.iter().any(Request::is_write) {
-            self.make_if_led(now);
+            self.create_log_if_leader(now);
         }
         if self.is_blocked() {
             return;
         }
         self.waiting.is_held_back = false;
         for request in self.waiting.take_turn(now) {
-            self.ask(now, request);
+            self.start_request(now, request);
         }
     }
 }
 
-fn refuse(request: Request) {
+fn time_out_request(request: Request) {
     request.into_asker().tell(Err(Refusal::TimedOut.into()));
 }
 

@@ -11,7 +11,7 @@ const LAG_MAX: u64 = 600_000;
 
 impl World {
     /// Runs one round of a chore, and returns how many replicas it visited.
-    fn round(&self, chore: Chore) -> usize {
+    fn run_chore(&self, chore: Chore) -> usize {
         let due = self.replicas.take_due(chore);
         for replica in &due {
             replica.attend(chore);
@@ -21,9 +21,9 @@ impl World {
     }
 
     /// Runs rounds of each chore until a round visits no replica.
-    fn come_to_rest(&self) {
+    fn run_chores_until_idle(&self) {
         for chore in Chore::ALL {
-            assert!((0..4).any(|_| self.round(chore) == 0), "{chore:?}");
+            assert!((0..4).any(|_| self.run_chore(chore) == 0), "{chore:?}");
         }
     }
 
@@ -31,7 +31,7 @@ impl World {
         self.clock.wall.store(ahead, Ordering::Relaxed);
     }
 
-    fn pass(&self, millis: u64) {
+    fn advance_clock(&self, millis: u64) {
         self.clock.skip(Duration::from_millis(millis));
     }
 
@@ -39,7 +39,7 @@ impl World {
     fn append(&self, batch: &[u8]) {
         let part = self.produce_bytes(Acks::Leader, Duration::from_hours(9), batch);
         self.run_io();
-        assert!(self.heard(part).unwrap().starts_with("at"));
+        assert!(self.result_of(part).unwrap().starts_with("at"));
     }
 
     /// The leader of an empty log with one follower, which has not fetched yet.
@@ -70,7 +70,7 @@ impl World {
     }
 
     fn drops_the_follower(&self) -> bool {
-        self.round(Chore::CheckIsr);
+        self.run_chore(Chore::CheckIsr);
         let proposal = self.proposals.lock().try_recv();
         proposal.is_ok_and(|proposal| proposal.isr == [(ME, None)])
     }
@@ -90,20 +90,20 @@ fn an_idle_partition_is_not_visited_and_has_no_news() {
     world.append(&batch(1, 10));
     world.follower_catches_up();
     // The record is flushed in the meantime.
-    world.pass(LAG_MAX);
+    world.advance_clock(LAG_MAX);
     world.run_io();
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(RecordedChanges::default());
     let _watching = world.replica().watch(seen.clone());
-    world.come_to_rest();
+    world.run_chores_until_idle();
     world.follower_catches_up();
-    world.pass(9 * LAG_MAX);
-    assert_eq!(Chore::ALL.map(|chore| world.round(chore)), [0; 3]);
+    world.advance_clock(9 * LAG_MAX);
+    assert_eq!(Chore::ALL.map(|chore| world.run_chore(chore)), [0; 3]);
     assert_eq!(*seen.0.lock(), []);
 }
 
 /// An idle fetch session reports a partition's position again only after a new view is published.
 #[test]
-fn whatever_outdates_a_report_publishes_a_view() {
+fn events_that_outdate_a_followers_position_publish_a_view() {
     let world = World::replicated(&[ME, OTHER], &[]);
     world.append(&batch(2, 10));
     world.follower_catches_up();
@@ -131,7 +131,7 @@ fn whatever_outdates_a_report_publishes_a_view() {
     for (number, event) in events.enumerate() {
         replica.follower_fetched(true_one);
         let before = replica.view_owned();
-        replica.post(event);
+        replica.post_event(event);
         assert!(!Arc::ptr_eq(&before, &replica.view()), "event {number}");
     }
 }
@@ -140,14 +140,14 @@ fn whatever_outdates_a_report_publishes_a_view() {
 fn a_follower_of_an_idle_partition_lags_from_its_last_fetch_of_any() {
     let world = World::replicated(&[ME, OTHER], &[]);
     world.follower_catches_up();
-    world.come_to_rest();
-    world.pass(9 * LAG_MAX);
+    world.run_chores_until_idle();
+    world.advance_clock(9 * LAG_MAX);
     world.replicas.heard_from(OTHER);
-    world.pass(LAG_MAX / 2);
+    world.advance_clock(LAG_MAX / 2);
     world.append(&batch(1, 10));
     assert!(!world.drops_the_follower());
     // Fetches of other partitions do not help a follower that is behind.
-    world.pass(LAG_MAX / 2 + 1);
+    world.advance_clock(LAG_MAX / 2 + 1);
     world.replicas.heard_from(OTHER);
     world.append(&batch(1, 10));
     assert!(world.drops_the_follower());
@@ -157,7 +157,7 @@ fn a_follower_of_an_idle_partition_lags_from_its_last_fetch_of_any() {
 fn a_silent_follower_is_dropped_as_soon_as_it_lacks_a_record() {
     let world = World::replicated(&[ME, OTHER], &[]);
     world.follower_catches_up();
-    world.pass(LAG_MAX + 1);
+    world.advance_clock(LAG_MAX + 1);
     assert!(!world.drops_the_follower());
     world.append(&batch(1, 10));
     assert!(world.drops_the_follower());
@@ -167,7 +167,7 @@ fn a_silent_follower_is_dropped_as_soon_as_it_lacks_a_record() {
 fn a_follower_that_never_fetches_is_dropped_from_an_idle_partition() {
     let world = World::replicated(&[ME, OTHER], &[]);
     assert!(!world.drops_the_follower());
-    world.pass(LAG_MAX + 1);
+    world.advance_clock(LAG_MAX + 1);
     assert!(world.drops_the_follower());
 }
 
@@ -185,7 +185,7 @@ fn a_follower_outside_the_isr_gets_no_credit_for_other_partitions() {
         },
     );
     world.run_io();
-    world.pass(LAG_MAX + 1);
+    world.advance_clock(LAG_MAX + 1);
     world.replicas.heard_from(OTHER);
     world.append(&batch(1, 10));
     assert_eq!(world.led().high_watermark().get(), 1);
@@ -199,14 +199,14 @@ fn records_expire_by_the_wall_clock_however_it_jumps() {
         if is_closed {
             world = world.stopped_and_started();
         }
-        world.come_to_rest();
+        world.run_chores_until_idle();
         for ahead in [-9 * HOUR, HOUR] {
             world.set_wall(ahead);
-            assert_eq!(world.round(Chore::Retain), 0);
+            assert_eq!(world.run_chore(Chore::Retain), 0);
         }
         world.set_wall(3 * HOUR);
-        assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 1));
-        world.come_to_rest();
+        assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 1));
+        world.run_chores_until_idle();
         assert_eq!(matches!(**world.replica().view(), View::Closed), is_closed);
     }
 }
@@ -219,11 +219,11 @@ fn a_shorter_retention_reaches_a_log_at_rest() {
         if is_closed {
             world = world.stopped_and_started();
         }
-        world.come_to_rest();
+        world.run_chores_until_idle();
         world.flags = vec![("log.retention.bytes".to_owned(), "0".to_owned())];
         world.replicas.configure(key(), &world.topic_config());
         world.set_wall(-HOUR);
-        assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 1));
+        assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 1));
     }
 }
 
@@ -231,9 +231,9 @@ fn a_shorter_retention_reaches_a_log_at_rest() {
 fn retention_that_waits_for_a_commit_is_tried_again() {
     let world = World::replicated(&[ME, OTHER], &[("log.retention.bytes", "0")]);
     world.append(&batch(1, 10));
-    assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 0));
+    assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 0));
     world.follower_catches_up();
-    assert_eq!((world.round(Chore::Retain), world.log_start()), (1, 1));
+    assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 1));
 }
 
 #[test]
@@ -242,28 +242,28 @@ fn an_idle_compacted_log_rolls_when_its_segment_is_overdue() {
         ("log.cleanup.policy", "compact"),
         ("log.cleaner.max.compaction.lag.ms", "3600000"),
     ]);
-    world.append(&keyed(BatchBuilder::new()));
-    world.come_to_rest();
+    world.append(&keyed_batch(BatchBuilder::new()));
+    world.run_chores_until_idle();
     world.set_wall(2 * HOUR);
-    assert_eq!(world.round(Chore::Retain), 1);
+    assert_eq!(world.run_chore(Chore::Retain), 1);
     assert!(world.dir.compacted()[0].has_sealed_segments());
-    world.come_to_rest();
+    world.run_chores_until_idle();
 }
 
 #[test]
 fn a_producer_of_an_idle_partition_expires() {
     let world = World::opened(&[("producer.id.expiration.ms", "7200000")]);
-    world.append(&keyed(BatchBuilder::new().producer(ProducerStamp {
+    world.append(&keyed_batch(BatchBuilder::new().producer(ProducerStamp {
         id: ProducerId::from_wire(7).unwrap(),
         epoch: ProducerEpoch::ZERO,
         base_sequence: Some(Sequence::ZERO),
     })));
-    world.come_to_rest();
+    world.run_chores_until_idle();
     let producers_at = |ahead| {
         world.set_wall(ahead);
-        let visited = world.round(Chore::ExpireProducers);
+        let visited = world.run_chore(Chore::ExpireProducers);
         let (to, mut producers) = tokio::sync::oneshot::channel();
-        world.replica().post(Event::Producers(to));
+        world.replica().post_event(Event::Producers(to));
         (visited, producers.try_recv().unwrap().len())
     };
     assert_eq!(
@@ -276,14 +276,14 @@ fn a_producer_of_an_idle_partition_expires() {
 fn a_deleted_replica_leaves_the_agenda() {
     let world = World::opened(&[]);
     world.append(&batch(1, 10));
-    world.come_to_rest();
+    world.run_chores_until_idle();
     let _still_held = world.replica();
     world.replicas.delete(&[key()], Refusal::Gone);
     world.set_wall(9000 * HOUR);
-    assert_eq!(Chore::ALL.map(|chore| world.round(chore)), [0; 3]);
+    assert_eq!(Chore::ALL.map(|chore| world.run_chore(chore)), [0; 3]);
 }
 
-fn keyed(mut builder: BatchBuilder) -> Vec<u8> {
+fn keyed_batch(mut builder: BatchBuilder) -> Vec<u8> {
     let record = NewRecord {
         timestamp: clock::wall(),
         key: Some(b"k"),
@@ -315,7 +315,7 @@ fn a_leader_takes_a_later_start_only_if_its_own_retention_agrees() {
             ..world.fetch_at_end()
         });
         world.run_io();
-        world.pass(2 * LAG_MAX);
+        world.advance_clock(2 * LAG_MAX);
         assert_eq!(
             (world.log_start(), world.drops_the_follower()),
             (start, start == 0),

@@ -28,13 +28,16 @@ fn batches_wait_in_order_until_the_disk_has_caught_up() {
     let batches = produce_rolling(&world, LONG);
     let delete = world.delete_before(None);
     let last = world.produce(Acks::Leader, LONG);
-    assert_eq!(world.heard(batches[BATCH_COUNT - 1]), None);
+    assert_eq!(world.result_of(batches[BATCH_COUNT - 1]), None);
     world.run_io();
     for (offset, part) in batches.into_iter().enumerate() {
-        assert_eq!(world.heard(part), said(&format!("at {offset} from 0")));
+        assert_eq!(
+            world.result_of(part),
+            some_text(&format!("at {offset} from 0"))
+        );
     }
-    assert_eq!(world.heard(delete), said("at 0 from 100"));
-    assert_eq!(world.heard(last), said("at 100 from 100"));
+    assert_eq!(world.result_of(delete), some_text("at 0 from 100"));
+    assert_eq!(world.result_of(last), some_text("at 100 from 100"));
 }
 
 #[test]
@@ -45,7 +48,7 @@ fn a_batch_that_timed_out_waiting_for_the_disk_is_never_appended() {
     world.clock.skip(LONG * 2);
     world.replica().tick();
     let timed_out = RequestError::from(Refusal::TimedOut).to_string();
-    assert_eq!(world.heard(batches[BATCH_COUNT - 1]), Some(timed_out));
+    assert_eq!(world.result_of(batches[BATCH_COUNT - 1]), Some(timed_out));
     world.run_io();
     assert_eq!(world.led().log.log_end(), end);
 }

@@ -53,7 +53,7 @@ impl World {
         self.replica().condition().unwrap()
     }
 
-    fn hear(&self, answer: Answer) {
+    fn apply_fetch_response(&self, answer: Answer) {
         let Condition {
             leader_epoch,
             log_end,
@@ -104,7 +104,7 @@ impl World {
     }
 }
 
-fn nothing_new() -> Answer {
+fn empty_fetch_response() -> Answer {
     let state = LeaderState {
         high_watermark: 3.into(),
         log_start: Offset::ZERO,
@@ -135,7 +135,7 @@ fn r8_a_follower_is_patched_only_once_its_leader_agrees_with_its_log() {
         done.try_recv().unwrap()
     };
     assert!(world.replica().needs().is_empty() && !patch());
-    world.hear(nothing_new());
+    world.apply_fetch_response(empty_fetch_response());
     assert_eq!(world.replica().needs(), std::slice::from_ref(&need));
     assert_eq!(
         world.replica().lend(&need, 1000),
@@ -150,7 +150,7 @@ fn r8_a_follower_is_patched_only_once_its_leader_agrees_with_its_log() {
 fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
     let world = World::with_three_records();
     let records = world.damage(2);
-    world.hear(nothing_new());
+    world.apply_fetch_response(empty_fetch_response());
     assert_eq!(world.condition().log_end, 3.into());
     world.follow_other(2, |partition| partition.directories[0] = DIRECTORY_DAMAGED);
     let Condition {
@@ -162,12 +162,12 @@ fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
     assert_eq!((log_end, holes.len(), is_in_doubt), (2.into(), 0, true));
     assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
     // Regression: a delayed fetch from before the truncation got the replica into the ISR while it still lacked the record.
-    world.hear(nothing_new());
+    world.apply_fetch_response(empty_fetch_response());
     assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
-    let Answer::Records { state, .. } = nothing_new() else {
+    let Answer::Records { state, .. } = empty_fetch_response() else {
         unreachable!()
     };
-    world.hear(Answer::Records { records, state });
+    world.apply_fetch_response(Answer::Records { records, state });
     assert_eq!(world.replicas.lies_in(key()), Some(world.dir.id()));
 }
 
@@ -179,15 +179,15 @@ fn r9_committed_records_are_cut_off_only_after_a_chosen_unclean_election() {
         end: 1.into(),
     };
     world.follow_other(1, |_| {});
-    world.hear(diverged());
+    world.apply_fetch_response(diverged());
     assert_eq!(
         (world.condition().log_end, world.condition().conflict),
         (3.into(), Some(1.into()))
     );
     assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
     world.follow_other(2, |partition| partition.unclean_epoch = Some(2.into()));
-    world.hear(diverged());
-    world.hear(nothing_new());
+    world.apply_fetch_response(diverged());
+    world.apply_fetch_response(empty_fetch_response());
     assert_eq!(
         (world.condition().log_end, world.condition().conflict),
         (1.into(), None)
@@ -201,7 +201,7 @@ fn r9_committed_records_are_cut_off_only_after_a_chosen_unclean_election() {
 }
 
 #[test]
-fn an_offline_log_goes_with_its_topic() {
+fn an_offline_log_is_deleted_with_its_topic() {
     let world = World::with_three_records();
     world.replica().log_event(LogEvent::RecoveryFailed);
     world.run_io();
@@ -236,7 +236,7 @@ fn r5_a_log_that_is_ahead_of_the_metadata_stops_its_replica_until_it_is_moved_aw
     let world = with_log_ahead_of_metadata();
     let part = world.produce(Acks::All, LONG);
     world.run_io();
-    assert_eq!(world.heard(part), Some(Refusal::Offline.to_string()));
+    assert_eq!(world.result_of(part), Some(Refusal::Offline.to_string()));
     assert_eq!(
         breaches(&world),
         ["R5: the log contains leader epoch 7, but the metadata have only reached epoch 0"]
@@ -273,7 +273,7 @@ fn retention_spares_a_closed_log_that_breaks_an_invariant() {
 )]
 fn r1_a_log_that_returns_without_committed_records_stops_its_replica() {
     let world = World::with_three_records();
-    let mut log = world.replica().depart().unwrap();
+    let mut log = world.replica().take_log_for_move().unwrap();
     log.truncate_to(1.into(), clock::wall()).unwrap();
     world.run_io();
     let high_watermark = Offset::ZERO;
@@ -295,16 +295,16 @@ fn w1_extreme_offsets_from_a_client_or_a_leader_stop_no_replica() {
         let world = World::with_three_records();
         world.delete_before(Some(end));
         world.follow_other(1, |_| {});
-        world.hear(Answer::OutOfRange { start, end });
+        world.apply_fetch_response(Answer::OutOfRange { start, end });
         let state = LeaderState {
             high_watermark: end,
             log_start: start,
         };
-        world.hear(Answer::Records {
+        world.apply_fetch_response(Answer::Records {
             records: batch(2, 1).into(),
             state,
         });
-        world.hear(Answer::Diverged {
+        world.apply_fetch_response(Answer::Diverged {
             epoch: u16::MAX.into(),
             end,
         });

@@ -8,7 +8,7 @@ use super::*;
 use crate::request::Refusal;
 
 /// A broker with two directories, each on a disk of its own.
-struct Pair {
+struct TwoDiskBroker {
     disks: [SimDisk; 2],
     dirs: Vec<Arc<LogDir>>,
     replicas: Replicas,
@@ -24,7 +24,7 @@ fn partition(number: i32) -> ReplicaKey {
     }
 }
 
-impl Pair {
+impl TwoDiskBroker {
     fn new() -> Self {
         Self::on([SimDisk::new(), SimDisk::new()])
     }
@@ -60,7 +60,12 @@ impl Pair {
     }
 
     /// Applies metadata with the given leader, and the given directory for this broker's replica.
-    fn hear(&self, key: ReplicaKey, leader: BrokerId, directory: DirectoryId) -> Arc<Replica> {
+    fn apply_metadata(
+        &self,
+        key: ReplicaKey,
+        leader: BrokerId,
+        directory: DirectoryId,
+    ) -> Arc<Replica> {
         let image = PartitionImage {
             replicas: vec![ME, OTHER],
             directories: vec![directory, DIRECTORY_UNASSIGNED],
@@ -120,7 +125,7 @@ impl Pair {
                 },
             });
         } else {
-            let heard = Arc::new(Heard(Mutex::new(vec![None])));
+            let heard = Arc::new(RecordedResults(Mutex::new(vec![None])));
             let produce = Produce {
                 batch: Batch {
                     writer: Writer::Client,
@@ -145,7 +150,7 @@ impl Pair {
     }
 
     /// Takes the replicas that are due to be reported to the controller, each with the directory to report.
-    fn told(&self) -> Vec<(ReplicaKey, Option<DirectoryId>)> {
+    fn take_reports(&self) -> Vec<(ReplicaKey, Option<DirectoryId>)> {
         let keys = self.replicas.in_doubt().take().into_iter();
         keys.map(|key| (key, self.replicas.lies_in(key))).collect()
     }
@@ -154,7 +159,7 @@ impl Pair {
         self.dirs[at].id()
     }
 
-    fn holds(&self, at: usize, key: ReplicaKey) -> bool {
+    fn has_log(&self, at: usize, key: ReplicaKey) -> bool {
         self.dirs[at].log(Replicas::log_key(key)).is_some()
     }
 
@@ -177,87 +182,87 @@ fn is_offline(replica: &Replica) -> bool {
 
 #[test]
 fn new_replicas_are_spread_and_reported_before_their_logs_exist() {
-    let pair = Pair::new();
+    let pair = TwoDiskBroker::new();
     for number in 0..10 {
-        pair.hear(partition(number), ME, DIRECTORY_UNASSIGNED);
+        pair.apply_metadata(partition(number), ME, DIRECTORY_UNASSIGNED);
     }
-    let told = pair.told();
+    let told = pair.take_reports();
     let homes: Vec<_> = told.iter().filter_map(|(_, home)| *home).collect();
     assert_eq!(homes.len(), 10);
     let in_first = homes.iter().filter(|home| **home == pair.id(0)).count();
     assert_eq!(in_first, 5);
     // Each log is created in the directory that was reported for its replica.
     for (key, home) in &told {
-        let replica = pair.hear(*key, ME, home.unwrap());
+        let replica = pair.apply_metadata(*key, ME, home.unwrap());
         pair.write(&replica);
-        assert!(pair.holds(usize::from(*home == Some(pair.id(1))), *key));
+        assert!(pair.has_log(usize::from(*home == Some(pair.id(1))), *key));
     }
-    assert!(pair.told().is_empty());
+    assert!(pair.take_reports().is_empty());
 }
 
 #[test]
 fn an_assigned_directory_is_used_and_not_reported() {
-    let pair = Pair::new();
-    let replica = pair.hear(partition(0), ME, pair.id(1));
+    let pair = TwoDiskBroker::new();
+    let replica = pair.apply_metadata(partition(0), ME, pair.id(1));
     pair.write(&replica);
-    assert!(pair.holds(1, partition(0)) && !pair.holds(0, partition(0)));
-    assert!(pair.told().is_empty());
+    assert!(pair.has_log(1, partition(0)) && !pair.has_log(0, partition(0)));
+    assert!(pair.take_reports().is_empty());
 }
 
 #[test]
 fn a_restart_reports_the_directories_from_the_journals() {
-    let pair = Pair::new();
-    let replica = pair.hear(partition(0), ME, pair.id(1));
+    let pair = TwoDiskBroker::new();
+    let replica = pair.apply_metadata(partition(0), ME, pair.id(1));
     pair.write(&replica);
     drop(replica);
     let pair = pair.restarted();
     for other in [DIRECTORY_UNASSIGNED, DIRECTORY_LOST, pair.id(0)] {
-        pair.hear(partition(0), OTHER, other);
-        assert_eq!(pair.told(), [(partition(0), Some(pair.id(1)))]);
+        pair.apply_metadata(partition(0), OTHER, other);
+        assert_eq!(pair.take_reports(), [(partition(0), Some(pair.id(1)))]);
     }
 }
 
 /// A new, empty log would be mistaken for the log in the failed directory.
 #[test]
 fn no_log_is_made_for_a_replica_that_may_lie_in_a_failed_directory() {
-    let pair = Pair::new();
+    let pair = TwoDiskBroker::new();
     pair.disks[0].fail_next_syncs(1);
-    let lost = pair.hear(partition(0), OTHER, pair.id(0));
+    let lost = pair.apply_metadata(partition(0), OTHER, pair.id(0));
     pair.write(&lost);
     assert!(pair.dirs[0].failure().is_some());
     assert!(is_offline(&lost));
     let elsewhere = DirectoryId::new(uuid::Uuid::from_u128(1 << 90));
     for (number, directory) in [(1, DIRECTORY_LOST), (2, elsewhere)] {
-        let replica = pair.hear(partition(number), OTHER, directory);
+        let replica = pair.apply_metadata(partition(number), OTHER, directory);
         pair.write(&replica);
         assert!(is_offline(&replica));
-        assert!(!pair.holds(1, partition(number)));
+        assert!(!pair.has_log(1, partition(number)));
     }
     // A new replica goes to the healthy directory.
-    let new = pair.hear(partition(3), OTHER, DIRECTORY_UNASSIGNED);
+    let new = pair.apply_metadata(partition(3), OTHER, DIRECTORY_UNASSIGNED);
     pair.write(&new);
-    assert!(pair.holds(1, partition(3)));
+    assert!(pair.has_log(1, partition(3)));
 }
 
 /// Regression: a new replica stayed offline until the next start because a disk was briefly full.
 #[test]
 fn a_new_replica_that_no_directory_takes_just_now_is_made_when_one_does() {
-    let pair = Pair::new();
+    let pair = TwoDiskBroker::new();
     pair.disks[0].fail_next_syncs(1);
-    let lost = pair.hear(partition(0), OTHER, pair.id(0));
+    let lost = pair.apply_metadata(partition(0), OTHER, pair.id(0));
     pair.write(&lost);
     assert!(pair.dirs[0].failure().is_some());
     pair.replicas.set_hanging([pair.id(1)].into());
-    let new = pair.hear(partition(1), ME, DIRECTORY_UNASSIGNED);
+    let new = pair.apply_metadata(partition(1), ME, DIRECTORY_UNASSIGNED);
     pair.write(&new);
     assert!(matches!(**new.view(), View::Closed), "{:?}", new.view());
     pair.replicas.set_hanging(BTreeSet::new());
     new.may_ask_open_again(MonoMillis::from_millis(0));
     pair.write(&new);
-    assert!(pair.holds(1, partition(1)));
+    assert!(pair.has_log(1, partition(1)));
     // A replica that the metadata mark as lost may be in the failed directory, so it must go offline.
     pair.replicas.set_hanging([pair.id(1)].into());
-    let unknown = pair.hear(partition(2), ME, DIRECTORY_LOST);
+    let unknown = pair.apply_metadata(partition(2), ME, DIRECTORY_LOST);
     pair.write(&unknown);
     assert!(is_offline(&unknown));
 }
@@ -265,23 +270,23 @@ fn a_new_replica_that_no_directory_takes_just_now_is_made_when_one_does() {
 /// If all directories are healthy, there can be no hidden copy of a lost log, so a follower may copy the leader's log again.
 #[test]
 fn a_follower_makes_a_new_log_in_place_of_a_lost_one_and_a_leader_does_not() {
-    let pair = Pair::new();
-    let follower = pair.hear(partition(0), OTHER, DIRECTORY_LOST);
+    let pair = TwoDiskBroker::new();
+    let follower = pair.apply_metadata(partition(0), OTHER, DIRECTORY_LOST);
     pair.write(&follower);
-    let home = usize::from(pair.holds(1, partition(0)));
-    assert!(pair.holds(home, partition(0)));
-    assert_eq!(pair.told(), [(partition(0), Some(pair.id(home)))]);
-    let leader = pair.hear(partition(1), ME, DIRECTORY_LOST);
+    let home = usize::from(pair.has_log(1, partition(0)));
+    assert!(pair.has_log(home, partition(0)));
+    assert_eq!(pair.take_reports(), [(partition(0), Some(pair.id(home)))]);
+    let leader = pair.apply_metadata(partition(1), ME, DIRECTORY_LOST);
     pair.write(&leader);
-    assert!(!pair.holds(0, partition(1)) && !pair.holds(1, partition(1)));
+    assert!(!pair.has_log(0, partition(1)) && !pair.has_log(1, partition(1)));
     assert!(matches!(**leader.view(), View::Closed));
 }
 
 /// Regression: a log that could not be opened was not reported to the controller, so its broker kept the leadership.
 #[test]
 fn a_log_that_cannot_be_opened_is_reported_as_lost() {
-    let pair = Pair::new();
-    let replica = pair.hear(partition(0), ME, pair.id(0));
+    let pair = TwoDiskBroker::new();
+    let replica = pair.apply_metadata(partition(0), ME, pair.id(0));
     pair.write(&replica);
     drop(replica);
     let pair = pair.restarted();
@@ -290,55 +295,55 @@ fn a_log_that_cannot_be_opened_is_reported_as_lost() {
         &metadata,
         b"version: 0\ntopic_id: 6vqwWuVFTgiWvyWXgV8mYg".to_vec(),
     );
-    let replica = pair.hear(partition(0), ME, pair.id(0));
-    assert!(pair.told().is_empty());
+    let replica = pair.apply_metadata(partition(0), ME, pair.id(0));
+    assert!(pair.take_reports().is_empty());
     pair.replicas.recover().unwrap();
     pair.write(&replica);
     assert!(is_offline(&replica) && pair.dirs[0].failure().is_none());
-    assert_eq!(pair.told(), [(partition(0), Some(DIRECTORY_LOST))]);
+    assert_eq!(pair.take_reports(), [(partition(0), Some(DIRECTORY_LOST))]);
 }
 
 #[test]
 fn a_directory_that_hangs_has_lost_its_replicas_until_it_answers() {
-    let pair = Pair::new();
+    let pair = TwoDiskBroker::new();
     for number in 0..2 {
-        pair.hear(partition(number), ME, pair.id(0));
+        pair.apply_metadata(partition(number), ME, pair.id(0));
     }
-    pair.hear(partition(2), ME, pair.id(1));
+    pair.apply_metadata(partition(2), ME, pair.id(1));
     let hanging: BTreeSet<_> = [pair.id(0)].into();
     assert_eq!(pair.replicas.set_hanging(hanging.clone()), hanging);
     let all = |home| [0, 1].map(|number| (partition(number), Some(home)));
-    assert_eq!(pair.told(), all(DIRECTORY_LOST));
+    assert_eq!(pair.take_reports(), all(DIRECTORY_LOST));
     assert!(pair.replicas.set_hanging(hanging.clone()).is_empty());
     // No new replica is placed in the directory while it hangs.
     for number in 3..6 {
-        let replica = pair.hear(partition(number), ME, DIRECTORY_UNASSIGNED);
+        let replica = pair.apply_metadata(partition(number), ME, DIRECTORY_UNASSIGNED);
         assert_eq!(replica.directory(), Some(pair.id(1)));
     }
-    pair.told();
+    pair.take_reports();
     assert_eq!(pair.replicas.set_hanging(BTreeSet::new()), hanging);
-    assert_eq!(pair.told(), all(pair.id(0)));
+    assert_eq!(pair.take_reports(), all(pair.id(0)));
 }
 
 /// Regression: while a disk was missing, its replicas continued in another directory. When it returned, the outdated copies were opened.
 #[test]
 fn the_metadata_choose_between_two_copies_of_a_log() {
-    let pair = Pair::new();
-    let old = pair.hear(partition(0), OTHER, pair.id(0));
+    let pair = TwoDiskBroker::new();
+    let old = pair.apply_metadata(partition(0), OTHER, pair.id(0));
     pair.write(&old);
     drop(old);
     let [first, second] = &pair.disks;
     let disks = [first.clone(), second.clone()];
     drop(pair);
-    let away = Pair::on([SimDisk::new(), disks[1].clone()]);
-    let new = away.hear(partition(0), OTHER, away.id(1));
+    let away = TwoDiskBroker::on([SimDisk::new(), disks[1].clone()]);
+    let new = away.apply_metadata(partition(0), OTHER, away.id(1));
     away.write(&new);
-    assert!(away.holds(1, partition(0)));
+    assert!(away.has_log(1, partition(0)));
     drop(new);
     drop(away);
-    let pair = Pair::on(disks);
-    assert!(pair.holds(0, partition(0)) && pair.holds(1, partition(0)));
-    let replica = pair.hear(partition(0), OTHER, pair.id(1));
+    let pair = TwoDiskBroker::on(disks);
+    assert!(pair.has_log(0, partition(0)) && pair.has_log(1, partition(0)));
+    let replica = pair.apply_metadata(partition(0), OTHER, pair.id(1));
     assert_eq!(replica.directory(), Some(pair.id(1)));
-    assert!(pair.told().is_empty());
+    assert!(pair.take_reports().is_empty());
 }

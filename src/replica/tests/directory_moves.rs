@@ -9,7 +9,7 @@ use super::*;
 use crate::directory_moves::MoveRefusal;
 use crate::worker;
 
-struct Pair {
+struct TwoDiskBroker {
     disks: [SimDisk; 2],
     dirs: Vec<Arc<LogDir>>,
     replicas: Arc<Replicas>,
@@ -29,7 +29,7 @@ impl Asker for Told {
     }
 }
 
-impl Pair {
+impl TwoDiskBroker {
     fn on(disks: [SimDisk; 2]) -> Self {
         let map = Arc::new(ReplicaMap::default());
         let dirs = disks.iter().map(|disk| {
@@ -93,7 +93,7 @@ impl Pair {
     }
 
     /// Acts as the controller by recording the replica's reported directory. Returns whether all moves have finished.
-    fn confirm(&self) -> bool {
+    fn confirm_directory(&self) -> bool {
         if self.replicas.in_doubt().take().contains(&key()) {
             self.lead(self.replicas.lies_in(key()).unwrap());
         }
@@ -104,7 +104,7 @@ impl Pair {
         self.dirs[at].id()
     }
 
-    fn holds(&self, at: usize) -> bool {
+    fn has_log(&self, at: usize) -> bool {
         self.dirs[at].log(Replicas::log_key(key())).is_some()
     }
 
@@ -121,7 +121,7 @@ impl Pair {
     }
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = clock::mono();
     while !is_so() {
         assert!(clock::mono().since(begun) < LONG, "never: {what}");
@@ -148,7 +148,7 @@ fn produce(replica: &Arc<Replica>, size: usize) -> Receiver<Result<Offset, Strin
         },
     };
     let mut submission = Submission::from(Request::Produce(produce));
-    until("room in the queue", || {
+    wait_until("room in the queue", || {
         let submitted = replica.poll_submit(&mut submission, Waker::noop());
         submitted.is_ready()
     });
@@ -179,7 +179,7 @@ fn offsets(replica: &Replica) -> Vec<i64> {
 
 #[test]
 fn a_replica_is_written_to_while_it_moves_to_and_fro() {
-    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     produce(&replica, 10).recv().unwrap().unwrap();
     let mut count = 1;
@@ -191,8 +191,8 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
             let told: Vec<_> = (0..5).map(|_| produce(&replica, 500)).collect();
             for told in told {
                 let mut at = None;
-                until("an answer", || {
-                    pair.confirm();
+                wait_until("an answer", || {
+                    pair.confirm_directory();
                     at = told.try_recv().ok();
                     at.is_some()
                 });
@@ -200,10 +200,10 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
                 count += 1;
             }
         }
-        until("the end of the move", || pair.confirm());
-        assert!(pair.holds(to) && !pair.holds(1 - to));
+        wait_until("the end of the move", || pair.confirm_directory());
+        assert!(pair.has_log(to) && !pair.has_log(1 - to));
     }
-    until(
+    wait_until(
         "the last view",
         || matches!(&**replica.view(), View::Led(led) if led.high_watermark().get() == count),
     );
@@ -214,50 +214,50 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
 
 #[test]
 fn a_move_goes_on_after_a_restart_and_can_be_taken_back() {
-    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     for _ in 0..3 {
         produce(&replica, 600_000).recv().unwrap().unwrap();
     }
-    let begin = |pair: &Pair| {
+    let begin = |pair: &TwoDiskBroker| {
         let moves = pair.replicas.directory_moves();
         moves.set_rate(Some(0));
         let moved = pair.replicas.move_to_directory(key(), pair.id(1));
         moved.unwrap();
-        until("something to be copied", || {
+        wait_until("something to be copied", || {
             let futures = moves.futures();
             futures.get(&key()).is_some_and(|one| one.size_bytes > 0)
         });
     };
     begin(&pair);
     drop(replica);
-    let pair = Pair::on(pair.stop());
+    let pair = TwoDiskBroker::on(pair.stop());
     let replica = pair.lead(pair.id(0));
     pair.replicas.resume_directory_moves();
-    until("the end of the move", || pair.confirm());
-    until("the log", || {
-        matches!(**replica.view(), View::Led(_)) && pair.holds(1)
+    wait_until("the end of the move", || pair.confirm_directory());
+    wait_until("the log", || {
+        matches!(**replica.view(), View::Led(_)) && pair.has_log(1)
     });
-    assert!(!pair.holds(0));
+    assert!(!pair.has_log(0));
     assert_eq!(offsets(&replica), [0, 1, 2]);
     drop(replica);
 
-    let pair = Pair::on(pair.stop());
+    let pair = TwoDiskBroker::on(pair.stop());
     let replica = pair.lead(pair.id(1));
     let moves = pair.replicas.directory_moves();
     moves.set_rate(Some(0));
     pair.replicas.move_to_directory(key(), pair.id(0)).unwrap();
-    until("a copy", || !pair.dirs[0].futures().unwrap().is_empty());
+    wait_until("a copy", || !pair.dirs[0].futures().unwrap().is_empty());
     pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
-    until("no copy", || pair.dirs[0].futures().unwrap().is_empty());
-    assert!(moves.futures().is_empty() && pair.holds(1));
+    wait_until("no copy", || pair.dirs[0].futures().unwrap().is_empty());
+    assert!(moves.futures().is_empty() && pair.has_log(1));
     drop(replica);
     pair.stop();
 }
 
 #[test]
 fn empty_and_future_replicas_get_the_requested_directory() {
-    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let nowhere = DirectoryId::new(uuid::Uuid::from_u128(1 << 90));
     let move_to = |to| pair.replicas.move_to_directory(key(), to);
     assert_eq!(move_to(nowhere), Err(MoveRefusal::NoSuchDirectory));
@@ -265,9 +265,9 @@ fn empty_and_future_replicas_get_the_requested_directory() {
     let replica = pair.lead(DIRECTORY_UNASSIGNED);
     assert_eq!(replica.directory(), Some(pair.id(1)));
     move_to(pair.id(0)).unwrap();
-    until("another home", || pair.confirm());
+    wait_until("another home", || pair.confirm_directory());
     produce(&replica, 10).recv().unwrap().unwrap();
-    assert!(pair.holds(0) && !pair.holds(1));
+    assert!(pair.has_log(0) && !pair.has_log(1));
     drop(replica);
     pair.stop();
 }
@@ -276,16 +276,16 @@ fn empty_and_future_replicas_get_the_requested_directory() {
 /// empty replica would then lead.
 #[test]
 fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_directory() {
-    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     produce(&replica, 10).recv().unwrap().unwrap();
     pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
-    until("the report", || {
+    wait_until("the report", || {
         pair.replicas.lies_in(key()) == Some(pair.id(1))
     });
     let told = produce(&replica, 10);
     drop(replica);
-    let pair = Pair::on(pair.stop());
+    let pair = TwoDiskBroker::on(pair.stop());
     assert!(told.recv().unwrap().is_err());
     let [old, new] = [0, 1].map(|at| pair.dirs[at].log(Replicas::log_key(key())).unwrap());
     assert_eq!((old.log_end.get(), &old), (1, &new));
@@ -294,15 +294,15 @@ fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_dir
 
 #[test]
 fn a_move_that_does_not_fit_is_given_up_and_fills_no_disk() {
-    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     produce(&replica, 600_000).recv().unwrap().unwrap();
     pair.disks[1].limit_space(Some(300_000));
     pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
-    until("no move and no copy", || {
-        pair.confirm() && pair.dirs[1].futures().unwrap().is_empty()
+    wait_until("no move and no copy", || {
+        pair.confirm_directory() && pair.dirs[1].futures().unwrap().is_empty()
     });
-    assert!(pair.holds(0) && !pair.holds(1) && !pair.dirs[1].is_disk_full());
+    assert!(pair.has_log(0) && !pair.has_log(1) && !pair.dirs[1].is_disk_full());
     produce(&replica, 10).recv().unwrap().unwrap();
     drop(replica);
     pair.stop();
@@ -311,19 +311,19 @@ fn a_move_that_does_not_fit_is_given_up_and_fills_no_disk() {
 /// Regression: the destination failed, but I/O on the copy kept succeeding. The copy replaced the log, and the only good log was removed.
 #[test]
 fn a_directory_that_fails_during_the_copy_does_not_get_the_log() {
-    let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
+    let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     produce(&replica, 600_000).recv().unwrap().unwrap();
     let moves = pair.replicas.directory_moves();
     moves.set_rate(Some(0));
     pair.replicas.move_to_directory(key(), pair.id(1)).unwrap();
-    until("something to be copied", || {
+    wait_until("something to be copied", || {
         moves.futures()[&key()].size_bytes > 0
     });
     pair.dirs[1].give_up(LONG);
     moves.set_rate(None);
-    until("the end of the move", || pair.confirm());
-    assert!(pair.holds(0) && !pair.holds(1));
+    wait_until("the end of the move", || pair.confirm_directory());
+    assert!(pair.has_log(0) && !pair.has_log(1));
     produce(&replica, 10).recv().unwrap().unwrap();
     moves.stop();
 }

@@ -45,7 +45,7 @@ impl Leader {
         let is_copied = self.successors().next().is_some()
             && self.all_successors(|it| it.log_end() >= Some(self.leader_only_acked_end));
         if is_committed || is_copied {
-            self.propose(self.successors().collect(), effects);
+            self.propose_isr(self.successors().collect(), effects);
         }
     }
 }

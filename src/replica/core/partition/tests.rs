@@ -86,8 +86,8 @@ impl World {
         }
     }
 
-    fn led(&self) -> Result<EpochState, Refusal> {
-        match self.partition.standing() {
+    fn leader_state(&self) -> Result<EpochState, Refusal> {
+        match self.partition.role_state() {
             RoleState::Leads(state) => Ok(state),
             RoleState::Follows { .. } => Err(Refusal::NotLeader),
             RoleState::Refuses(refusal) => Err(refusal),
@@ -114,7 +114,7 @@ impl World {
     }
 
     fn handle(&mut self, event: Event) {
-        let before = self.led();
+        let before = self.leader_state();
         let mut effects = Effects::new();
         let now = MonoMillis::from_millis(self.now);
         self.partition.handle(now, event, &mut effects);
@@ -133,8 +133,8 @@ impl World {
         let (mut later, mut effects) = (self.partition.clone(), Effects::new());
         later.handle(MonoMillis::MAX, Event::CheckIsr, &mut effects);
         assert_eq!(
-            (later.standing(), effects),
-            (self.partition.standing(), Effects::new())
+            (later.role_state(), effects),
+            (self.partition.role_state(), Effects::new())
         );
     }
 
@@ -146,7 +146,11 @@ impl World {
                 deadline,
                 leader_epoch,
             } => {
-                assert_eq!(Ok(leader_epoch), self.led().map(|r| r.leader_epoch), "R5");
+                assert_eq!(
+                    Ok(leader_epoch),
+                    self.leader_state().map(|r| r.leader_epoch),
+                    "R5"
+                );
                 if self.failing {
                     self.answer(ticket, Outcome::Refused(Refusal::Offline));
                     return;
@@ -169,7 +173,7 @@ impl World {
                         .is_none_or(|last| *last < leader_epoch),
                     "R5"
                 );
-                assert_eq!(self.led().unwrap().epoch_start, self.bounds.end);
+                assert_eq!(self.leader_state().unwrap().epoch_start, self.bounds.end);
                 self.started_epochs.push(leader_epoch);
             }
             Effect::Remove(removal) => self.remove(&removal),
@@ -191,7 +195,7 @@ impl World {
     /// Applies a removal to the simulated log. `Facts::judge` must allow every removal that the state machine itself requests.
     fn remove(&mut self, removal: &Removal) {
         let facts = Facts {
-            standing: self.partition.standing(),
+            standing: self.partition.role_state(),
             next_epoch: None,
             policy: self.partition.policy(),
             floor: None,
@@ -236,13 +240,13 @@ impl World {
                 .ends
                 .get(&ticket)
                 .expect("success only for what was appended");
-            let led = self.led().expect("success only from a leader");
+            let led = self.leader_state().expect("success only from a leader");
             assert!(*acks != Acks::All || *end <= led.high_watermark, "R4");
         }
     }
 
     fn check(&self, before: Result<EpochState, Refusal>) {
-        let Ok(after) = self.led() else {
+        let Ok(after) = self.leader_state() else {
             return;
         };
         assert!(self.bounds.start <= after.high_watermark, "R1");
@@ -292,7 +296,9 @@ impl World {
 
     /// Simulates a fetch by a follower whose log starts at `start` and ends at `at`.
     fn fetch_as(&mut self, follower: i32, (start, at): (Offset, Offset), is_eligible: bool) {
-        let leader_epoch = self.led().map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
+        let leader_epoch = self
+            .leader_state()
+            .map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
         self.handle(Event::FollowerFetch(FollowerFetch {
             sent_end: None,
             follower: BrokerId::from_wire(follower).unwrap(),
@@ -406,7 +412,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn take(world: &mut World, step: &Step) {
+fn apply_step(world: &mut World, step: &Step) {
     match *step {
         Step::Lead {
             leader_epoch,
@@ -452,7 +458,7 @@ fn take(world: &mut World, step: &Step) {
             count,
             high_watermark,
         } => {
-            if matches!(world.partition.standing(), RoleState::Follows { following, .. }
+            if matches!(world.partition.role_state(), RoleState::Follows { following, .. }
                 if following.leader_epoch == epoch(leader_epoch))
             {
                 world.replicated(leader_epoch, count, high_watermark);
@@ -478,7 +484,9 @@ fn answer_isr(world: &mut World, kind: u8) {
     let Some((at, members)) = world.proposals.last().cloned() else {
         return;
     };
-    let leader_epoch = world.led().map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
+    let leader_epoch = world
+        .leader_state()
+        .map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
     world.answer_isr(match kind {
         0 => IsrAnswer::Accepted {
             leader_epoch,
@@ -491,11 +499,11 @@ fn answer_isr(world: &mut World, kind: u8) {
 }
 
 /// Makes the partition lead, runs the steps, and stops it. `World` checks the invariants after each event.
-fn play(settings: Settings, steps: &[Step]) {
+fn run_steps(settings: Settings, steps: &[Step]) {
     let mut world = World::new(settings);
     world.lead(leadership(0, 0, &[]));
     for step in steps {
-        take(&mut world, step);
+        apply_step(&mut world, step);
     }
     world.handle(Event::Stop(Refusal::Gone));
     assert!(world.answers.values().all(Option::is_some));
@@ -509,7 +517,7 @@ proptest! {
         flush in any::<bool>(),
         steps in prop::collection::vec(step(), 0..80),
     ) {
-        play(settings(min, flush), &steps);
+        run_steps(settings(min, flush), &steps);
     }
 }
 
@@ -529,7 +537,7 @@ fn a_follower_with_an_unflushed_record_keeps_the_invariants_when_it_leads() {
             others: 0,
         },
     ];
-    play(settings(1, true), &steps);
+    run_steps(settings(1, true), &steps);
 }
 
 #[test]
@@ -589,7 +597,7 @@ fn pending_requests_fail_when_the_leader_epoch_ends() {
 }
 
 #[test]
-fn a_deadline_ends_the_wait() {
+fn a_pending_produce_times_out_at_its_deadline() {
     let mut world = World::new(settings(1, true));
     world.lead(leadership(1, 1, &[]));
     let ticket = world.produce(Acks::All, 10);
@@ -665,7 +673,7 @@ fn a_record_is_committed_when_every_member_has_fetched_beyond_it() {
 /// To join the ISR, a follower must be eligible, and must have reached both the high watermark and the start of the leader epoch. Each
 /// proposal adds one member.
 #[test]
-fn a_follower_is_let_in_with_all_that_is_committed_and_all_from_before_the_leader_epoch() {
+fn joining_the_isr_requires_the_high_watermark_and_the_epoch_start() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.produce(Acks::All, 100);
@@ -800,7 +808,7 @@ fn restarting_a_log_resets_its_high_watermark() {
 
 /// The leader's part of KIP-841: it never proposes a follower that is fenced or shutting down, even one that has caught up.
 #[test]
-fn a_leader_asks_only_for_members_that_the_metadata_lets_in() {
+fn an_ineligible_follower_is_not_proposed_for_the_isr() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.produce(Acks::Leader, 100);
@@ -874,7 +882,7 @@ fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
 /// A new leader's high watermark can be below records that the previous leader committed. All such records are below the start of the new
 /// epoch, so a follower must reach that offset before it joins the ISR and can be elected.
 #[test]
-fn a_member_has_all_that_was_there_when_the_leader_epoch_began() {
+fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
     let mut world = World::new(settings(2, false));
     world.follow(1);
     world.replicated(1, 10, 4);
@@ -919,16 +927,19 @@ fn a_deposed_leader_follows_and_refuses_what_waited() {
     world.lead(leadership(1, 1, &[2]));
     let ticket = world.produce(Acks::All, 10);
     world.follow(1);
-    assert!(world.led().is_ok(), "the same epoch has one leader");
+    assert!(
+        world.leader_state().is_ok(),
+        "the same epoch has one leader"
+    );
     world.follow(2);
     assert_eq!(
         world.answers[&ticket],
         Some(Outcome::Refused(Refusal::NotLeader))
     );
     world.lead(leadership(2, 9, &[]));
-    assert!(world.led().is_err(), "nor the other way round");
+    assert!(world.leader_state().is_err(), "nor the other way round");
     world.lead(leadership(3, 9, &[]));
-    assert!(world.led().is_ok());
+    assert!(world.leader_state().is_ok());
 }
 
 /// With `flush.on.ack`, a follower acknowledges only flushed records. It therefore flushes all new records, with one flush at a time.
@@ -952,7 +963,7 @@ fn with_flush_on_ack_a_follower_flushes_what_it_got() {
 
 /// Commits wait for a caught-up follower outside the ISR, so that it can join under load. They do not wait for a fenced follower.
 #[test]
-fn a_follower_that_is_gone_holds_up_nobody() {
+fn a_fenced_follower_does_not_delay_commits() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.produce(Acks::All, 100);
@@ -988,7 +999,7 @@ fn a_follower_that_was_fenced_does_not_come_back_by_an_older_fetch() {
 
 /// The controller's decision to remove a follower overrides the leader's view that the follower has caught up.
 #[test]
-fn a_follower_that_the_controller_takes_out_holds_up_nobody() {
+fn a_follower_removed_from_the_isr_does_not_delay_commits() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[2]));
     world.fetch(2, Offset::ZERO, true);
@@ -999,7 +1010,7 @@ fn a_follower_that_the_controller_takes_out_holds_up_nobody() {
 }
 
 #[test]
-fn a_follower_that_is_not_let_in_holds_up_nobody() {
+fn a_rejected_isr_expansion_does_not_delay_commits() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.fetch(2, offset(0), true);
@@ -1041,7 +1052,7 @@ fn follower_progress_carries_over_only_to_the_next_epoch() {
 
 /// A deletion must reach every replica that can be elected, or the records could reappear after a failover.
 #[test]
-fn records_are_deleted_once_every_member_has_said_so() {
+fn delete_records_waits_for_every_isr_member() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[2]));
     world.produce(Acks::Leader, 100);
@@ -1063,7 +1074,7 @@ fn records_are_deleted_once_every_member_has_said_so() {
 
 /// A follower that was down during a deletion would serve the deleted records once it leads.
 #[test]
-fn a_follower_is_let_in_only_without_the_deleted_records() {
+fn joining_the_isr_requires_the_leaders_log_start() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.produce(Acks::All, 100);
