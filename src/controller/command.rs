@@ -58,7 +58,7 @@ pub enum Command {
     DeleteTopics(DeleteTopics),
     /// Delete topics, but keep them restorable for the configured period, which starts at the given time.
     DeleteAndKeepTopics(DeleteTopics, WallMillis),
-    /// Restore or purge kept topics, or record the outcomes of their transactions.
+    /// Restore or purge deleted topics that are still kept, or record the outcome of a transaction that wrote to one.
     AlterKeptTopics(AlterKeptTopics),
     /// Add partitions to topics.
     CreatePartitions(CreatePartitions),
@@ -86,11 +86,11 @@ pub enum Command {
     AlterReassignments(AlterReassignments),
     /// Raise or lower the levels of features.
     UpdateFeatures(UpdateFeatures),
-    /// Change the records of nodes.
+    /// Change the roles or the voting status of nodes, or set a new cluster's first feature level.
     AlterNodes(AlterNodes),
     /// Change a mirror and its topics.
     UpdateMirror(UpdateMirror),
-    /// Record an upload, a backup or a sweep.
+    /// Change the metadata about the object store, for example to record an upload or a backup.
     UpdateRemote(ottla_metadata::remote::RemoteChange),
     /// Add ACLs.
     CreateAcls(Vec<Acl>),
@@ -100,8 +100,8 @@ pub enum Command {
     AlterCredentials(AlterCredentials),
     /// Set or remove client quotas.
     AlterQuotas(AlterQuotas),
-    /// Elect preferred leaders, and move replicas off brokers that are being decommissioned. The controller issues this command itself. It
-    /// spreads replicas evenly only if the log sizes are given.
+    /// Elect preferred leaders, and start automatic reassignments, such as those off brokers that are being decommissioned. The controller
+    /// issues this command itself. It spreads replicas evenly only if the log sizes are given.
     Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
@@ -110,11 +110,11 @@ pub enum Command {
         /// The broker's epoch.
         epoch: BrokerEpoch,
     },
-    /// Act on the result of a node's checkup.
+    /// Act on the result of a health check that the nodes run on each other.
     Checkup(Checkup),
-    /// Elect a broker in the partitions that prefer it. The controller issues this command itself.
+    /// Make a broker the leader of the partitions whose preferred replica it holds. The controller issues this command itself.
     ReturnLeaders(BrokerId),
-    /// Remove the throttles of the moves that are over. The controller issues this command itself.
+    /// Remove the replication throttles of reassignments that have ended. The controller issues this command itself.
     EndThrottles,
 }
 
@@ -393,7 +393,7 @@ pub enum AssignmentError {
         /// The number of replicas of the other partitions.
         expected: usize,
     },
-    /// No replica is active.
+    /// All brokers that are assigned to a partition are fenced or shutting down.
     #[error(
         "All brokers specified in the manual partition assignment for partition {partition} are fenced or in controlled shutdown."
     )]
@@ -419,7 +419,7 @@ pub enum PlacementError {
     /// The replication factor is neither positive nor -1.
     #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
     NotPositive,
-    /// Every broker is fenced.
+    /// No broker can lead a new partition, for example because all are fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
     /// Too few brokers remain once the cordoned ones are excluded.
@@ -569,7 +569,7 @@ pub enum CreatePartitionsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The topic would have more partitions than one operation can restore.
+    /// The topic would have too many partitions to be restored after a deletion, which must fit into one operation.
     #[error("A topic can have at most {max} partitions. Ask for fewer, or use several topics.")]
     TooMany {
         /// The limit.
@@ -797,7 +797,7 @@ pub enum AlterConfigsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The cluster is read-only, and only cluster-specific topic settings can be changed.
+    /// The cluster is read-only, and the request changes a topic setting that mirrors copy between clusters.
     #[error(transparent)]
     ReadOnlyCluster(ottla_metadata::mirror::ReadOnly),
 }

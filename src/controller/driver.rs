@@ -5,7 +5,7 @@
 //! of its group. Only one group is in flight at a time, and the commands that arrive meanwhile form the next group.
 //!
 //! - A broker change that takes several steps is finished before any other command is decided.
-//! - The driver decides nothing until it has passed a barrier in its own term, so its image contains every earlier commit.
+//! - In each term, the driver first confirms its leadership and applies every earlier commit (a *barrier*). Only then does it decide.
 //! - Between groups, it fences the brokers whose sessions have expired. It does so one at a time, using ordinary commands.
 //! - Every command is answered exactly once, either with its outcome after its records were applied, or with an error. If the leadership
 //!   ends while an entry is in flight, the answer is "outcome unknown", never success.
@@ -46,7 +46,7 @@ use watch::FailureDetector;
 
 /// The size limit for the records of one group, in bytes as estimated before encoding.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
-/// The size limit of an entry without [`Feature::LargeEntries`]. In older releases, an append times out after one heartbeat interval.
+/// The size limit of an entry without [`Feature::LargeEntries`]. Older releases must replicate an entry within one heartbeat interval.
 pub(crate) const EARLY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
 /// The maximum number of attempts to commit a group whose entry is rejected as stale.
 const ATTEMPTS_MAX: usize = 3;
@@ -66,7 +66,8 @@ pub struct Driver<Q, P> {
     /// An urgent command with steps remaining, which runs before all others. A broker can be elected until the last step of its fencing, so
     /// two interleaved fencings could move the same partitions back and forth forever.
     unfinished: Option<Request>,
-    /// The term in which this node passed its barrier. It is cleared after an error that may mean a lost leadership.
+    /// The term in which this node has confirmed its leadership and applied all earlier commits. It is cleared after an error that may mean
+    /// a lost leadership.
     active_term: Option<u64>,
     /// The term in which the brokers' sessions were last initialised.
     sessions_term: Option<u64>,
@@ -377,7 +378,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         for (request, decision) in requests.into_iter().zip(decisions) {
             match decision {
                 group::Decided::Last(outcome) => {
-                    // Fails if the caller no longer waits.
+                    // Sending fails only if the caller has stopped waiting, so the error is ignored.
                     let _ = request.answer.send(outcome);
                 }
                 // Only the last command of a group can have further steps.

@@ -1,4 +1,4 @@
-//! Schedules the commands that complete earlier changes: the return of leaderships, and the removal of throttles. Pure.
+//! Schedules the delayed commands that move leaderships back to preferred replicas and remove the throttles of finished moves. Pure.
 //!
 //! The timers exist only in the controller's memory, so a new controller starts them again.
 
@@ -16,7 +16,7 @@ use crate::{Command, Settings};
 /// The delay of a check for unneeded throttles. A client sets a throttle before it starts the moves, and has this long to start them.
 const THROTTLE_DELAY: Duration = Duration::from_secs(5);
 
-/// The times at which the commands are due.
+/// The times at which the `ReturnLeaders` and `EndThrottles` commands are due.
 #[derive(Debug, Default)]
 pub(crate) struct FollowUps {
     return_at: BTreeMap<BrokerId, MonoMillis>,
@@ -42,7 +42,7 @@ impl FollowUps {
         }
     }
 
-    /// Postpones the check of throttles if the command has set one.
+    /// Postpones the removal of unneeded throttles if the command has set a throttle for a move that may not have started yet.
     pub(crate) fn note(&mut self, now: MonoMillis, image: &MetadataImage, command: &Command) {
         if let Command::AlterConfigs(command) = command
             && command
@@ -71,7 +71,7 @@ impl FollowUps {
     }
 }
 
-/// Whether the broker is healthy and in sync, but other brokers lead partitions that prefer it.
+/// Whether the broker is healthy and in sync, but does not lead some of the partitions whose preferred replica it holds.
 fn awaits_leaderships(image: &MetadataImage, broker: &BrokerImage) -> bool {
     let load = image.topics().load(broker.id);
     load.displaced > 0

@@ -87,7 +87,7 @@ impl Request {
     }
 }
 
-/// A registration whose process may be gone.
+/// A registered broker whose process may have died.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Suspect {
     pub(super) broker: BrokerId,
@@ -178,7 +178,7 @@ macro_rules! typed {
 }
 
 typed! {
-    /// Changes the records of nodes.
+    /// Changes the roles or the voting status of nodes, or sets a new cluster's first feature level.
     alter_nodes, AlterNodes(AlterNodes) -> Result<Option<BrokerId>, NodeError>
 }
 typed! {
@@ -186,7 +186,7 @@ typed! {
     update_mirror, UpdateMirror(UpdateMirror) -> Result<(), MirrorError>
 }
 typed! {
-    /// Records an upload, a backup or a sweep.
+    /// Changes the metadata about the object store, for example to record an upload or a backup.
     update_remote, UpdateRemote(ottla_metadata::remote::RemoteChange) -> Result<(), RemoteError>
 }
 typed! {
@@ -198,7 +198,7 @@ typed! {
     delete_topics, DeleteTopics(DeleteTopics) -> Vec<Result<DeletedTopic, DeleteTopicError>>
 }
 typed! {
-    /// Restores or purges kept topics, or records the outcomes of their transactions.
+    /// Restores or purges deleted topics that are still kept, or records the outcome of a transaction that wrote to one.
     alter_kept_topics, AlterKeptTopics(AlterKeptTopics) -> Result<(), KeptTopicError>
 }
 typed! {

@@ -51,12 +51,12 @@ impl Inquiry {
         }
     }
 
-    /// Whether no partition is waiting.
+    /// Whether the inquiry tracks no leaderless partition.
     pub fn is_empty(&self) -> bool {
         self.leaderless.is_empty()
     }
 
-    /// How many partitions are waiting.
+    /// The number of leaderless partitions that the inquiry tracks.
     pub fn len(&self) -> usize {
         self.leaderless.len()
     }
@@ -172,7 +172,7 @@ impl Inquiry {
         one.reports.push(report);
     }
 
-    /// The command for the partitions that no longer have to wait, if there are any.
+    /// The command that elects leaders for the partitions that need no further log reports, or `None` if there is no such partition.
     pub fn due(&self, now: MonoMillis) -> Option<RecoverPartitions> {
         let image = self.image.as_ref()?;
         let ready = self.leaderless.iter().filter_map(|(key, one)| {

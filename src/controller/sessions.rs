@@ -22,7 +22,7 @@ use crate::command::{Checkup, Heartbeat, RegisterBroker};
 
 /// The delay before the controller retries a fencing that did not take effect.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The minimum time for which a broker has been silent when the checkups report it.
+/// The nodes' health checks report a broker as silent only after it has not responded for at least this long.
 const SILENT_FOR: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions during one term of the controller.
@@ -47,7 +47,7 @@ struct Session {
     is_silent: bool,
 }
 
-/// Whether a refused probe may fence a broker.
+/// Whether the controller may fence a broker because its address refuses a test connection (a probe).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ProbeFence {
     /// No probe has fenced the broker yet.
@@ -243,7 +243,7 @@ impl Sessions {
         (is_rival && self.is_valid(now, old)).then_some(old)
     }
 
-    /// Returns the broker's registration if a refused probe would be allowed to fence it.
+    /// Returns the broker's registration if the controller may fence the broker as soon as its address refuses a connection.
     pub fn suspect<'a>(
         &self,
         now: MonoMillis,

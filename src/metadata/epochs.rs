@@ -63,7 +63,7 @@ pub(crate) const fn is_near_source(local: i32, source: i32) -> bool {
     local < source.saturating_add(MIRROR_LEAD / 2)
 }
 
-/// Whether `later` is too far above `epoch` to result from elections and reversals. That indicates a recovery or a restore.
+/// Whether `later` is too far above `epoch` to result from elections and mirror reversals. That indicates a quorum recovery or a restore.
 pub const fn is_jump(epoch: i32, later: i32) -> bool {
     later > epoch.saturating_add(ERA_LENGTH / 2)
 }

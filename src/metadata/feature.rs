@@ -88,11 +88,13 @@ features! {
     Remote: 11, "tiered storage and backups", blocked by [ObjectStore], loses [];
     /// Every broker serves share groups.
     ShareGroups: 12, "share groups", blocked by [], loses [ShareSettings];
-    /// Brokers store the problems that they could not find again after a restart.
+    /// Brokers persist the problems that they have detected and would be unable to detect again after a restart.
     Findings: 13, "remembering problems across restarts", blocked by [], loses [];
-    /// Nodes monitor each other, and the controller records the results. Brokers also persist which logs and clocks are in doubt.
+    /// Nodes monitor each other, and the controller records the results. Brokers also persist which logs may have lost records, and which
+    /// clocks may be wrong.
     Checkups: 14, "working around faulty nodes", blocked by [], loses [SafestSettings];
-    /// The cluster stamps its object store. There are pins, partial backups, excluded topics and restores of single topics.
+    /// The cluster writes tokens (stamps) to its object store to detect diverged copies of itself. Backups can be pinned, be partial and
+    /// exclude topics, and single topics can be restored.
     Stamps: 15, "pins, partial backups and restores of single topics", blocked by [Stamps], loses [];
     /// A mirror has a history, can keep a topic that it replaces, can tier its topics, and can log in with a reference to a secret.
     Failover: 16, "switching between mirrored clusters", blocked by [TieredMirroredTopics, MirrorLogins], loses [];
@@ -112,9 +114,9 @@ features! {
     WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
     /// The controller removes the throttle of a move when the move is over.
     MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [MoveThrottles];
-    /// Brokers take turns to lend records to a member of a share group.
+    /// Brokers take turns to deliver records to a member of a share group.
     ShareTurns: 24, "turns of a share group's leaders", blocked by [], loses [];
-    /// Brokers store the history that the console charts.
+    /// Brokers persist the past metrics that the console shows in its charts.
     History: 24, "keeping the charts across restarts", blocked by [], loses [];
 }
 
@@ -127,7 +129,7 @@ pub enum Usage {
     Handovers,
     /// The cluster is a standby, or was made read-only.
     Standby,
-    /// A topic is being restored from a backup, is excluded from backups, or is behind its object store.
+    /// A topic is being restored, is excluded from backups, or has later records in the object store from a diverged copy of the cluster.
     Stamps,
     /// A topic is being restored from a backup. The restore may still have to store group offsets, or may read from an earlier prefix.
     Restores,

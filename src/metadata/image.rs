@@ -93,8 +93,8 @@ impl PartialEq for ChangedAt {
 }
 
 impl MetadataImage {
-    /// A version that changes whenever the brokers, the ACLs, the first administrator or the feature levels change. It is not part of the
-    /// digest or of a snapshot, so it can only be compared between images of the same node.
+    /// A version that changes at least whenever the brokers, the ACLs, the first administrator or the feature levels change. It is not part
+    /// of the digest or of a snapshot, so it can only be compared between images of the same node.
     pub const fn brokers_and_acls_version(&self) -> ImageVersion {
         self.brokers_and_acls_version.0
     }

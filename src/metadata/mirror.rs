@@ -155,7 +155,7 @@ pub enum MirrorState {
     Running,
     /// The mirror copies nothing, but still measures its lag.
     Paused,
-    /// The whole mirror was promoted. It only watches the source for late writes.
+    /// The whole mirror was promoted. It copies nothing, and only checks whether the source has received records since the promotion.
     Promoted,
 }
 
@@ -192,7 +192,7 @@ pub struct MirroredTopic {
     pub source_id: [u8; 16],
     pub phase: Phase,
     /// The copy contains every record that the source had at this time, in milliseconds since 1970. The mirror updates the value only for
-    /// compacted topics. For a topic that is restored from a backup, this is the backup's moment.
+    /// compacted topics. For a topic that is restored from a backup, this is the backup's timestamp.
     pub complete_at: i64,
     pub stops: Vec<Stop>,
     pub reversal: Option<Reversal>,
@@ -326,7 +326,7 @@ impl SourceTopic {
         self.settings_of_copy(local, false)
     }
 
-    /// Like `settings_over`, but also supports a standby.
+    /// Like `settings_over`, but if `is_standby` is set, `delete.protection` follows the source too.
     pub fn settings_of_copy(&self, local: &Overrides, is_standby: bool) -> Overrides {
         let follows = |key: &str| follows_source_of(key, is_standby);
         let mut settings = local.clone();
@@ -367,7 +367,8 @@ pub struct MirrorChange {
 pub struct Addition {
     /// The mirror's history, if it changes.
     pub history: Option<MirrorHistory>,
-    /// The ids of the topics to delete before any other change. They stay restorable, even if the cluster keeps no other topics.
+    /// The ids of the topics to delete before others are created or updated. They stay restorable, even if the cluster does not otherwise
+    /// keep deleted topics.
     pub keep: Vec<[u8; 16]>,
     /// The time at which the topics in `keep` are deleted, in milliseconds since 1970.
     pub now_ms: i64,

@@ -74,7 +74,7 @@ impl std::fmt::Display for QuotaEntity {
     }
 }
 
-/// The quantity that a quota limits. The limit applies to each broker separately.
+/// The quantity that a quota limits. `ControllerMutationRate` applies to the whole cluster, and the others to each broker separately.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize,
 )]

@@ -54,7 +54,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether the log is intact and its end is not in doubt.
+    /// Whether the log is undamaged, has a plausible last epoch, and is not suspected of having lost synced records at its end.
     pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
         self.has_trusted_epochs(leader_epoch) && !self.is_in_doubt
     }

@@ -218,14 +218,14 @@ pub enum Record {
         partition: i32,
         value: Box<RemoteLog>,
     },
-    /// A complete backup. `None` means that it has expired.
+    /// Records a finished backup, or removes it if `value` is `None`.
     Backup {
         moment_ms: i64,
         value: Option<Box<BackupRef>>,
     },
     /// Records a condition of a node or topic, such as a sidelined broker. Since version 14.
     Condition(Box<crate::image::Condition>),
-    /// Sets the object store's latest stamp and the list of overtaken partitions. Since version 15.
+    /// Sets the state with which the cluster detects that a diverged copy of itself has written to the object store. Since version 15.
     StoreHistory(Box<StoreHistory>),
     /// Sets a mirror's history, which is removed together with the mirror. Since version 16.
     MirrorHistory {

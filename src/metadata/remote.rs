@@ -10,7 +10,7 @@ pub const TIERING: &str = "remote.storage.enable";
 /// The topic setting that keeps a topic's records out of the backups.
 pub const BACKUP_EXCLUDE: &str = "backup.exclude";
 
-/// The amount by which a recovery or a restore raises the store's generation, so that it exceeds any that the old cluster used.
+/// A recovery or a restore raises the store's generation by at least this much, so that it exceeds any that the old cluster used.
 pub const GENERATION_MARGIN: u64 = 1 << 32;
 
 /// A reference to an object within its directory, with the object's expected size and checksum.
@@ -27,7 +27,7 @@ pub const GENERATION_MARGIN: u64 = 1 << 32;
     serde::Deserialize,
 )]
 pub struct ObjectRef {
-    /// An offset, or the moment of a backup. Listings are ordered by it.
+    /// A log offset or, for a backup, the time that it captures. Listings of objects are ordered by this number.
     pub number: i64,
     /// The store's generation when the work on the object began.
     pub generation: u64,
@@ -77,7 +77,7 @@ pub struct RemoteLog {
     pub end: i64,
     /// The leader epoch of the last record.
     pub last_epoch: i32,
-    /// The epoch of the leader that has recorded the manifest.
+    /// The leader epoch in which `manifest` was stored in the metadata.
     pub leader_epoch: i32,
     /// The manifest that lists the log's chunks. It is `None` if, and only if, `start` equals `end`.
     pub manifest: Option<ObjectRef>,
@@ -125,13 +125,15 @@ impl RemoteLog {
 pub struct RemoteStore {
     /// The random name of the cluster's directory below `remote.storage.url`. A restored cluster begins without one.
     pub id: Option<String>,
-    /// A counter that increases with each sweep. Every object is tagged with the generation in which its upload began.
+    /// A counter that increases with each sweep (a deletion of unneeded objects). Every object is tagged with the generation in which its
+    /// upload began.
     pub generation: u64,
     /// T3: the controller accepts no new reference to an object with a generation below this value. A sweep can therefore safely delete
     /// such objects if they are unreferenced.
     pub fence: u64,
     pub swept_at_ms: i64,
-    /// Whether sweeps are suspended until an operator runs one, because the metadata may have lost references to objects.
+    /// Whether the deletion of unreferenced objects is suspended, because the metadata may have lost references. It resumes when an
+    /// operator runs a sweep.
     pub is_held: bool,
     pub origin: Option<Origin>,
 }
@@ -175,7 +177,7 @@ pub struct Origin {
     pub first_own_generation: u64,
 }
 
-/// A reference to a complete backup. `object.number` is the backup's moment.
+/// A reference to a finished backup. `object.number` is the time that the backup captures, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct BackupRef {
     pub object: ObjectRef,
@@ -209,23 +211,23 @@ pub enum RemoteChange {
         leader_epoch: i32,
         change: LogChange,
     },
-    /// Records a backup that builds on the one with the moment `basis`.
+    /// Records a backup. `basis` is the timestamp of the previous backup, on which the new one builds.
     AddBackup {
         backup: BackupRef,
         basis: Option<i64>,
     },
-    /// Removes the backup with this moment from the metadata, because its object no longer exists.
+    /// Removes the backup with this timestamp from the metadata, because its object no longer exists.
     DropBackup(i64),
     BeginSweep {
         now_ms: i64,
-        /// Backups of earlier moments have expired.
+        /// Backups with a timestamp before this one have expired, and are removed.
         backups_from_ms: i64,
         /// Whether the sweep also covers the current generation. Uploads that are under way then have to be repeated.
         is_thorough: bool,
         ends_hold: bool,
     },
-    /// Replaces the stamp, if it is still `base`. The broker has found no foreign stamp, so overtaken partitions are released, except those
-    /// that a leader has yet to check after a recovery. This variant and the following ones need feature level 15.
+    /// Replaces the stamp, if it is still `base`. The broker has found no stamp of a diverged cluster, so overtaken partitions accept
+    /// writes again, except those that a leader has yet to check after a recovery. This variant and the following ones need level 15.
     Stamp { base: Option<Stamp>, next: Stamp },
     /// Marks these partitions as overtaken by a diverged copy of the cluster, which stops writes to them.
     Overtake(Vec<([u8; 16], i32)>),

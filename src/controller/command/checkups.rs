@@ -9,8 +9,8 @@ use ottla_metadata::{BrokerEpoch, BrokerId, Overrides};
 pub enum Checkup {
     /// No node has received a response from this broker for about a second.
     Silent(BrokerId, BrokerEpoch),
-    /// The broker is unhealthy for the given reason. `None` means that it has been healthy long enough to end its sidelining.
+    /// The broker is unhealthy for the given reason. `None` means that it has been healthy long enough to lead and join ISRs again.
     Health(BrokerId, BrokerEpoch, Option<Ailment>),
-    /// The node has declared these settings.
+    /// The node's own values for the settings that should be equal on all nodes.
     Settings(BrokerId, Overrides),
 }

@@ -52,7 +52,7 @@ pub enum ElectionError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The leader has been asked for a handover, and has not granted it in time.
+    /// The controller has asked the current leader to hand the partition over, but the leader has not agreed in time.
     #[error(
         "the followers still lack records that the leader has acknowledged; the leadership will move as soon as they have them"
     )]

@@ -176,7 +176,8 @@ pub enum FeatureErrorKind {
         /// The first such setting.
         setting: &'static str,
     },
-    /// A topic is being restored, is excluded from backups, or is behind its object store. Older releases would ignore these states.
+    /// A topic is being restored, is excluded from backups, or has later records in the object store from a diverged copy of the cluster.
+    /// Older releases would ignore these states.
     #[error(
         "A topic is being restored from a backup, has backup.exclude set, or is behind its object \
          store: finish the restore, remove the setting, and check `ottla remote status`."
@@ -197,13 +198,13 @@ pub enum FeatureErrorKind {
          for an unsafe downgrade."
     )]
     LosesRetryDelays,
-    /// Clients may depend on the schema registry.
+    /// The downgrade would stop the schema registry, on which clients may depend.
     #[error(
         "The schema registry would stop, and topics would no longer validate schema ids: ask for \
          an unsafe downgrade, which keeps the schemas in _schemas."
     )]
     LosesRegistry,
-    /// A handover is in progress, and older releases would not complete it.
+    /// A planned leader change is in progress, and older releases would not complete it.
     #[error(
         "A partition is changing its leader: try again in a moment, and run `ottla cluster health` if this continues."
     )]
@@ -213,18 +214,19 @@ pub enum FeatureErrorKind {
         "The cluster is a standby or was made read-only: promote or delete the standby, or run `ottla cluster writable`."
     )]
     ReadOnly,
-    /// A topic is being restored from a backup. Older releases could neither unfreeze it nor find a backup under an earlier prefix.
+    /// A topic is being restored from a backup. Older releases could neither start its copying nor find a backup under an object store
+    /// prefix that the cluster used earlier.
     #[error(
         "A topic is being restored from a backup, which an older release may be unable to finish: wait until \
          `ottla backup status` no longer lists it, or delete the topic."
     )]
     Restoring,
-    /// An operator has turned producing over HTTP on, so clients may depend on it.
+    /// The downgrade would disable producing over HTTP, which an operator has enabled and on which clients may depend.
     #[error(
         "Clients could no longer produce over HTTP: set http.produce=off first, or ask for an unsafe downgrade."
     )]
     LosesHttpProduce,
-    /// A move has a throttle that the controller has not removed yet.
+    /// A reassignment still has a throttle. After the downgrade, the controller would never remove it.
     #[error(
         "The throttle of a move would outlast it: wait until the move is over, or ask for an unsafe downgrade."
     )]

@@ -6,7 +6,7 @@ use ottla_storage::time::WallMillis;
 
 use super::{CreateTopicError, OperationTooLarge};
 
-/// One change of the kept topics.
+/// A change that concerns kept topics, which are deleted but can still be restored.
 #[derive(Clone, Debug)]
 pub enum AlterKeptTopics {
     /// Restore a kept topic.
@@ -29,7 +29,7 @@ pub enum AlterKeptTopics {
         /// The marker that the topic's logs lack.
         marker: DeferredMarker,
     },
-    /// Record that a deferred marker is committed in the logs of a restored topic.
+    /// Record that the transaction marker stored by `DeferMarker` is now committed in the logs of the restored topic.
     MarkerWritten {
         /// The topic.
         id: TopicId,

@@ -12,7 +12,7 @@ pub enum AlterNodes {
     /// Sets a new cluster's feature level, if all of its initial nodes have started. The map holds the initial controller-only nodes, each
     /// with the highest level that it supports.
     Begin(BTreeMap<BrokerId, u16>),
-    /// Stores a node's description of itself, but leaves its `seat` unchanged.
+    /// Stores a node's description of itself, but leaves its voting status (`seat`) unchanged.
     Describe(BrokerId, NodeRecord),
     /// Stores a new node's description under an unused id that is higher than the given one.
     Reserve(BrokerId, NodeRecord),
@@ -42,7 +42,7 @@ pub enum NodeError {
          move them away with `ottla reassign plan`, and purge the deleted topics that it keeps"
     )]
     HasReplicas(BrokerId),
-    /// The highest id is in use.
+    /// No node id can be reserved, because the highest possible id is in use.
     #[error("no higher node id is left: choose one with --id")]
     NoIdLeft,
 }

@@ -75,7 +75,7 @@ pub enum ReassignError {
         /// The partition.
         partition: i32,
     },
-    /// The feature level is too low, so the cluster may contain a release that cannot complete a reassignment.
+    /// The feature level is too low: some nodes may run a release that cannot complete a reassignment.
     #[error("{}", LevelTooLow::new(Feature::Reassignments.name(), *since).at(*level))]
     Level {
         /// The cluster's feature level.

@@ -31,7 +31,7 @@ pub struct LogReport {
     pub is_in_doubt: bool,
 }
 
-/// The reports on one partition that has no leader.
+/// The replicas' descriptions of their logs, for one partition that has no leader.
 #[derive(Clone, Debug)]
 pub struct PartitionLogs {
     /// The topic.

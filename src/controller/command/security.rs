@@ -8,7 +8,7 @@ use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 #[derive(Clone, Debug, Default)]
 pub struct AlterCredentials {
     pub changes: Vec<CredentialChange>,
-    /// Whether the changes create the first administrator. They are then ignored if the image names an obstacle to that.
+    /// Whether the changes create the first administrator. If so, they are ignored when `obstacle_to_administrator` returns a reason.
     pub is_first_administrator: bool,
     /// Whether the changes create the initial users from a node's environment. This happens only once, and never overwrites a user.
     pub are_first_users: bool,
@@ -37,7 +37,7 @@ pub struct AlterQuotas {
 pub enum SecurityError {
     #[error("{}", Feature::Security.refusal().at(*.0))]
     Level(u16),
-    /// The cluster has no level yet.
+    /// The cluster has no feature level yet, because some of its initial nodes have not started.
     #[error(
         "users, ACLs and quotas can be changed once all first nodes of the cluster have started"
     )]

@@ -1,8 +1,8 @@
 //! Registers, fences, unfences, shuts down and unregisters brokers, and updates their partitions accordingly.
 //!
 //! - Broker epochs come from a counter in the image. A process that registers again keeps its epoch and state (KAFKA-16952).
-//! - A restarted broker gets a new epoch and starts fenced. Its old process loses its leaderships and ISR memberships in the same entry or
-//!   an earlier one (KAFKA-18106).
+//! - A restarted broker gets a new epoch and starts fenced. Its old process loses its leaderships and ISR memberships no later than in the
+//!   entry that registers the new process (KAFKA-18106).
 //! - A clean shutdown counts only for the directories that are still present. A replica in a missing directory leaves the ISR and the ELR.
 //! - A change to many partitions takes several steps. The broker's own record comes last, so that no image shows a fenced leader. Only
 //!   unfencing and controlled shutdown write the broker's record first.
@@ -213,7 +213,7 @@ pub(super) fn fence(
     (records, is_last)
 }
 
-/// Unfences a broker, and holds elections for its partitions that have no leader or a damaged one.
+/// Unfences a broker, and holds elections for its partitions that have no leader, or whose leader has a damaged log.
 pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
@@ -364,8 +364,8 @@ fn depart(
     (records, is_last)
 }
 
-/// Applies `update` to each partition that `is_concerned` selects, and appends the resulting records. Returns false if the step filled up
-/// before all partitions were done. Partitions that do not change produce no record.
+/// Applies `update` to each partition that `is_concerned` selects, and appends the resulting records. Returns false if `records` reached
+/// `STEP_RECORDS_MAX` before all partitions were done. Partitions that do not change produce no record.
 pub(super) fn update_partitions(
     settings: &Settings,
     image: &MetadataImage,

@@ -59,7 +59,8 @@ fn remove_silent_follower(
     (records, is_last)
 }
 
-/// Sidelines a broker, or ends its sidelining if `ailment` is `None`. Returns `None` if too many brokers are already sidelined.
+/// Sidelines an unhealthy broker, which takes it out of leaderships and ISRs where that is safe. If `ailment` is `None`, the sidelining
+/// ends. Returns `None` if too few healthy brokers would remain.
 fn sideline(
     settings: &Settings,
     image: &MetadataImage,
@@ -71,7 +72,7 @@ fn sideline(
         let others = image.brokers().iter().filter(|other| other.id != id);
         let (sick, well): (Vec<_>, Vec<_>) =
             others.partition(|other| image.ailment(other.id).is_some());
-        // One of two brokers may also be sidelined. That only moves leaderships, because an ISR keeps at least two members.
+        // Only a minority of the brokers may be sidelined, or one of two. The latter only moves leaderships: an ISR keeps two members.
         let is_minority = sick.len() + 1 < well.len() || (sick.is_empty() && !well.is_empty());
         if ailment.is_some() && !is_minority {
             return None;
@@ -86,7 +87,7 @@ fn sideline(
         );
     }
     let mut after = image.clone();
-    // The driver refuses the decision if this record does not apply.
+    // An error can be ignored here, because the driver refuses a decision whose records do not apply.
     let _ = after.apply_records(&records);
     let is_last = after.topics().load(id).in_sync == 0
         || update_partitions(

@@ -73,7 +73,7 @@ pub(super) fn alter(
     }
     if records.iter().any(changes_elections) {
         let mut after = image.clone();
-        // These records were just validated, and the driver checks again that the whole decision applies.
+        // An error can be ignored here: these records were just validated, and the driver checks again that the whole decision applies.
         let _ = after.apply_records(&records);
         let (changes, is_all) = reevaluate_partitions(settings, &after);
         if !is_all {
@@ -175,7 +175,7 @@ fn alter_one(
             check_topic_values(settings, after.as_ref().unwrap_or(image), name, &old, &new)?
         }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
-            // These keys hold internal state that clients must not change.
+            // Keep the old values of these keys, because they hold internal state that clients must not change.
             for key in [CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS] {
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
@@ -250,14 +250,14 @@ fn alter_one(
     Ok(facts)
 }
 
-/// Whether topics inherit compaction. They do only if all brokers agree on it (decision 0045).
+/// Whether a topic without its own `cleanup.policy` is compacted. It is only if all brokers default to compaction (decision 0045).
 fn compacts_by_default(image: &MetadataImage) -> bool {
     let compacts = |policy: &str| list_items(policy).contains(&"compact");
     agreement::values(image, DEFAULT_CLEANUP_POLICY)
         .map(|(_, policy)| compacts(policy))
         .reduce(|all, one| all && one)
         .unwrap_or_else(|| {
-            // A single node declares no settings, and neither do brokers at older feature levels.
+            // Fall back to the dynamic configs. A single node does not publish its static settings, nor do brokers at older feature levels.
             image
                 .brokers()
                 .iter()
@@ -291,7 +291,7 @@ fn check_default_policy(
         return Ok(());
     }
     for topic in after.topics().iter_by_name() {
-        // A mirror gives its topics the source's policy as soon as the default differs.
+        // Skip mirrored topics: as soon as the default differs from the source's policy, the mirror sets that policy on the topic.
         let is_mirrored = after
             .mirrors()
             .writer_of(topic.id())
@@ -480,7 +480,7 @@ fn current_list(
             let entry: &TopicKey = topic_keys::find(key)?;
             (entry.key.kind, layers.topic_value(entry).0)
         }
-        // The controller's own directories say nothing about those of another broker.
+        // Start from an empty list, because the controller's own value names its directories and not those of the target broker.
         ConfigResource::Broker(_) if key == CORDONED_LOG_DIRS => (Kind::List, None),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             let entry = broker_keys::find(key)?;
@@ -545,7 +545,7 @@ pub(super) fn check_topic_values(
         ..Layers::of_static(&settings.fixed)
     };
     Tiering::check(&layers, was_tiered)?;
-    // The layers above are the controller's, and the brokers may have other defaults.
+    // The check above used the controller's default cleanup policy. Check the brokers' default too, because it may differ.
     if is_tiered_with_default_policy(&new)
         && !is_tiered_with_default_policy(old)
         && compacts_by_default(image)

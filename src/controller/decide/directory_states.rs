@@ -29,7 +29,7 @@ pub(super) fn report(
     }
     let report = [states.to_record(*broker)];
     let mut after = image.clone();
-    // The driver refuses the decision if this record does not apply.
+    // An error can be ignored here, because the driver refuses a decision whose records do not apply.
     let _ = after.apply_records(&report);
     let mut records = Vec::new();
     let is_last = update_partitions(

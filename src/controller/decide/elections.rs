@@ -48,7 +48,7 @@ pub(super) fn elect(
     Decision::last(elections.records, outcome)
 }
 
-/// Names each topic and partition once, and keeps the order of the topics. Two elections of one partition would get the same epoch (M2).
+/// Removes repeated topics and partitions, and keeps the order of the topics. Two elections of one partition would get the same epoch (M2).
 fn without_duplicates(topics: &[(String, Vec<i32>)]) -> Vec<(&str, BTreeSet<i32>)> {
     let mut merged: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partitions) in topics {
@@ -103,7 +103,7 @@ pub(super) fn balance(
     }
 }
 
-/// Elects `broker` in the partitions that prefer it.
+/// Makes `broker` the leader of the partitions whose preferred replica it holds, if it is eligible.
 pub(super) fn return_leaders(
     settings: &Settings,
     image: &MetadataImage,

@@ -14,7 +14,7 @@ use crate::command::NewTopic;
 
 const FACTOR: usize = 3;
 
-/// Returns the record that marks a new topic with `factor` replicas for automatic growth, if the topic qualifies.
+/// Returns the record that marks a new topic to get more replicas as brokers join, if the topic qualifies. It now has `factor` replicas.
 pub(super) fn mark(
     settings: &Settings,
     image: &MetadataImage,
@@ -36,7 +36,7 @@ pub(super) fn mark(
     })
 }
 
-/// The record that ends the growth of a topic.
+/// The record that stops the controller from adding replicas to the topic automatically.
 pub(super) fn end(topic: TopicId) -> Record {
     Condition::Growing {
         topic: topic.to_bytes(),

@@ -148,7 +148,7 @@ impl Alteration<'_> {
                 let is_online = directory.is_some_and(|directory| found.is_online(directory))
                     || partition.isr.contains(&broker);
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
-                // A leader that is shutting down must be able to drop a follower that holds up its handover.
+                // A leader that is handing over stays eligible during its shutdown, so that it can drop a follower that delays it.
                 let is_asked = broker == self.sender && partition.is_handing_over;
                 (found.is_active() || is_asked) && is_seen && is_online
             });

@@ -1,7 +1,7 @@
 //! Keeps, restores and purges deleted topics (decision 0032).
 //!
 //! - The ISR and the ELR of a kept topic are not updated when brokers restart. After a restore, a former member is therefore eligible to
-//!   lead only if its broker has run since the deletion. The others join the last known ELR, and `recovery` compares their logs.
+//!   lead only if its broker has not restarted since the deletion. The others join the last known ELR, and `recovery` compares their logs.
 //! - The record that restores a topic is in the same entry as the changes that clear its old leaders.
 
 use std::collections::BTreeSet;
@@ -60,7 +60,7 @@ pub(super) fn keep(
     })
 }
 
-/// The topics that the controller purges at `now`, or whose deletions it forgets.
+/// The deleted topics that have expired by `now`. The controller purges those that are still kept, and forgets the deletions of the others.
 pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = TopicId> {
     let surplus = surplus_purges(image, now);
     let expired = image.deletions().iter().filter(move |deletion| {
@@ -129,7 +129,7 @@ pub(super) fn alter(
             marker,
         } => Ok(Vec::from_iter(defer(image, *id, *producer_id, marker))),
         AlterKeptTopics::MarkerWritten { id, producer_id } => {
-            // If the topic was deleted again, the marker may not have reached it.
+            // Ignore the report if the topic was deleted again, because the marker may not have reached its logs.
             let deletion = image.deletions().find(*id).filter(|it| it.topic.is_none());
             let lacking = deletion.filter(|it| it.lacks_marker(*producer_id));
             Ok(Vec::from_iter(lacking.map(|_| Record::DeferredMarker {

@@ -237,7 +237,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Gives an existing topic the source's partitions and settings, and keeps its leader epochs ahead.
+    /// Gives an existing topic the source's partition count and settings, and keeps its leader epochs above the source's.
     fn align(&mut self, source: &SourceTopic, draw: &mut Draw) -> Result<(), MirrorError> {
         let topic = self
             .image
@@ -371,7 +371,7 @@ impl Plan<'_> {
     }
 }
 
-/// Whether the change requires the mirror to exist. Changes to the `Site` or to the states of orphaned topics do not.
+/// Whether the change requires the mirror to exist. Changes to the `Site`, or to the states of a deleted mirror's topics, do not.
 fn needs_mirror(change: &MirrorChange) -> bool {
     change.is_removal
         || !change.topics.is_empty()

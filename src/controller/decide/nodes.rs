@@ -8,7 +8,7 @@ use ottla_metadata::{BrokerId, MetadataImage};
 use crate::command::{AlterNodes, NodeError};
 use crate::decide::{Decision, Settings, features};
 
-/// Assigned ids are higher than this, as in Kafka, so that they do not collide with the ids that people choose later.
+/// Automatically assigned node ids are higher than this, as in Kafka, so that they do not collide with ids that operators choose later.
 const CHOSEN_ID_MAX: i32 = 1000;
 
 /// Changes node records. The outcome holds the new node id if the command reserved one.

@@ -234,7 +234,7 @@ impl<'a> PartitionUpdate<'a> {
         self.appointed = Some(broker);
     }
 
-    /// Whether only `recovery` may elect a replica from outside the ISR and the ELR.
+    /// Whether electing a replica from outside the ISR and the ELR requires a comparison of the logs, which the `recovery` module does.
     pub(super) fn needs_log_comparison(&self) -> bool {
         self.candidates.can_describe_logs() && self.replicas.len() > 1
     }
@@ -452,7 +452,7 @@ impl<'a> PartitionUpdate<'a> {
         self.candidates.image.ailment(broker).is_some()
     }
 
-    /// Takes sidelined replicas out of the ISR, as long as enough members remain and one of them can lead.
+    /// Removes the replicas of sidelined (unhealthy) brokers from the ISR, as long as enough members remain and a healthy one can lead.
     fn eject_sidelined(&mut self, topic: TopicId) {
         while let Some(&id) = self
             .isr
@@ -496,8 +496,8 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        // A full or sidelined replica that stays in the assignment cannot catch up. Waiting for it could deadlock two reassignments that
-        // each free the other's disk. The reassignment completes without it, provided that the ISR is no smaller than before.
+        // A target replica on a full disk or a sidelined broker cannot catch up. Waiting for it could deadlock two reassignments that each
+        // free the other's disk. Unless it is being added, the reassignment completes without it if the ISR is no smaller than before.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
         let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
@@ -660,7 +660,8 @@ impl<'a> PartitionUpdate<'a> {
         self.is_eligible(broker) && self.is_active_and_online(broker)
     }
 
-    /// Like `is_electable`, but a damaged replica passes too. `eject_damaged` leaves one eligible only if no intact replica can lead.
+    /// Like `is_electable`, but also accepts a damaged replica. After `eject_damaged`, such a replica is eligible only if no intact
+    /// replica can lead.
     fn can_lead(&self, broker: BrokerId) -> bool {
         self.is_eligible(broker) && self.is_available(broker)
     }

@@ -6,7 +6,7 @@
 //!
 //! - A partition's replicas are on distinct brokers, and the first one is never fenced.
 //! - A cordoned broker gets no replica. A full broker gets one only if there are too few other brokers or racks.
-//! - A partition uses every rack before it uses one twice. Leaders rotate over the racks and their unfenced brokers.
+//! - A partition uses every rack with free disk space before it uses one twice. Leaders rotate over the racks and their unfenced brokers.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ struct Rack {
 pub(super) struct Placer {
     racks: Vec<Rack>,
     full: Ring,
-    /// The full brokers whose racks have no broker with room. They are not in `full`.
+    /// The brokers of the racks in which all usable brokers have full disks. They are not also in `full`.
     full_racks: Ring,
     cordoned_count: usize,
     start: usize,

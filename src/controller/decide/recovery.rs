@@ -54,7 +54,8 @@ impl Policy {
         }
     }
 
-    /// Whether reports can lead to an election. Otherwise the partition waits for a member of its ELR, and no log needs to be opened.
+    /// Whether the replicas' log reports can lead to an election. If not, the partition waits for a member of its ELR, and the brokers need
+    /// not open their logs for a report.
     pub(crate) fn needs_reports(self, partition: &PartitionImage) -> bool {
         partition.elr.is_empty()
             || self.is_unclean_allowed
@@ -148,7 +149,7 @@ pub(crate) fn winner(
     let all_active_answered = available(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= ACTIVE_BROKER_WAIT;
     let is_grace_over = waited >= OFFLINE_BROKER_WAIT;
-    // Without `flush.on.ack`, any crash can shorten a log, so a log that is in doubt is no reason to wait longer.
+    // A log in doubt may have lost its last records. Without `flush.on.ack` any crash can cause that, so it is no reason to wait longer.
     let has_credible_member = logs
         .iter()
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
@@ -168,8 +169,8 @@ pub(crate) fn winner(
     ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
 }
 
-/// The command's partitions whose elections preserve all acknowledged records that survived the crashes. Either one member has synced all
-/// of them, or all members have reported and one has a log that is neither damaged nor in doubt.
+/// The command's partitions whose elections preserve all acknowledged records that survived the crashes. Either a last known ISR or ELR
+/// member has synced all of them, or all such members have reported and one has an intact log that has lost no synced records.
 pub(crate) fn lossless(
     settings: &Settings,
     image: &MetadataImage,
@@ -195,7 +196,7 @@ pub(crate) fn lossless(
     found.collect()
 }
 
-/// Elects a leader for each partition of the command that no longer has to wait.
+/// Elects a leader for each partition of the command that need not wait for further log reports.
 pub(super) fn recover(
     settings: &Settings,
     image: &MetadataImage,

@@ -50,7 +50,7 @@ fn facts(
             if store.id.take().as_ref() != Some(id) || store.is_held || image.remote().is_in_use() {
                 return Err(RemoteError::Outdated);
             }
-            // Raise the fence to reject uploads to the old directory that are still in progress.
+            // Raise `fence`, the lowest accepted generation, to reject uploads to the old directory that are still in progress.
             store.generation += 1;
             store.fence = store.generation;
             records.push(Record::of_store(store));
@@ -91,13 +91,13 @@ fn facts(
         }
         RemoteChange::AddBackup { backup, basis } => {
             let moments = || image.remote().backups().map(|it| it.object.number);
-            // A backup also references older objects, which a sweep that started during the backup may have deleted. Sweeps also rely on
-            // each backup being based on the previous one.
+            // Reject the backup if a sweep started during it, because the sweep may have deleted older objects that the backup references.
+            // Also reject it unless it is based on the latest backup, because sweeps rely on that.
             if backup.object.generation != store.generation || moments().last() != *basis {
                 return Err(RemoteError::Outdated);
             }
-            // An existing backup with a later moment shows that a clock was wrong, so it is dropped. If there are several backups and all
-            // are later, the new backup's clock is more likely to be wrong.
+            // Drop existing backups that are dated after the new one, because a clock was wrong. If there are several backups and all are
+            // later, the new backup's clock is more likely to be wrong, so reject the new one instead.
             records.extend(
                 moments()
                     .filter(|it| *it > backup.object.number)

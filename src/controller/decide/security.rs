@@ -93,7 +93,7 @@ pub(super) fn alter_credentials(
                 .ok_or(SecurityError::NoSuchCredential)?;
             let mut others = ScramHash::ALL.into_iter().filter(|other| *other != hash);
             let is_last = others.all(|other| users.find(user, other).is_none());
-            // A later user of that name must not inherit the role.
+            // Clear the administrator role with the user's last credential, so that a later user of that name does not inherit it.
             if is_last && users.administrator() == Some(user) {
                 // An earlier release may have created the administrator without setting this flag.
                 records.push(mark(HAD_FIRST_ADMINISTRATOR));

@@ -1,9 +1,10 @@
 //! Removes the throttles that moves have set, once those moves are over.
 //!
-//! - Only a request with the [`MARKER`] sets such a throttle. The controller never removes any other.
-//! - A topic's lists of replicas end when none of its partitions moves or has a replica on a broker that is being decommissioned.
-//! - A broker has one rate for all topics, so the rates end when no throttled topic moves.
-//! - The metadata do not show moves between directories. Their rate ends when the broker asks for that, or leaves the cluster.
+//! - Only a config request that contains the key [`MARKER`] sets such a throttle. The controller never removes any other throttle.
+//! - A topic's lists of throttled replicas are removed when none of its partitions is moving or has a replica on a broker that is being
+//!   decommissioned.
+//! - A broker's throttle rates apply to all topics, so they are removed only when no throttled topic is moving.
+//! - The metadata do not show moves between directories, so their rate is removed when the broker asks for that or leaves the cluster.
 
 use ottla_config::move_throttle::{DIRECTORY_RATE, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
@@ -13,7 +14,7 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, TopicId
 
 use crate::command::{ConfigChange, ConfigOp};
 
-/// Whether the change sets the marker to `value`. Below its feature level, the marker is an unknown key like any other.
+/// Whether the change sets the key `MARKER` to `value`. Always false without `Feature::MoveThrottles`, because the key is then unknown.
 pub(crate) fn is_marked(image: &MetadataImage, change: &ConfigChange, value: &str) -> bool {
     let mut assigned = assignments(change);
     image.supports(Feature::MoveThrottles) && assigned.any(|it| it == (MARKER, value))
@@ -31,7 +32,7 @@ fn assignments(change: &ConfigChange) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Returns the records that attribute the throttles in `change` to moves. `new` holds the resource's configs after the change.
+/// Returns the records that mark the throttles in `change` for removal when the moves end. `new` holds the configs after the change.
 pub(super) fn begin(
     image: &MetadataImage,
     resource: &ConfigResource,

@@ -426,7 +426,7 @@ fn find(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    // A standby copies `delete.protection` from the source, so an operator could not turn it off. It applies only after the promotion.
+    // A standby ignores `delete.protection` until its promotion, because the value comes from the source and an operator cannot change it.
     let writer = image.mirrors().writer_of(found.id());
     let is_copy_of_standby = writer.is_some_and(|it| image.mirrors().is_standby(it));
     if !is_copy_of_standby && settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {

@@ -69,7 +69,7 @@ enum Cause {
     Operator,
 }
 
-/// Formats partitions as a log field. An empty list yields `None`, which omits the field.
+/// Formats partitions as a field of a log message. An empty list yields `None`, which omits the field.
 fn field(partitions: &Listing) -> Option<tracing::field::DisplayValue<&Listing>> {
     (partitions.count() > 0).then(|| tracing::field::display(partitions))
 }

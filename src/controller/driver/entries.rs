@@ -71,7 +71,7 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         (Record::TopicRestoration { id, .. }, Record::PartitionChange(change)) => {
             *id == change.topic && change.leader == Some(BrokerId::to_wire(None))
         }
-        // If the flag were committed without the administrator, the cluster would never create one.
+        // If `HAD_FIRST_ADMINISTRATOR` were committed without the administrator's records, the cluster would never create that user.
         (Record::Config { key, .. }, Record::Administrator { .. } | Record::Credential { .. }) => {
             key == HAD_FIRST_ADMINISTRATOR
         }

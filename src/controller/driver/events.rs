@@ -101,7 +101,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         })
     }
 
-    /// Queues the returns of leaderships and the check of throttles, if they are due.
+    /// Queues the delayed commands that are due. They move leaderships back to preferred replicas and remove unneeded throttles.
     fn follow_up(&mut self) {
         if self.is_active() {
             let due = self.follow_ups.take_due(clock::mono());
@@ -174,7 +174,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             command,
             Command::RegisterBroker(_) | Command::CreateTopics(_)
         ) {
-            // An internal topic may be able to grow now.
+            // The controller may now be able to add replicas to an internal topic.
             let next = clock::mono().saturating_add(self.balance_interval(&self.publisher.image()));
             self.balance_at = self.balance_at.min(next);
         }

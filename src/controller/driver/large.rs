@@ -45,7 +45,7 @@ pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Com
                 load.awaited
             }
         }
-        // Brokers send these in small batches.
+        // These commands are never large: they change no partitions, or brokers send them in small batches.
         Command::AlterPartition(_)
         | Command::AssignReplicas(_)
         | Command::AlterNodes(_)

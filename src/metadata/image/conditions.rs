@@ -16,7 +16,7 @@ use crate::{BrokerId, TopicId};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// Why a broker is sidelined.
+/// Why a broker is sidelined, which means that the controller keeps it out of leaderships and ISRs where that is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Ailment {
@@ -45,7 +45,7 @@ pub enum Condition {
     },
     /// Whether a topic gets more replicas when brokers arrive.
     Growing { topic: [u8; 16], is_growing: bool },
-    /// Whether a throttle setting belongs to moves. The box keeps the stored size of this enum. Since version 24.
+    /// Records whether a throttle setting was set for a move. It is boxed so that this enum's stored size stays the same. Since version 24.
     MoveThrottle(Box<MoveThrottleChange>),
 }
 
@@ -60,9 +60,9 @@ pub(crate) struct ConditionsImage {
     pub(crate) settings: BTreeMap<BrokerId, Arc<Overrides>>,
     sidelined: BTreeMap<BrokerId, (i64, Ailment)>,
     growing: BTreeSet<TopicId>,
-    /// They have their own digest.
+    /// The throttle settings that were set for moves. They have their own digest, so `digest` does not cover them.
     pub(super) throttles: MoveThrottlesImage,
-    /// `None` without conditions, so that older releases compute the same digest of the image.
+    /// The hash of `settings`, `sidelined` and `growing`. It is `None` if all are empty, so that the image's digest matches older releases.
     pub(super) digest: Option<u64>,
 }
 
@@ -159,7 +159,7 @@ impl MetadataImage {
         }
     }
 
-    /// The settings that each node has last declared, whether it runs or not.
+    /// Each node's last reported values for the settings that should be equal on all nodes. Nodes that are down are included.
     pub fn declared_settings(&self) -> impl Iterator<Item = (BrokerId, &Overrides)> {
         let all = self.conditions.settings.iter();
         all.filter(|(node, _)| self.has_node(**node))

@@ -29,7 +29,7 @@ pub struct Deletion {
     pub former_names: BTreeSet<Arc<str>>,
     /// When the topic was deleted.
     pub deleted_at: WallMillis,
-    /// When the controller purges the topic, unless it is restored. For a purged topic, it is when that happened.
+    /// When the controller will purge the topic, unless it is restored first. After the purge, this is the time of the purge.
     pub kept_until: WallMillis,
     /// The next broker epoch at the time of the deletion. A broker with a lower epoch has not restarted since then.
     pub next_broker_epoch: i64,
@@ -48,7 +48,7 @@ impl Deletion {
             && !self.markers.contains_key(&producer_id)
     }
 
-    /// Whether a marker of this producer is still to be written.
+    /// Whether a transaction marker of this producer has yet to be written to the topic's logs.
     pub fn lacks_marker(&self, producer_id: i64) -> bool {
         self.markers.get(&producer_id).is_some_and(Option::is_some)
     }

@@ -12,7 +12,7 @@ use crate::image::digest::Digest;
 use crate::record::Record;
 use crate::{BrokerId, MetadataImage, PartitionImage};
 
-/// The directories of one broker that take no new replicas.
+/// The directories of one broker that are full or cordoned, and that the placement of new replicas therefore avoids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DirectoryStates {
     /// The directories whose disks are full. Their existing replicas cannot append either.

@@ -17,9 +17,9 @@ pub struct BrokerLoad {
     pub led: usize,
     /// Partitions that may be waiting for the broker to lead them. See [`PartitionImage::awaits`].
     pub awaited: usize,
-    /// Partitions that have a leader, and whose settled replica on the broker is not in sync.
+    /// Partitions that have a leader, and whose replica on the broker is out of sync. Replicas that a reassignment is adding do not count.
     pub lagging: usize,
-    /// Partitions that prefer the broker and have it in their ISR, but are not led by it.
+    /// Partitions whose preferred replica is on the broker and in sync, but is not the leader.
     pub displaced: usize,
 }
 

@@ -184,7 +184,7 @@ impl Record {
         }
     }
 
-    /// The record that stores a mirror's standing.
+    /// The record that stores a mirror's standby flag and its view of the source.
     pub fn of_mirror_standing(name: &str, value: &Standing) -> Self {
         Self::MirrorStanding {
             name: name.to_owned(),

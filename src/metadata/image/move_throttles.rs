@@ -13,7 +13,7 @@ use crate::record::{Record, Resource};
 /// The change that moves have made to one throttle setting, which is a rate or a list of replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MoveThrottle {
-    /// The value without the moves, if the setting had one.
+    /// The value that the setting would have if no move had changed it, or `None` if it would be unset.
     pub previous: Option<String>,
     /// The value that the latest move has set.
     pub value: String,
@@ -28,7 +28,7 @@ pub struct MoveThrottleChange {
 }
 
 impl MoveThrottle {
-    /// The record that remembers `throttle` for a setting. `None` forgets the setting.
+    /// The record that stores how moves have changed a setting. If `throttle` is `None`, the record removes that information.
     pub fn record(resource: &ConfigResource, key: &str, throttle: Option<Self>) -> Record {
         let change = MoveThrottleChange {
             resource: resource.to_record(),

@@ -195,7 +195,8 @@ impl PartitionImage {
         }
     }
 
-    /// Checks M3, and that the replicas, the ISR and the ELR contain no duplicates.
+    /// Checks that the ISR and the ELR are disjoint subsets of the replicas, and that the leader is in the ISR (M3). None of these lists
+    /// may contain duplicates.
     fn check(&self) -> Result<(), RecordError> {
         let is_set = |list: &[BrokerId]| {
             list.iter()
@@ -248,7 +249,7 @@ impl PartitionImage {
         digest.signed(self.leader_epoch.get());
         digest.signed(self.partition_epoch.get());
         digest.flag(self.recovery_state == RecoveryState::Recovering);
-        // Without an unclean epoch the digest is the one that older releases compute and stored snapshots contain.
+        // Hash the unclean epoch only if it is set, so that the digest otherwise matches that of older releases and stored snapshots.
         if let Some(epoch) = self.unclean_epoch {
             digest.signed(epoch.get());
         }

@@ -21,9 +21,9 @@ use crate::record::{FEATURE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
 use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal};
 
-/// Broker epochs and producer ids jump by this much.
+/// A recovery of the quorum raises the next broker epoch and the next producer id by at least this much.
 pub const COUNTER_MARGIN: i64 = 1_000_000_000;
-/// A kept topic stays at least this long, because the lost history may have restored it.
+/// After a recovery, a deleted topic stays restorable for at least this long, because a lost metadata change may have restored it.
 const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 /// When a recovery renames a topic, it truncates the name to this length to leave room for the appended topic id.
 const RENAMED_LENGTH_MAX: usize = 200;
@@ -128,7 +128,7 @@ impl MetadataImage {
             records.append(&mut added);
         }
         if self.assignments(recovery.node) == Assignments::Nothing {
-            // The only voter cannot be decommissioned.
+            // Cancel the decommissioning of this node, because it becomes the only voter.
             records.push(Record::Config {
                 resource: Resource::Broker(recovery.node.get()),
                 key: ASSIGNMENTS.to_owned(),
@@ -155,7 +155,7 @@ impl MetadataImage {
         }
         // An earlier recovery may have started from the same image. Basing the counters on the clock keeps the two from overlapping.
         let clock = recovery.now.as_millis().saturating_mul(1000);
-        // Each earlier recovery may have put the counters a margin further ahead of the clock.
+        // Each earlier recovery may have put the counters another `COUNTER_MARGIN` ahead of the clock.
         let lead = i64::from(recovery.generation.saturating_sub(1)) * COUNTER_MARGIN;
         let floor = clock.saturating_add(lead);
         let jump = |counter: i64| counter.max(floor).saturating_add(COUNTER_MARGIN);
@@ -199,7 +199,7 @@ impl QuorumRecovery {
                 value.is_controller = true;
             }
             Record::StoreHistory(history) => history.stamp = None,
-            // The lost history may have uploaded records and deleted their local copies.
+            // Suspend the deletion of unreferenced objects. Lost metadata changes may have recorded uploads whose local copies are gone.
             Record::RemoteStore(store) => {
                 store.is_held = true;
                 store.generation += GENERATION_MARGIN * u64::from(self.generation.max(1));
@@ -268,8 +268,8 @@ impl QuorumRecovery {
         partitions.collect()
     }
 
-    /// Creates a topic that has logs but is missing from the old image. Its settings are lost, so it gets settings that let no record
-    /// expire.
+    /// Creates a topic that has logs but is missing from the old image. Its settings are lost, so an internal topic becomes compacted, and
+    /// any other gets settings that let no record expire.
     fn new_topic(
         &self,
         image: &MetadataImage,

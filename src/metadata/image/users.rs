@@ -35,7 +35,7 @@ impl MetadataImage {
         {
             return Some("an ordinary user has that name");
         }
-        // Somebody manages the access to such a cluster, and a forgotten setting must not add a super user to it.
+        // ACLs show that an operator already manages access. A leftover administrator setting must not add a super user to such a cluster.
         if self.acls().iter().next().is_some() {
             return Some("the cluster already has users and ACLs");
         }

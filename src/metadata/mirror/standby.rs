@@ -19,7 +19,7 @@ pub const USERS_SCOPE: i8 = 5;
 pub struct Site {
     /// A random id, generated when a mirror first asks for it. A recreated cluster gets a different id.
     pub incarnation: Option<[u8; 16]>,
-    /// Whether an operator or a switch has made the cluster read-only.
+    /// Whether the cluster was made read-only, either by an operator or by a switchover to its standby.
     pub is_read_only: bool,
     /// The principal that may read the users' credentials.
     pub user_export: Option<String>,
@@ -127,7 +127,7 @@ impl Record {
 pub enum ReadOnly {
     /// The cluster is a standby. The value is the name of its mirror.
     Standby(String),
-    /// An operator or a switch has made the cluster read-only.
+    /// The cluster was made read-only, either by an operator or by a switchover to its standby.
     Ordered,
 }
 

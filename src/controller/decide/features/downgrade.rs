@@ -185,7 +185,7 @@ fn needs_stamps(image: &MetadataImage) -> bool {
         || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
 }
 
-/// Whether a running restore needs feature level 20. A restore in a cluster that is already below that level does not.
+/// Whether a topic restore is running that may depend on feature level 20. This is false if the cluster is already below that level.
 fn restore_needs_level(image: &MetadataImage) -> bool {
     image.supports(Feature::Standby) && image.restoring_topics().next().is_some()
 }

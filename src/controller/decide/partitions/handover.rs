@@ -44,7 +44,7 @@ impl IntoIterator for PartitionRecords {
 }
 
 impl PartitionUpdate<'_> {
-    /// The leader consents to the handover that it was asked for.
+    /// Notes that the leader has agreed to the requested handover, so that this update may elect another replica.
     pub(in crate::decide) const fn grant_handover(&mut self) {
         self.handover = Handover::Granted;
     }
@@ -79,7 +79,7 @@ impl PartitionUpdate<'_> {
     }
 
     /// Requests a handover instead of replacing the leader. A reassignment that would remove the leader stays in progress. `settled` is the
-    /// state after an immediate replacement, and followers that left the ISR there also leave it here.
+    /// state that replacing the leader at once would produce. Followers that are out of sync in `settled` leave the ISR in this update too.
     fn ask(&mut self, leader: BrokerId, settled: &Self) {
         self.handover = Handover::Asked;
         if !self.isr.contains(&leader) {

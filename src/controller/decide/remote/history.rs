@@ -1,6 +1,7 @@
 //! Guards the cluster's directory in the object store against diverged copies of the same cluster (decision 0046).
 //!
-//! Brokers detect such a copy by its stamps. A partition for which it has uploaded later records is *overtaken*, and rejects writes.
+//! Brokers detect such a copy by its *stamps*, the tokens that each cluster writes to the store. A partition for which the copy has
+//! uploaded later records is *overtaken*, and rejects writes.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +24,7 @@ pub(super) fn stamp(
     if old.stamp != base {
         return Err(RemoteError::Outdated);
     }
-    // After a recovery, a partition stays overtaken until its leader has chosen between its local records and the uploaded ones.
+    // After a quorum recovery, an overtaken partition keeps rejecting writes until its leader has chosen the local or the uploaded records.
     let is_undecided = |key: &Key| {
         typed(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)

@@ -144,7 +144,7 @@ fn preferred_leaders_are_elected_automatically_unless_disabled() {
     }
 }
 
-/// Lets the timers see the cluster at this second, runs the commands that are due, and returns the leader of "t".
+/// Updates the timers from the image at the time `second`, runs the commands that are due, and returns the leader of "t".
 fn leader_at(world: &mut World, timers: &mut FollowUps, second: u64) -> i32 {
     let now = MonoMillis::ZERO.saturating_add(Duration::from_secs(second));
     timers.observe(now, &world.settings, &world.image);
@@ -169,7 +169,7 @@ fn a_leader_returns_after_30_seconds_in_sync_unless_the_operator_has_set_otherwi
         let mut timers = FollowUps::default();
         catch_up(&mut world);
         assert_eq!(leader_at(&mut world, &mut timers, 0), 2);
-        // Falling behind starts the time again.
+        // Broker 1 drops out of the ISR, which restarts the delay.
         reassignments::sync(&mut world, &[2, 3]);
         assert_eq!(leader_at(&mut world, &mut timers, 10), 2);
         catch_up(&mut world);

@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// An inquiry with one report, which describes an intact log whose end is in doubt.
+    /// An inquiry with one report, which describes an undamaged log that may have lost records at its end.
     fn doubting(&self, log: Log) -> Inquiry {
         let mut inquiry = Inquiry::default();
         self.asked(&mut inquiry);
@@ -311,7 +311,7 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     }
 }
 
-/// A power failure leaves many logs in doubt. That must not let a log win whose last epoch was never committed.
+/// After a power failure, many logs may have lost their last records. They must still outrank a log whose last epoch was never committed.
 #[test]
 fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
     let mut world = after_power_cut(&[]);

@@ -178,7 +178,7 @@ fn users_of_the_first_start_do_not_return_after_their_deletion() {
     assert!(world.image.users().is_empty());
 }
 
-/// Any existing user prevented the administrator, so securing a running cluster could lock its operator out.
+/// Regression: the first administrator was not created if any user existed, so securing a running cluster could lock its operator out.
 #[test]
 fn other_users_prevent_the_administrator_only_by_their_name_or_with_acls() {
     for (existing, has_acl, is_created) in [

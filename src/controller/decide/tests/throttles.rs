@@ -9,7 +9,7 @@ use crate::follow_ups::FollowUps;
 
 const RATE: &str = RATES[0];
 
-/// Sets a list for the topic "t", or any other key for broker 1.
+/// A command that sets `key`: on the topic "t" if it is the list of throttled leaders, and otherwise on broker 1.
 fn setting(key: &str, value: &str, is_for_move: bool) -> Command {
     let resource = if key == LEADERS {
         NamedResource::Topic("t".to_owned())
@@ -26,7 +26,7 @@ fn setting(key: &str, value: &str, is_for_move: bool) -> Command {
     })
 }
 
-/// Sets the values in `steps` one after the other. A move sets those that start with `+`, and an operator the others.
+/// Sets `key` to each space-separated value in `steps`. A value with a leading `+` is set for a move, and any other as by an operator.
 fn set(world: &mut World, key: &str, steps: &str) {
     for step in steps.split(' ') {
         let command = setting(key, step.trim_start_matches('+'), step.starts_with('+'));

@@ -503,7 +503,8 @@ fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
     });
 }
 
-/// Balancing scans all partitions, so it must not repeat needlessly. The test counts barriers, because each run without changes needs one.
+/// Balancing scans all partitions, so it must not repeat needlessly. Each run that changes nothing calls `Quorum::barrier` once, so the
+/// test counts those calls.
 #[test]
 fn a_balance_is_not_repeated_over_the_same_metadata() {
     let eager = Settings {
