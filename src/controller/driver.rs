@@ -148,7 +148,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 tokio::time::sleep(ACTIVATION_PAUSE).await;
                 continue;
             }
-            self.admit();
+            self.hold_conflicting_registrations();
             if !self.waiting.is_empty() {
                 self.process_group().await;
             }
@@ -263,12 +263,15 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             .iter()
             .any(|it| is_large(settings, image, &it.command))
         {
-            return (first_group(settings, image, sessions, &requests), requests);
+            return (
+                decide_next_group(settings, image, sessions, &requests),
+                requests,
+            );
         }
         let (settings, image, sessions) = (settings.clone(), image.clone(), sessions.clone());
         run_blocking(move || {
             (
-                first_group(&settings, &image, &sessions, &requests),
+                decide_next_group(&settings, &image, &sessions, &requests),
                 requests,
             )
         })
@@ -287,7 +290,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             self.log_and_count(&request.command, each);
             self.schedule_balance(&request.command);
             self.watch.sessions.extend_for_delay(now, &request.command);
-            self.follow_ups.note(now, image, &request.command);
+            self.follow_ups
+                .postpone_throttle_check(now, image, &request.command);
             if let Command::Balance(sizes) = &request.command {
                 self.balanced = Some((image.version(), sizes.clone()));
                 is_balanced = true;
@@ -397,13 +401,13 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     fn refuse_all(&mut self, error: ControllerError) {
-        self.drain();
+        self.drain_request_queues();
         refuse(self.watch.take_parked(), error);
         refuse(self.waiting.drain(..).collect(), error);
     }
 }
 
-fn first_group(
+fn decide_next_group(
     settings: &Settings,
     image: &MetadataImage,
     sessions: &Sessions,

@@ -43,7 +43,12 @@ impl FollowUps {
     }
 
     /// Postpones the removal of unneeded throttles if the command has set a throttle for a move that may not have started yet.
-    pub(crate) fn note(&mut self, now: MonoMillis, image: &MetadataImage, command: &Command) {
+    pub(crate) fn postpone_throttle_check(
+        &mut self,
+        now: MonoMillis,
+        image: &MetadataImage,
+        command: &Command,
+    ) {
         if let Command::AlterConfigs(command) = command
             && command
                 .resources

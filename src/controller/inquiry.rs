@@ -15,7 +15,7 @@ use ottla_storage::time::MonoMillis;
 use crate::Settings;
 use crate::command::{LogReport, PartitionLogs, RecoverPartitions};
 use crate::decide::STEP_RECORDS_MAX;
-use crate::decide::recovery::{Policy, available, current_report, winner};
+use crate::decide::recovery::{Policy, available_replicas, current_report, replica_to_elect};
 
 /// A partition, by its topic and index.
 pub type PartitionKey = (TopicId, PartitionIndex);
@@ -133,7 +133,7 @@ impl Inquiry {
             if !one.policy.needs_reports(&one.partition) {
                 continue;
             }
-            for broker in available(image, &one.partition) {
+            for broker in available_replicas(image, &one.partition) {
                 if current_report(image, &one.partition, &one.reports, broker).is_none() {
                     let keys = questions.entry(broker).or_default();
                     keys.push(*key);
@@ -177,7 +177,7 @@ impl Inquiry {
         let image = self.image.as_ref()?;
         let ready = self.leaderless.iter().filter_map(|(key, one)| {
             let waited = now.since(one.since);
-            winner(image, &one.partition, one.policy, &one.reports, waited)?;
+            replica_to_elect(image, &one.partition, one.policy, &one.reports, waited)?;
             Some(PartitionLogs {
                 topic: key.0,
                 partition: key.1,

@@ -40,9 +40,9 @@ pub const FORMER_MIRROR: &str = "(former mirror)";
 /// standby's copy. Such a topic is not purged early when a disk fills up.
 pub const DELETE_PROTECTION: &str = "delete.protection";
 /// The suffix of an encoded change that has an [`Addition`]. It is unambiguous, because a change without a suffix ends with a boolean.
-const HAS_ADDITION: &[u8] = b"v16";
+const ADDITION_SUFFIX: &[u8] = b"v16";
 /// The suffix of an encoded change that has a [`StandbyChange`].
-const HAS_STANDBY_CHANGE: &[u8] = b"v20";
+const STANDBY_CHANGE_SUFFIX: &[u8] = b"v20";
 
 /// The topic settings that are specific to each cluster. An operator can change them even on a mirrored topic.
 const LOCAL_SETTINGS: [&str; 7] = [
@@ -380,7 +380,7 @@ impl MirrorChange {
         if self.standby != StandbyChange::default() {
             let all = (self.clone(), self.addition.clone(), self.standby.clone());
             let all = rkyv::to_bytes::<rancor::Error>(&all);
-            return [&all.unwrap_or_default()[..], HAS_STANDBY_CHANGE].concat();
+            return [&all.unwrap_or_default()[..], STANDBY_CHANGE_SUFFIX].concat();
         }
         if self.addition == Addition::default() {
             return rkyv::to_bytes::<rancor::Error>(self)
@@ -388,11 +388,11 @@ impl MirrorChange {
                 .into_vec();
         }
         let both = rkyv::to_bytes::<rancor::Error>(&(self.clone(), self.addition.clone()));
-        [&both.unwrap_or_default()[..], HAS_ADDITION].concat()
+        [&both.unwrap_or_default()[..], ADDITION_SUFFIX].concat()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        if let Some(all) = bytes.strip_suffix(HAS_STANDBY_CHANGE) {
+        if let Some(all) = bytes.strip_suffix(STANDBY_CHANGE_SUFFIX) {
             let (change, addition, standby) =
                 rkyv::from_bytes::<(Self, Addition, StandbyChange), rancor::Error>(all).ok()?;
             return Some(Self {
@@ -401,7 +401,7 @@ impl MirrorChange {
                 ..change
             });
         }
-        if let Some(both) = bytes.strip_suffix(HAS_ADDITION) {
+        if let Some(both) = bytes.strip_suffix(ADDITION_SUFFIX) {
             let (change, addition) =
                 rkyv::from_bytes::<(Self, Addition), rancor::Error>(both).ok()?;
             return Some(Self { addition, ..change });

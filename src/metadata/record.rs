@@ -23,7 +23,7 @@ use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
 
 /// Stands for "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
-const FRAME_SIZE: usize = 16;
+const HEADER_SIZE: usize = 16;
 
 /// The feature whose level says which format versions may be written.
 pub const FEATURE: &str = "ottla.version";
@@ -599,7 +599,7 @@ impl Entry {
 /// A new cluster at level 0 writes format version 1, which every release can read.
 pub(crate) fn frame(magic: [u8; 4], level: u16, payload: &[u8]) -> Result<Vec<u8>, EncodeError> {
     let length = u32::try_from(payload.len()).map_err(|_| EncodeError::TooLarge)?;
-    let mut bytes = Vec::with_capacity(FRAME_SIZE + payload.len());
+    let mut bytes = Vec::with_capacity(HEADER_SIZE + payload.len());
     bytes.extend_from_slice(&magic);
     bytes.extend_from_slice(&level.max(1).to_le_bytes());
     bytes.extend_from_slice(&[0; 2]);
@@ -627,7 +627,7 @@ pub(crate) fn unframe(magic: [u8; 4], bytes: &[u8]) -> Result<(u16, &[u8]), Deco
         DecodeError::Corrupt { reason }
     }
     let (head, payload) = bytes
-        .split_at_checked(FRAME_SIZE)
+        .split_at_checked(HEADER_SIZE)
         .ok_or_else(|| corrupt("shorter than its frame"))?;
     let Some((&found_magic, rest)) = head.split_first_chunk::<4>() else {
         return Err(corrupt("magic"));

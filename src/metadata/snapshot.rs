@@ -58,14 +58,14 @@ pub fn encode(image: &MetadataImage) -> Result<Vec<u8>, EncodeError> {
     let (level, records) = (image.feature_level(), image.to_records());
     check_level(&records, level)?;
     let payload = if level < 2 {
-        rkyv::to_bytes::<rancor::Error>(&of(image, v1::to_v1(records)?))
+        rkyv::to_bytes::<rancor::Error>(&snapshot_of(image, v1::to_v1(records)?))
     } else {
-        rkyv::to_bytes::<rancor::Error>(&of(image, records))
+        rkyv::to_bytes::<rancor::Error>(&snapshot_of(image, records))
     };
     frame(MAGIC, level, &payload.map_err(|_| EncodeError::TooLarge)?)
 }
 
-fn of<R>(image: &MetadataImage, records: Vec<R>) -> Snapshot<R> {
+fn snapshot_of<R>(image: &MetadataImage, records: Vec<R>) -> Snapshot<R> {
     Snapshot {
         version: image.version().0,
         rejected: image.rejected(),
@@ -83,7 +83,8 @@ fn of<R>(image: &MetadataImage, records: Vec<R>) -> Snapshot<R> {
 pub fn decode(bytes: &[u8]) -> Result<MetadataImage, LoadError> {
     let (version, payload) = unframe(MAGIC, bytes)?;
     let snapshot = match version {
-        1 => rkyv::from_bytes::<Snapshot<v1::Record>, rancor::Error>(payload).map(Snapshot::newer),
+        1 => rkyv::from_bytes::<Snapshot<v1::Record>, rancor::Error>(payload)
+            .map(Snapshot::into_newest_format),
         _ => rkyv::from_bytes::<Snapshot<Record>, rancor::Error>(payload),
     };
     let snapshot = snapshot.map_err(|_| DecodeError::Corrupt { reason: "archive" })?;
@@ -110,7 +111,7 @@ pub fn decode(bytes: &[u8]) -> Result<MetadataImage, LoadError> {
 }
 
 impl Snapshot<v1::Record> {
-    fn newer(self) -> Snapshot<Record> {
+    fn into_newest_format(self) -> Snapshot<Record> {
         Snapshot {
             version: self.version,
             rejected: self.rejected,

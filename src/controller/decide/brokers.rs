@@ -345,7 +345,7 @@ fn depart(
         Departure::Restored
             if update.needs_log_comparison() && !update.old().awaits_survivors() =>
         {
-            update.replace(broker);
+            update.note_log_replaced(broker);
         }
         Departure::Unclean | Departure::Restored => update.remove_uncleanly(broker),
         Departure::Lost => {

@@ -119,7 +119,7 @@ fn alter_one(
     (image, earlier): (&MetadataImage, &[Record]),
     change: &AlterResource,
 ) -> Result<Vec<Record>, AlterConfigsError> {
-    let resource = resolve(image, &change.resource)?;
+    let resource = resolve_resource(image, &change.resource)?;
     if throttles::is_marked(image, &change.change, END) {
         if matches!(&change.change, ConfigChange::Incremental(ops) if ops.len() > 1) {
             let problem = format!("{MARKER}={END} cannot be combined with other keys.");
@@ -131,11 +131,11 @@ fn alter_one(
     let mut new = match &change.change {
         ConfigChange::Incremental(ops) => {
             check_repeated_keys(ops.iter().map(|(key, _)| key))?;
-            incremental(settings, image, &resource, &old, ops)?
+            apply_incremental_ops(settings, image, &resource, &old, ops)?
         }
         ConfigChange::Replace(values) => {
             check_repeated_keys(values.iter().map(|(key, _)| key))?;
-            let mut new: Overrides = values.iter().map(replaced).collect::<Result<_, _>>()?;
+            let mut new: Overrides = values.iter().map(require_value).collect::<Result<_, _>>()?;
             // Keep these keys unless the request sets them. ottla sets them automatically, and Kafka's tools do not know them.
             for key in [
                 DELETED_TOPIC_RETENTION,
@@ -207,12 +207,12 @@ fn alter_one(
     };
     let cordon = new.get(CORDONED_LOG_DIRS);
     if cordon.is_some_and(|it| !it.is_empty()) && cordon != old.get(CORDONED_LOG_DIRS) {
-        require(image, Feature::DirectoryStates)?;
+        require_feature(image, Feature::DirectoryStates)?;
     }
     if resource == ConfigResource::Cluster && new.contains_key(http_produce::KEY) {
-        require(image, Feature::HttpProduce)?;
+        require_feature(image, Feature::HttpProduce)?;
     }
-    let mut facts = difference(&resource, &old, &new);
+    let mut facts = change_records(&resource, &old, &new);
     if is_for_move {
         facts.extend(throttles::begin(image, &resource, &change.change, &new));
     }
@@ -311,7 +311,7 @@ fn check_default_policy(
     Ok(())
 }
 
-fn require(image: &MetadataImage, feature: Feature) -> Result<(), AlterConfigsError> {
+fn require_feature(image: &MetadataImage, feature: Feature) -> Result<(), AlterConfigsError> {
     if image.supports(feature) {
         return Ok(());
     }
@@ -327,7 +327,7 @@ fn check_assignments(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
 ) -> Result<(), AlterConfigsError> {
-    require(image, Feature::Reassignments)?;
+    require_feature(image, Feature::Reassignments)?;
     let mut after = image.clone();
     for facts in [earlier, facts] {
         let _ = after.apply_records(facts);
@@ -352,7 +352,7 @@ fn check_assignments(
     check_leaving(&after)
 }
 
-fn replaced(
+fn require_value(
     (key, value): &(String, Option<String>),
 ) -> Result<(String, String), AlterConfigsError> {
     match value {
@@ -370,7 +370,7 @@ fn check_repeated_keys<'a>(
     }
 }
 
-fn resolve(
+fn resolve_resource(
     image: &MetadataImage,
     resource: &NamedResource,
 ) -> Result<ConfigResource, AlterConfigsError> {
@@ -400,14 +400,14 @@ fn resolve(
         }
         NamedResource::Group(name) if name.is_empty() => Err(AlterConfigsError::GroupName),
         NamedResource::Group(name) => {
-            require(image, Feature::GroupConfigs)?;
+            require_feature(image, Feature::GroupConfigs)?;
             Ok(ConfigResource::Group(name.as_str().into()))
         }
         NamedResource::ClientMetrics(name) if name.is_empty() => {
             Err(SubscriptionError::NoName.into())
         }
         NamedResource::ClientMetrics(name) => {
-            require(image, Feature::ClientMetrics)?;
+            require_feature(image, Feature::ClientMetrics)?;
             Ok(ConfigResource::ClientMetrics(name.as_str().into()))
         }
         NamedResource::Loggers(_) => Err(AlterConfigsError::UnsupportedResource { kind: LOGGERS }),
@@ -417,7 +417,7 @@ fn resolve(
     }
 }
 
-fn incremental(
+fn apply_incremental_ops(
     settings: &Settings,
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -633,7 +633,7 @@ fn check_conflicts(
         .map_err(|error| AlterConfigsError::Conflict(error.to_string()))
 }
 
-pub(super) fn difference(
+pub(super) fn change_records(
     resource: &ConfigResource,
     old: &Overrides,
     new: &Overrides,

@@ -40,7 +40,7 @@ pub(super) fn assign(
     for (directory, topics) in &command.directories {
         let topics = topics.iter().map(|(topic, partitions)| {
             let partitions = partitions.iter().map(|partition| {
-                let result = assignment.partition(*directory, *topic, *partition);
+                let result = assignment.assign_partition(*directory, *topic, *partition);
                 (*partition, result)
             });
             (*topic, partitions.collect())
@@ -60,7 +60,7 @@ struct Assignment<'a> {
 }
 
 impl Assignment<'_> {
-    fn partition(
+    fn assign_partition(
         &mut self,
         directory: DirectoryId,
         id: TopicId,
@@ -84,13 +84,13 @@ impl Assignment<'_> {
             return Err(AssignReplicaError::NotAttempted);
         }
         let mut update = PartitionUpdate::of(self.settings, self.image, topic, partition);
-        self.set(&mut update, partition, (known, directory));
+        self.apply_directory(&mut update, partition, (known, directory));
         let facts = update.build(topic.id(), index);
         self.records.extend(facts.into_iter().flatten());
         Ok(())
     }
 
-    fn set(
+    fn apply_directory(
         &self,
         update: &mut PartitionUpdate<'_>,
         partition: &PartitionImage,
@@ -102,10 +102,10 @@ impl Assignment<'_> {
             from == Location::Directory && known != directory && !self.broker.is_online(known);
         // A replica that is reported as lost is not a new copy, because it may reappear in its old directory.
         if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
-            update.replace(id);
+            update.note_log_replaced(id);
         }
         if is_lost_or_damaged(known) && !is_lost_or_damaged(directory) {
-            update.restore(id);
+            update.note_back_online(id);
         }
         update.set_directory(id, directory);
         if !self.broker.is_online(directory) && to != Location::Damaged {

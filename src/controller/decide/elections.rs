@@ -18,7 +18,7 @@ use crate::command::{
 };
 use crate::decide::brokers::update_partitions;
 use crate::decide::partitions::{Candidates, PartitionUpdate};
-use crate::decide::recovery::available;
+use crate::decide::recovery::available_replicas;
 use crate::decide::{Decision, Settings, spread};
 
 /// Holds the elections of a command.
@@ -38,11 +38,11 @@ pub(super) fn elect(
         None => image
             .topics()
             .iter()
-            .filter_map(|topic| elections.of_all(topic))
+            .filter_map(|topic| elections.elect_all_partitions(topic))
             .collect(),
         Some(topics) => without_duplicates(topics)
             .into_iter()
-            .map(|(topic, partitions)| elections.of_some(topic, partitions))
+            .map(|(topic, partitions)| elections.elect_named_partitions(topic, partitions))
             .collect(),
     };
     Decision::last(elections.records, outcome)
@@ -69,7 +69,7 @@ pub(super) fn balance(
 ) -> Decision<()> {
     let mut records = spread::begin(settings, image, sizes);
     if records.is_empty() {
-        records = super::growth::begin(settings, image);
+        records = super::growth::add_replicas(settings, image);
     }
     if !records.is_empty() {
         // Elect leaders in a later step, once the new assignments have been applied.
@@ -145,7 +145,7 @@ struct Elections<'a> {
 
 impl Elections<'_> {
     /// Holds elections for all partitions of the topic that need one. Returns `None` if none does.
-    fn of_all(&mut self, topic: &TopicImage) -> Option<TopicElections> {
+    fn elect_all_partitions(&mut self, topic: &TopicImage) -> Option<TopicElections> {
         let partitions = topic.partitions().filter_map(|(index, partition)| {
             let result = self.elect(topic, index, partition);
             (result != Err(ElectionError::NotNeeded)).then_some((index.get(), result))
@@ -155,7 +155,7 @@ impl Elections<'_> {
         (!partitions.is_empty()).then_some(TopicElections { topic, partitions })
     }
 
-    fn of_some(&mut self, name: &str, partitions: BTreeSet<i32>) -> TopicElections {
+    fn elect_named_partitions(&mut self, name: &str, partitions: BTreeSet<i32>) -> TopicElections {
         let topic = self.image.topics().by_name(name);
         let partitions = partitions.into_iter().map(|index| {
             let found = topic
@@ -202,7 +202,7 @@ impl Elections<'_> {
         }
         let needs_answers = self.kind == ElectionKind::Unclean
             && update.needs_log_comparison()
-            && available(self.image, partition).next().is_some();
+            && available_replicas(self.image, partition).next().is_some();
         let facts = update.build(topic.id(), index);
         if needs_answers && facts.as_ref().is_none_or(|it| it.change.leader.is_none()) {
             return Err(ElectionError::NotAnswered);

@@ -33,7 +33,7 @@ pub(super) fn first_level(
         nodes.entry(broker.id).or_insert(broker.feature.max);
     }
     let is_complete = nodes.len() >= settings.founder_count;
-    is_complete.then(|| level_of(nodes.into_values().fold(FEATURE_MAX, u16::min)))
+    is_complete.then(|| feature_level_record(nodes.into_values().fold(FEATURE_MAX, u16::min)))
 }
 
 /// If `records` raise the feature level, disables the newly available features that are on by default, unless the operator has configured
@@ -117,7 +117,7 @@ fn update_one(
     if lacks(own) {
         return Err(FeatureErrorKind::NotKnown { range: own });
     }
-    if let Some((broker, range)) = ranges(image).find(|(_, range)| lacks(*range)) {
+    if let Some((broker, range)) = supported_level_ranges(image).find(|(_, range)| lacks(*range)) {
         return Err(FeatureErrorKind::NotSupported { broker, range });
     }
     if wanted == current {
@@ -129,12 +129,12 @@ fn update_one(
         _ if wanted > current => return Err(FeatureErrorKind::Higher),
         change => downgrade::prepare(image, wanted, change)?,
     };
-    records.push(level_of(wanted));
+    records.push(feature_level_record(wanted));
     Ok(records)
 }
 
 /// The levels that each node supports.
-fn ranges(image: &MetadataImage) -> impl Iterator<Item = (BrokerId, FeatureRange)> {
+fn supported_level_ranges(image: &MetadataImage) -> impl Iterator<Item = (BrokerId, FeatureRange)> {
     let controllers = image.nodes().filter(|(_, node)| !node.is_broker);
     let controllers = controllers.map(|(id, node)| {
         (
@@ -152,7 +152,7 @@ fn ranges(image: &MetadataImage) -> impl Iterator<Item = (BrokerId, FeatureRange
         .chain(controllers)
 }
 
-fn level_of(level: u16) -> Record {
+fn feature_level_record(level: u16) -> Record {
     Record::FeatureLevel {
         name: FEATURE.to_owned(),
         level,

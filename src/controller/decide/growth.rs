@@ -12,10 +12,10 @@ use super::Settings;
 use super::partitions::PartitionUpdate;
 use crate::command::NewTopic;
 
-const FACTOR: usize = 3;
+const TARGET_FACTOR: usize = 3;
 
 /// Returns the record that marks a new topic to get more replicas as brokers join, if the topic qualifies. It now has `factor` replicas.
-pub(super) fn mark(
+pub(super) fn start_record(
     settings: &Settings,
     image: &MetadataImage,
     (id, topic): (TopicId, &NewTopic),
@@ -26,7 +26,8 @@ pub(super) fn mark(
         || settings.replication_factor_default.is_some();
     let is_registry = topic.name == schemas::TOPIC
         && topic.configs.iter().any(|(key, _)| key == schemas::MANAGED);
-    let is_growing = (is_internal(&topic.name) || is_registry) && !is_chosen && factor < FACTOR;
+    let is_growing =
+        (is_internal(&topic.name) || is_registry) && !is_chosen && factor < TARGET_FACTOR;
     (is_growing && image.supports(Feature::Checkups)).then(|| {
         Condition::Growing {
             topic: id.to_bytes(),
@@ -46,7 +47,7 @@ pub(super) fn end(topic: TopicId) -> Record {
 }
 
 /// Starts a reassignment that adds one replica to each partition of a growing topic that has too few.
-pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
+pub(super) fn add_replicas(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     let takes_replicas = |it: &&BrokerImage| {
         it.is_active()
             && image.assignments(it.id) != Assignments::Nothing
@@ -65,7 +66,7 @@ pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
         let is_short = |topic: &&TopicImage| {
             topic
                 .partitions()
-                .any(|(_, it)| it.settled_count() < FACTOR)
+                .any(|(_, it)| it.settled_count() < TARGET_FACTOR)
         };
         let Some(topic) = image.topics().by_id(id).map(|it| &**it).filter(is_short) else {
             records.push(end(id));
@@ -122,5 +123,5 @@ fn wanted_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
     };
     chosen(own)
         .or_else(|| chosen(broker_keys::DEFAULT_REPLICATION_FACTOR.name))
-        .map_or(FACTOR, |it: usize| it.min(FACTOR))
+        .map_or(TARGET_FACTOR, |it: usize| it.min(TARGET_FACTOR))
 }

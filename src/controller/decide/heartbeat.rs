@@ -31,15 +31,15 @@ pub(super) fn handle_heartbeat(
     };
     let failed = &command.offline_directories;
     if broker.directories.iter().any(|dir| failed.contains(dir)) {
-        let records = take_offline(settings, image, broker, failed);
+        let records = remove_failed_directories(settings, image, broker, failed);
         return Decision {
             records,
-            outcome: Ok(answer(broker, command.applied, state(broker))),
+            outcome: Ok(answer(broker, command.applied, current_state(broker))),
             is_last: false,
         };
     }
-    let next = next(image, broker, command, sessions);
-    let (records, is_last) = match (state(broker), next) {
+    let next = next_state(image, broker, command, sessions);
+    let (records, is_last) = match (current_state(broker), next) {
         (_, State::Fenced | State::ShutDown) => fence(settings, image, broker),
         // This also elects leaders for partitions that a previous controller left leaderless when it failed between two steps.
         (_, State::Unfenced) => unfence(settings, image, broker),
@@ -61,7 +61,7 @@ enum State {
     ShutDown,
 }
 
-const fn state(broker: &BrokerImage) -> State {
+const fn current_state(broker: &BrokerImage) -> State {
     if broker.is_fenced {
         State::Fenced
     } else if broker.in_controlled_shutdown {
@@ -71,14 +71,14 @@ const fn state(broker: &BrokerImage) -> State {
     }
 }
 
-fn next(
+fn next_state(
     image: &MetadataImage,
     broker: &BrokerImage,
     wants: &Heartbeat,
     sessions: &Sessions,
 ) -> State {
     let leads = || image.leads_any(broker.id);
-    match state(broker) {
+    match current_state(broker) {
         State::Fenced if wants.wants_shut_down => State::ShutDown,
         State::Fenced if !wants.wants_fence && is_caught_up(broker, wants.applied) => {
             State::Unfenced
@@ -111,7 +111,7 @@ fn is_caught_up(broker: &BrokerImage, applied: ImageVersion) -> bool {
 
 /// Removes the replicas in the failed directories from their ISRs, and then removes those directories from the registration. An unassigned
 /// replica may be in a failed directory, so it is marked as lost until the broker reports its location.
-fn take_offline(
+fn remove_failed_directories(
     settings: &Settings,
     image: &MetadataImage,
     broker: &BrokerImage,

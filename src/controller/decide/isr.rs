@@ -41,7 +41,7 @@ pub(super) fn alter(
     };
     let by_topic = command.topics.iter().map(|(topic, wanted)| {
         let altered = wanted.iter().map(|one| {
-            let result = alteration.partition(*topic, one);
+            let result = alteration.alter_partition(*topic, one);
             (one.partition, result)
         });
         (*topic, altered.collect())
@@ -60,7 +60,7 @@ struct Alteration<'a> {
 }
 
 impl Alteration<'_> {
-    fn partition(
+    fn alter_partition(
         &mut self,
         id: TopicId,
         wanted: &AlterPartitionOne,
@@ -93,9 +93,9 @@ impl Alteration<'_> {
             return Err(refusal);
         }
         let Some(facts) = update.build(id, index) else {
-            return Ok(unchanged(partition));
+            return Ok(current_state(partition));
         };
-        let altered = changed(partition, &facts.change);
+        let altered = state_after_change(partition, &facts.change);
         self.records.extend(facts);
         if altered.leader == Some(self.sender) {
             Ok(altered)
@@ -193,7 +193,7 @@ fn check_recovery_state(
     }
 }
 
-fn unchanged(partition: &PartitionImage) -> AlteredPartition {
+fn current_state(partition: &PartitionImage) -> AlteredPartition {
     AlteredPartition {
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
@@ -203,8 +203,8 @@ fn unchanged(partition: &PartitionImage) -> AlteredPartition {
     }
 }
 
-fn changed(partition: &PartitionImage, change: &PartitionChange) -> AlteredPartition {
-    let old = unchanged(partition);
+fn state_after_change(partition: &PartitionImage, change: &PartitionChange) -> AlteredPartition {
+    let old = current_state(partition);
     let brokers = |ids: &Vec<i32>| {
         ids.iter()
             .copied()

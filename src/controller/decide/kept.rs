@@ -31,7 +31,7 @@ const PURGE_REMEMBERED: Duration = Duration::from_hours(7 * 24);
 /// The number of purges that are remembered for the full `PURGE_REMEMBERED` while all brokers are running.
 const PURGES_MAX: usize = 1000;
 /// The minimum time for which a purge is remembered, so that the running brokers and their coordinators can act on it.
-const PURGE_SETTLES_WITHIN: Duration = Duration::from_mins(5);
+const PURGE_REMEMBERED_MIN: Duration = Duration::from_mins(5);
 
 /// Returns the record that deletes a topic but keeps it restorable, or `None` if the topic should be removed immediately.
 pub(super) fn keep(
@@ -97,7 +97,7 @@ fn surplus_purges(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
         return BTreeSet::new();
     }
     let (oldest, ..) = purges.select_nth_unstable_by_key(surplus, |it| it.kept_until);
-    let has_settled = |it: &Deletion| it.kept_until.saturating_add(PURGE_SETTLES_WITHIN) <= now;
+    let has_settled = |it: &Deletion| it.kept_until.saturating_add(PURGE_REMEMBERED_MIN) <= now;
     let forgotten = oldest
         .iter()
         .filter(|it| has_settled(it) && *it.name != *schemas::TOPIC);
@@ -127,7 +127,12 @@ pub(super) fn alter(
             id,
             producer_id,
             marker,
-        } => Ok(Vec::from_iter(defer(image, *id, *producer_id, marker))),
+        } => Ok(Vec::from_iter(deferred_marker_record(
+            image,
+            *id,
+            *producer_id,
+            marker,
+        ))),
         AlterKeptTopics::MarkerWritten { id, producer_id } => {
             // Ignore the report if the topic was deleted again, because the marker may not have reached its logs.
             let deletion = image.deletions().find(*id).filter(|it| it.topic.is_none());
@@ -147,7 +152,7 @@ pub(super) fn alter(
 
 /// Returns the record that stores a transaction marker for a deleted topic. Only a producer's first marker after the deletion is stored,
 /// because its later transactions belong to a newer topic with the same name.
-fn defer(
+fn deferred_marker_record(
     image: &MetadataImage,
     id: TopicId,
     producer_id: i64,
@@ -197,7 +202,7 @@ fn restore(
         name: name.to_owned(),
     }];
     for (index, partition) in kept.partitions() {
-        let change = without_leader(image, deletion, index, partition);
+        let change = clear_leader_and_isr(image, deletion, index, partition);
         let change = change.ok_or_else(|| KeptTopicError::NoReplica(index.get()))?;
         records.push(Record::PartitionChange(change));
     }
@@ -222,7 +227,7 @@ fn restore(
         let elections = elections.filter_map(|((index, partition), (_, old))| {
             let mut update = PartitionUpdate::of(settings, &restored, topic, partition);
             // The old leader has the longest log, and the members of its ISR have the next longest.
-            update.offer_to(old.leader.iter().chain(&old.isr).copied());
+            update.elect_first_eligible(old.leader.iter().chain(&old.isr).copied());
             update.build(id, index)
         });
         records.extend(elections.flatten());
@@ -232,7 +237,7 @@ fn restore(
 
 /// The change that empties the ISR of a restored partition, and drops the replicas of brokers that have left. It is `None` if no
 /// replica remains that had all records.
-fn without_leader(
+fn clear_leader_and_isr(
     image: &MetadataImage,
     deletion: &Deletion,
     index: PartitionIndex,

@@ -47,7 +47,7 @@ pub(super) fn update(
 }
 
 /// Returns the records that stop mirrors from managing these ACLs, because an operator has created or deleted them locally.
-pub(super) fn release(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<Record> {
+pub(super) fn release_acls(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<Record> {
     let mut records = Vec::new();
     for (name, mirror) in image.mirrors().iter() {
         if mirror.state != MirrorState::Promoted
@@ -105,7 +105,7 @@ impl Plan<'_> {
         }
         let before = self.image.clone();
         for id in &change.addition.keep {
-            self.keep(*id, WallMillis::from_millis(change.addition.now_ms))?;
+            self.delete_and_keep(*id, WallMillis::from_millis(change.addition.now_ms))?;
         }
         self.store_mirror(change);
         let Some(mirror) = self.image.mirrors().find(self.name) else {
@@ -121,7 +121,7 @@ impl Plan<'_> {
                         .and_then(|it| i16::try_from(it.replication_factor()).ok());
                     self.create(topic, state, factor.or(replication_factor), draw)?;
                 }
-                _ => self.align(topic, draw)?,
+                _ => self.align_with_source(topic, draw)?,
             }
         }
 
@@ -168,18 +168,18 @@ impl Plan<'_> {
         self.records.extend(records);
     }
 
-    fn budget(&self) -> usize {
+    fn remaining_record_budget(&self) -> usize {
         self.settings
             .operation_records_max
             .saturating_sub(self.records.len())
     }
 
     /// Deletes a topic whose records may have no other copy, and keeps it restorable.
-    fn keep(&mut self, id: [u8; 16], now: WallMillis) -> Result<(), MirrorError> {
+    fn delete_and_keep(&mut self, id: [u8; 16], now: WallMillis) -> Result<(), MirrorError> {
         let topic = TopicId::from_wire(id).and_then(|id| self.image.topics().by_id(id));
         let topic = topic.ok_or(MirrorError::Outdated)?;
         if !self.settings.delete_topics {
-            return Err(refused(
+            return Err(topic_error(
                 topic.name(),
                 "the mirror has to delete the local topic, but delete.topic.enable is false: \
                  change that setting, or leave the topic out with --exclude",
@@ -221,7 +221,7 @@ impl Plan<'_> {
         replication_factor: Option<i16>,
         draw: &mut Draw,
     ) -> Result<(), MirrorError> {
-        let epoch = epoch_above(source)?;
+        let epoch = epoch_above_source(source)?;
         let configs = source.settings.iter().cloned();
         let new = NewTopic {
             name: source.name.clone(),
@@ -230,22 +230,32 @@ impl Plan<'_> {
             assignments: Vec::new(),
             configs: configs.map(|(key, value)| (key, Some(value))).collect(),
         };
-        let created = topics::create_one(self.settings, &self.image, &new, self.budget(), draw);
-        let (created, mut records) = created.map_err(|error| refused(&source.name, error))?;
+        let created = topics::create_one(
+            self.settings,
+            &self.image,
+            &new,
+            self.remaining_record_budget(),
+            draw,
+        );
+        let (created, mut records) = created.map_err(|error| topic_error(&source.name, error))?;
         records.push(Record::of_mirrored_topic(created.id, state));
         self.add(beginning_in(epoch, records));
         Ok(())
     }
 
     /// Gives an existing topic the source's partition count and settings, and keeps its leader epochs above the source's.
-    fn align(&mut self, source: &SourceTopic, draw: &mut Draw) -> Result<(), MirrorError> {
+    fn align_with_source(
+        &mut self,
+        source: &SourceTopic,
+        draw: &mut Draw,
+    ) -> Result<(), MirrorError> {
         let topic = self
             .image
             .topics()
             .by_name(&source.name)
             .ok_or(MirrorError::Outdated)?
             .clone();
-        let (id, epoch) = (topic.id(), epoch_above(source)?);
+        let (id, epoch) = (topic.id(), epoch_above_source(source)?);
         match (&source.first_state, self.image.mirrors().writer_of(id)) {
             (Some(_), None)
                 if self.image.is_tiered(id) && !self.image.supports(Feature::Failover) =>
@@ -259,7 +269,7 @@ impl Plan<'_> {
             }
             (Some(state), None) => {
                 self.add(vec![Record::of_mirrored_topic(id, state)]);
-                let leader_epoch = self.begin_epoch(&topic, epoch)?;
+                let leader_epoch = self.raise_leader_epochs(&topic, epoch)?;
                 // R9: recording an unclean election allows the followers to set aside committed records that the source never received.
                 let elections = topic
                     .partitions()
@@ -272,7 +282,7 @@ impl Plan<'_> {
             }
             (None, Some(writer)) if writer == self.name => {
                 if source.is_near_epochs_of(&topic) {
-                    self.begin_epoch(&topic, epoch)?;
+                    self.raise_leader_epochs(&topic, epoch)?;
                 }
             }
             _ => return Err(MirrorError::Outdated),
@@ -286,10 +296,16 @@ impl Plan<'_> {
             let too_large = OperationTooLarge {
                 max: self.settings.operation_records_max,
             };
-            let added = topics::add_to_one(&self.image, &more, self.budget(), too_large, draw);
+            let added = topics::add_to_one(
+                &self.image,
+                &more,
+                self.remaining_record_budget(),
+                too_large,
+                draw,
+            );
             self.add(beginning_in(
                 epoch,
-                added.map_err(|error| refused(&source.name, error))?,
+                added.map_err(|error| topic_error(&source.name, error))?,
             ));
         }
         let old = self.image.topic_overrides(id).cloned().unwrap_or_default();
@@ -300,8 +316,12 @@ impl Plan<'_> {
             &old,
             &source.settings_of_copy(&old, self.image.mirrors().is_standby(self.name)),
         )
-        .map_err(|error| refused(&source.name, error))?;
-        self.add(configs::difference(&ConfigResource::Topic(id), &old, &new));
+        .map_err(|error| topic_error(&source.name, error))?;
+        self.add(configs::change_records(
+            &ConfigResource::Topic(id),
+            &old,
+            &new,
+        ));
         Ok(())
     }
 
@@ -334,15 +354,15 @@ impl Plan<'_> {
         }
         self.add(vec![Record::of_mirrored_topic(id, new)]);
         if !is_same_phase {
-            self.begin_epoch(&topic, 0)?;
+            self.raise_leader_epochs(&topic, 0)?;
         }
         Ok(())
     }
 
     /// Raises all partitions of a topic to the same new leader epoch, which is at least `least`.
-    fn begin_epoch(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
+    fn raise_leader_epochs(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
         let raised = epochs::raise_topic(topic, least);
-        let (leader_epoch, changes) = raised.map_err(|error| refused(topic.name(), error))?;
+        let (leader_epoch, changes) = raised.map_err(|error| topic_error(topic.name(), error))?;
         self.add(changes);
         Ok(leader_epoch)
     }
@@ -359,7 +379,7 @@ impl Plan<'_> {
                 records.push(Record::of_mirrored_topic(id, &released));
             } else if let Some(topic) = self.image.topics().by_id(id) {
                 let reason = "it is still mirrored: promote it first, or delete the mirror with --delete-topics";
-                return Err(refused(topic.name(), reason));
+                return Err(topic_error(topic.name(), reason));
             }
         }
         records.push(Record::Mirror {
@@ -381,18 +401,18 @@ fn needs_mirror(change: &MirrorChange) -> bool {
 }
 
 /// The leader epoch in which a copy of the topic begins, if the topic can be mirrored at all.
-fn epoch_above(source: &SourceTopic) -> Result<i32, MirrorError> {
+fn epoch_above_source(source: &SourceTopic) -> Result<i32, MirrorError> {
     if is_internal(&source.name) {
-        return Err(refused(
+        return Err(topic_error(
             &source.name,
             "only this cluster's coordinators write it",
         ));
     }
     epochs::above_source(source.leader_epoch)
-        .ok_or_else(|| refused(&source.name, RaiseError::Exhausted))
+        .ok_or_else(|| topic_error(&source.name, RaiseError::Exhausted))
 }
 
-fn refused(topic: &str, reason: impl Display) -> MirrorError {
+fn topic_error(topic: &str, reason: impl Display) -> MirrorError {
     MirrorError::Topic {
         topic: topic.to_owned(),
         reason: reason.to_string(),

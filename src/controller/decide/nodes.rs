@@ -17,13 +17,13 @@ pub(super) fn alter(
     image: &MetadataImage,
     command: &AlterNodes,
 ) -> Decision<Result<Option<BrokerId>, NodeError>> {
-    match facts(settings, image, command) {
+    match records_for_command(settings, image, command) {
         Ok((records, id)) => Decision::last(records, Ok(id)),
         Err(error) => Decision::last(Vec::new(), Err(error)),
     }
 }
 
-fn facts(
+fn records_for_command(
     settings: &Settings,
     image: &MetadataImage,
     command: &AlterNodes,
@@ -34,32 +34,34 @@ fn facts(
         }
         _ if image.feature_level() == 0 => return Err(NodeError::NotBegun),
         _ if !image.supports(Feature::Nodes) => return Err(NodeError::Level),
-        AlterNodes::Describe(node, value) => describe(image, *node, value)?,
+        AlterNodes::Describe(node, value) => store_description(image, *node, value)?,
         AlterNodes::Reserve(above, value) => {
             let node = unused_id(image, *above).ok_or(NodeError::NoIdLeft)?;
-            return Ok((describe(image, node, value)?, Some(node)));
+            return Ok((store_description(image, node, value)?, Some(node)));
         }
         AlterNodes::Seats(seats) => {
             let seats = seats.iter();
             seats
                 .filter_map(|&(node, seat)| {
-                    set(
+                    record_if_changed(
                         image,
                         node,
                         NodeRecord {
                             seat,
-                            ..stored(image, node)
+                            ..stored_or_default(image, node)
                         },
                     )
                 })
                 .collect()
         }
-        AlterNodes::Forget(node) => Vec::from_iter(set(image, *node, NodeRecord::default())),
+        AlterNodes::Forget(node) => {
+            Vec::from_iter(record_if_changed(image, *node, NodeRecord::default()))
+        }
     };
     Ok((records, None))
 }
 
-fn describe(
+fn store_description(
     image: &MetadataImage,
     node: BrokerId,
     value: &NodeRecord,
@@ -84,8 +86,8 @@ fn describe(
             epoch: old.epoch.get(),
         }));
     }
-    let seat = stored(image, node).seat;
-    records.extend(set(
+    let seat = stored_or_default(image, node).seat;
+    records.extend(record_if_changed(
         image,
         node,
         NodeRecord {
@@ -106,11 +108,11 @@ fn unused_id(image: &MetadataImage, above: BrokerId) -> Option<BrokerId> {
     BrokerId::from_wire(highest.checked_add(1)?)
 }
 
-fn stored(image: &MetadataImage, node: BrokerId) -> NodeRecord {
+fn stored_or_default(image: &MetadataImage, node: BrokerId) -> NodeRecord {
     image.node(node).cloned().unwrap_or_default()
 }
 
-fn set(image: &MetadataImage, node: BrokerId, value: NodeRecord) -> Option<Record> {
+fn record_if_changed(image: &MetadataImage, node: BrokerId, value: NodeRecord) -> Option<Record> {
     let value = Some(value).filter(|value| *value != NodeRecord::default());
     (image.node(node) != value.as_ref()).then(|| Record::Node {
         node: node.get(),

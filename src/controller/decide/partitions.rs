@@ -86,7 +86,7 @@ impl<'a> Candidates<'a> {
     }
 
     fn is_active_and_online(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
-        let found = self.active(broker).zip(directory);
+        let found = self.active_registration(broker).zip(directory);
         found.is_some_and(|(registration, directory)| registration.is_online(directory))
     }
 
@@ -94,10 +94,10 @@ impl<'a> Candidates<'a> {
     pub(super) fn is_available(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
         self.is_active_and_online(broker, directory)
             || (directory.map(Location::of) == Some(Location::Damaged)
-                && self.active(broker).is_some())
+                && self.active_registration(broker).is_some())
     }
 
-    fn active(self, broker: BrokerId) -> Option<&'a BrokerImage> {
+    fn active_registration(self, broker: BrokerId) -> Option<&'a BrokerImage> {
         let registration = self.image.brokers().find(broker)?;
         let is_active = (registration.is_active() || self.unfencing == Some(broker))
             && self.leaving != Some(broker)
@@ -189,7 +189,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Chooses the first eligible broker in `brokers` as the leader of a leaderless partition.
-    pub(super) fn offer_to(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
+    pub(super) fn elect_first_eligible(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
         self.leader = brokers.find(|broker| self.is_electable(*broker));
     }
 
@@ -212,7 +212,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Removes a broker from the ISR, the ELR and the last known ELR, because its log was replaced by a different copy.
-    pub(super) fn replace(&mut self, broker: BrokerId) {
+    pub(super) fn note_log_replaced(&mut self, broker: BrokerId) {
         self.remove_uncleanly(broker);
         self.forgotten = Some(broker);
         self.last_known_elr.retain(|member| *member != broker);
@@ -220,7 +220,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Notes that a damaged or lost replica is online again. It may have cut or recreated its log, so an unclean recovery must not
     /// rely on it to hold every acknowledged record.
-    pub(super) fn restore(&mut self, broker: BrokerId) {
+    pub(super) fn note_back_online(&mut self, broker: BrokerId) {
         if self.needs_log_comparison()
             && !self.elr.contains(&broker)
             && !self.old.awaits_survivors()
@@ -276,7 +276,7 @@ impl<'a> PartitionUpdate<'a> {
             list.retain(|id| !adding.contains(id));
         }
         let has_heir = !self.isr.is_empty() || !self.elr.is_empty();
-        let can_lead = self.first(Self::can_lead).is_some();
+        let can_lead = self.first_replica_where(Self::can_lead).is_some();
         // An ISR or ELR member that is down may return without its latest records, so it cannot replace a member that is removed.
         let may_wait = self.old.leader.is_none() && !drops_member;
         has_heir && (has_intact(self) || !had_intact) && (can_lead || may_wait)
@@ -359,7 +359,7 @@ impl<'a> PartitionUpdate<'a> {
         self.complete_reassignment();
         self.eject_full();
         self.eject_sidelined(topic);
-        self.settle_elr();
+        self.update_elr();
         if !self.keeps_full_coordinator(topic) {
             self.elect();
         }
@@ -429,7 +429,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Whether any replica with free disk space can lead.
-    fn has_room(&self) -> bool {
+    fn has_candidate_with_space(&self) -> bool {
         let mut replicas = self.replicas.iter();
         replicas.any(|id| self.is_electable(*id) && !self.is_full(*id))
     }
@@ -442,7 +442,7 @@ impl<'a> PartitionUpdate<'a> {
         while self.isr.len() > self.min_isr() {
             let full = self.isr.iter().copied().filter(|id| self.is_full(*id));
             match full.min_by_key(|id| self.leader == Some(*id)) {
-                Some(id) if self.has_room() => self.leave_isr(id),
+                Some(id) if self.has_candidate_with_space() => self.leave_isr(id),
                 _ => return,
             }
         }
@@ -526,7 +526,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Updates the ELR (KIP-966). While the ISR is below its minimum, replicas that leave it cleanly join the ELR. Once the ISR reaches the
     /// minimum again, the ELR is cleared.
-    fn settle_elr(&mut self) {
+    fn update_elr(&mut self) {
         if self.isr.len() >= self.min_isr() {
             self.elr.clear();
             self.last_known_elr.clear();
@@ -583,16 +583,20 @@ impl<'a> PartitionUpdate<'a> {
 
     fn elect(&mut self) {
         let is_wanted = |id: &BrokerId| self.candidates.is_wanted(*id);
-        let is_fit = |id: BrokerId| self.is_electable(id) && !(self.is_full(id) && self.has_room());
+        let is_fit = |id: BrokerId| {
+            self.is_electable(id) && !(self.is_full(id) && self.has_candidate_with_space())
+        };
         let first = self.replicas.first().copied();
         let preferred = first.filter(|first| self.is_first_preferred && is_fit(*first));
         let stays = self.leader.filter(|leader| is_fit(*leader));
         let wanted = preferred
             .filter(is_wanted)
             .or_else(|| stays.filter(is_wanted))
-            .or_else(|| self.first(|_, id| is_fit(id) && is_wanted(&id)));
-        let fit = wanted.or(stays).or_else(|| self.first(|_, id| is_fit(id)));
-        if let Some(leader) = fit.or_else(|| self.first(Self::can_lead)) {
+            .or_else(|| self.first_replica_where(|_, id| is_fit(id) && is_wanted(&id)));
+        let fit = wanted
+            .or(stays)
+            .or_else(|| self.first_replica_where(|_, id| is_fit(id)));
+        if let Some(leader) = fit.or_else(|| self.first_replica_where(Self::can_lead)) {
             self.take_lead(leader);
         } else if let Some(unclean) = self.unclean_winner() {
             self.lead_uncleanly(unclean);
@@ -636,8 +640,8 @@ impl<'a> PartitionUpdate<'a> {
         let last_known = self.last_known_elr.first().copied();
         let last_known = last_known.filter(|_| self.isr.is_empty() && self.elr.is_empty());
         let anybody = || {
-            let intact = self.first(Self::is_active_and_online);
-            let found = intact.or_else(|| self.first(Self::is_available));
+            let intact = self.first_replica_where(Self::is_active_and_online);
+            let found = intact.or_else(|| self.first_replica_where(Self::is_available));
             found.filter(|_| self.is_unclean_election_allowed)
         };
         last_known
@@ -645,7 +649,7 @@ impl<'a> PartitionUpdate<'a> {
             .or_else(anybody)
     }
 
-    fn first(&self, is_right: impl Fn(&Self, BrokerId) -> bool) -> Option<BrokerId> {
+    fn first_replica_where(&self, is_right: impl Fn(&Self, BrokerId) -> bool) -> Option<BrokerId> {
         self.replicas
             .iter()
             .copied()

@@ -46,7 +46,8 @@ pub(super) fn alter(
             let partition =
                 PartitionIndex::from_wire(wanted.partition).and_then(|it| topic.partition(it));
             *wanted.topic == **topic.name()
-                && wanted.replicas.as_ref().map(Vec::len) != partition.map(|it| factor(it))
+                && wanted.replicas.as_ref().map(Vec::len)
+                    != partition.map(|it| target_replication_factor(it))
         };
         if command
             .partitions
@@ -94,7 +95,7 @@ fn alter_one(
     let mut update = PartitionUpdate::of(settings, image, topic, partition);
     if let Some(target) = &wanted.replicas {
         let target = check_brokers(image, target, &partition.replicas)?;
-        let (from, to) = (factor(partition), target.len());
+        let (from, to) = (target_replication_factor(partition), target.len());
         if from != to && !allows_other_factor {
             return Err(ReassignError::OtherFactor { from, to });
         }
@@ -114,6 +115,6 @@ fn alter_one(
 }
 
 /// The partition's replication factor after any reassignment in progress has completed.
-fn factor(partition: &PartitionImage) -> usize {
+fn target_replication_factor(partition: &PartitionImage) -> usize {
     partition.replicas.len() - partition.removing_replicas.len()
 }

@@ -59,12 +59,12 @@ impl Policy {
     pub(crate) fn needs_reports(self, partition: &PartitionImage) -> bool {
         partition.elr.is_empty()
             || self.is_unclean_allowed
-            || (self.is_flushed && restarted(partition).next().is_some())
+            || (self.is_flushed && uncleanly_restarted(partition).next().is_some())
     }
 }
 
 /// The replicas that are able to report their logs and to lead.
-pub(crate) fn available<'a>(
+pub(crate) fn available_replicas<'a>(
     image: &'a MetadataImage,
     partition: &'a PartitionImage,
 ) -> impl Iterator<Item = BrokerId> + 'a {
@@ -73,7 +73,7 @@ pub(crate) fn available<'a>(
 }
 
 /// The replicas that held all acknowledged records before they restarted uncleanly.
-fn restarted(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+fn uncleanly_restarted(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
     let known = partition.last_known_elr.iter().copied();
     known.filter(|id| !partition.elr.contains(id))
 }
@@ -107,8 +107,8 @@ fn candidates<'a>(
     partition: &PartitionImage,
     reports: &'a [LogReport],
 ) -> Vec<(BrokerId, Candidate<'a>)> {
-    let reports =
-        available(image, partition).filter_map(|id| current_report(image, partition, reports, id));
+    let reports = available_replicas(image, partition)
+        .filter_map(|id| current_report(image, partition, reports, id));
     let logs = reports.map(|it| {
         let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
         log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
@@ -128,12 +128,13 @@ fn has_synced_member(
 ) -> bool {
     policy.is_flushed
         && logs.iter().any(|(broker, log)| {
-            log.is_sound(partition.leader_epoch) && restarted(partition).any(|id| id == *broker)
+            log.is_sound(partition.leader_epoch)
+                && uncleanly_restarted(partition).any(|id| id == *broker)
         })
 }
 
 /// The replica to elect, or `None` while the partition has to wait.
-pub(crate) fn winner(
+pub(crate) fn replica_to_elect(
     image: &MetadataImage,
     partition: &PartitionImage,
     policy: Policy,
@@ -146,7 +147,7 @@ pub(crate) fn winner(
     let logs = candidates(image, partition, reports);
     let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
 
-    let all_active_answered = available(image, partition).all(has_answered);
+    let all_active_answered = available_replicas(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= ACTIVE_BROKER_WAIT;
     let is_grace_over = waited >= OFFLINE_BROKER_WAIT;
     // A log in doubt may have lost its last records. Without `flush.on.ack` any crash can cause that, so it is no reason to wait longer.
@@ -159,8 +160,8 @@ pub(crate) fn winner(
             && all_active_answered
             && is_grace_over);
     let has_synced_member = has_synced_member(partition, policy, &logs);
-    let may_be_unclean =
-        policy.is_unclean_allowed && (is_grace_over || restarted(partition).all(has_answered));
+    let may_be_unclean = policy.is_unclean_allowed
+        && (is_grace_over || uncleanly_restarted(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
     if !(is_complete || (can_do_without && is_patience_over)) {
         return None;
@@ -171,7 +172,7 @@ pub(crate) fn winner(
 
 /// The command's partitions whose elections preserve all acknowledged records that survived the crashes. Either a last known ISR or ELR
 /// member has synced all of them, or all such members have reported and one has an intact log that has lost no synced records.
-pub(crate) fn lossless(
+pub(crate) fn lossless_partitions(
     settings: &Settings,
     image: &MetadataImage,
     command: &Command,
@@ -213,7 +214,8 @@ pub(super) fn recover(
             continue;
         };
         let policy = Policy::of(settings, image, topic, partition, command.is_chosen);
-        if let Some(leader) = winner(image, partition, policy, &logs.reports, logs.waited) {
+        if let Some(leader) = replica_to_elect(image, partition, policy, &logs.reports, logs.waited)
+        {
             let place = (&**topic, logs.partition, &**partition);
             let elected = appoint(settings, image, place, leader, policy.is_unclean_allowed);
             records.extend(elected.into_iter().flat_map(|(records, _)| records));
@@ -228,13 +230,13 @@ pub(super) fn elect_replica(
     image: &MetadataImage,
     command: &ElectReplica,
 ) -> Decision<Result<LeaderEpoch, ElectReplicaError>> {
-    match choose(settings, image, command) {
+    match elect_named_replica(settings, image, command) {
         Ok((records, epoch)) => Decision::last(records, Ok(epoch)),
         Err(error) => Decision::last(Vec::new(), Err(error)),
     }
 }
 
-fn choose(
+fn elect_named_replica(
     settings: &Settings,
     image: &MetadataImage,
     command: &ElectReplica,
@@ -254,7 +256,7 @@ fn choose(
     if command.leader_epoch.is_some_and(|seen| seen != current) {
         return Err(ElectReplicaError::OtherEpoch { current });
     }
-    if !available(image, partition).any(|id| id == leader) {
+    if !available_replicas(image, partition).any(|id| id == leader) {
         return Err(ElectReplicaError::NotAvailable(leader));
     }
     appoint(settings, image, (topic, index, partition), leader, true)

@@ -21,13 +21,13 @@ pub(super) fn update(
     change: &RemoteChange,
     draw: &mut Draw,
 ) -> Decision<Result<(), RemoteError>> {
-    match facts(settings, image, change, draw) {
+    match records_for_change(settings, image, change, draw) {
         Ok(records) => Decision::last(records, Ok(())),
         Err(error) => Decision::last(Vec::new(), Err(error)),
     }
 }
 
-fn facts(
+fn records_for_change(
     settings: &Settings,
     image: &MetadataImage,
     change: &RemoteChange,
@@ -123,7 +123,7 @@ fn facts(
         } => {
             if std::mem::take(&mut store.is_held) {
                 ends_hold.then_some(()).ok_or(RemoteError::Held)?;
-                check_adopted(image)?;
+                check_no_forgotten_uploads(image)?;
             }
             store.fence = store.generation + u64::from(*is_thorough);
             store.generation += 1;
@@ -211,7 +211,7 @@ fn changed_log(
     }
 }
 
-fn check_adopted(image: &MetadataImage) -> Result<(), RemoteError> {
+fn check_no_forgotten_uploads(image: &MetadataImage) -> Result<(), RemoteError> {
     for topic in image.topics().iter().filter(|it| image.is_tiered(it.id())) {
         if let Some((index, _)) = topic
             .partitions()

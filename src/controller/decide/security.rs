@@ -21,7 +21,7 @@ fn check_level(image: &MetadataImage) -> Result<(), SecurityError> {
 }
 
 /// Returns a decision with these records, or with an error if the feature level is too low.
-fn at_level(
+fn decide_if_supported(
     image: &MetadataImage,
     records: impl Iterator<Item = Record>,
 ) -> Decision<Result<(), SecurityError>> {
@@ -38,7 +38,10 @@ pub(super) fn create_acls(
         .iter()
         .filter(|acl| !image.acls().contains(acl))
         .map(|acl| acl_record(acl, true));
-    at_level(image, mirrors::release(image, &acls).into_iter().chain(new))
+    decide_if_supported(
+        image,
+        mirrors::release_acls(image, &acls).into_iter().chain(new),
+    )
 }
 
 /// Deletes ACLs. The outcome lists the matches of each filter, so an ACL that two filters match appears twice.
@@ -49,7 +52,7 @@ pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decis
     });
     let matched: Vec<Vec<Acl>> = matched.collect();
     let gone: BTreeSet<&Acl> = matched.iter().flatten().collect();
-    let mut records = mirrors::release(image, &gone);
+    let mut records = mirrors::release_acls(image, &gone);
     records.extend(gone.into_iter().map(|acl| acl_record(acl, false)));
     Decision::last(records, matched)
 }
@@ -73,7 +76,7 @@ pub(super) fn alter_credentials(
                 return Ok(());
             }
             if records.is_empty() {
-                records.push(mark(HAD_FIRST_ADMINISTRATOR));
+                records.push(cluster_flag_record(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator {
                     user: Some(user.clone()),
                 });
@@ -96,7 +99,7 @@ pub(super) fn alter_credentials(
             // Clear the administrator role with the user's last credential, so that a later user of that name does not inherit it.
             if is_last && users.administrator() == Some(user) {
                 // An earlier release may have created the administrator without setting this flag.
-                records.push(mark(HAD_FIRST_ADMINISTRATOR));
+                records.push(cluster_flag_record(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator { user: None });
             }
         }
@@ -109,12 +112,12 @@ pub(super) fn alter_credentials(
     });
     let results = results.collect();
     if command.are_first_users && check_level(image).is_ok() && !image.has_mark(HAD_FIRST_USERS) {
-        records.push(mark(HAD_FIRST_USERS));
+        records.push(cluster_flag_record(HAD_FIRST_USERS));
     }
     Decision::last(records, results)
 }
 
-fn mark(key: &str) -> Record {
+fn cluster_flag_record(key: &str) -> Record {
     Record::Config {
         resource: ConfigResource::Cluster.to_record(),
         key: key.to_owned(),
@@ -130,7 +133,7 @@ pub(super) fn alter_quotas(
         !command.validate_only && image.quotas().find(entity.clone(), *key) != *value
     });
     let records = changes.cloned();
-    at_level(
+    decide_if_supported(
         image,
         records.map(|(entity, key, value)| Record::Quota { entity, key, value }),
     )

@@ -21,10 +21,10 @@ use crate::decide::{STEP_RECORDS_MAX, Settings};
 /// The name of the setting that enables automatic balancing of replicas.
 pub(super) const BALANCE: &str = broker_keys::BALANCE_ENABLE.name;
 /// The maximum number of partitions that balancing copies at the same time.
-const SPREAD_AT_ONCE: usize = 8;
+const CONCURRENT_MOVES_MAX: usize = 8;
 
 /// A partition and its target replicas.
-type Moved<'a> = (
+type PlannedMove<'a> = (
     &'a TopicImage,
     PartitionIndex,
     &'a PartitionImage,
@@ -47,16 +47,16 @@ pub(super) fn begin(
     image: &MetadataImage,
     sizes: Option<&LogSizes>,
 ) -> Vec<Record> {
-    let mut moves = moves(image, Extent::Needed, sizes).unwrap_or_default();
+    let mut moves = plan_moves(image, Extent::Needed, sizes).unwrap_or_default();
     if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_stable(image)
     {
-        moves = self::moves(image, Extent::Even, sizes).unwrap_or_default();
+        moves = self::plan_moves(image, Extent::Even, sizes).unwrap_or_default();
         // Changing only the preferred leader copies no data, so it does not count towards the limit.
         let mut copied = 0;
         moves.retain(|(_, _, partition, replicas)| {
             let is_copied = replicas.iter().any(|id| !partition.has_replica(*id));
             copied += usize::from(is_copied);
-            !is_copied || copied <= SPREAD_AT_ONCE
+            !is_copied || copied <= CONCURRENT_MOVES_MAX
         });
     }
     let changes = moves.into_iter().take(STEP_RECORDS_MAX);
@@ -73,7 +73,7 @@ pub(super) fn begin(
 /// # Errors
 /// Returns an error that names a partition for which too few brokers remain.
 pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
-    moves(image, Extent::Needed, None).map(|_| ())
+    plan_moves(image, Extent::Needed, None).map(|_| ())
 }
 
 /// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in progress.
@@ -87,12 +87,12 @@ fn is_stable(image: &MetadataImage) -> bool {
         })
 }
 
-fn moves<'a>(
+fn plan_moves<'a>(
     image: &'a MetadataImage,
     extent: Extent,
     sizes: Option<&LogSizes>,
-) -> Result<Vec<Moved<'a>>, AlterConfigsError> {
-    let places = places(image, &[Vacancy::Open]);
+) -> Result<Vec<PlannedMove<'a>>, AlterConfigsError> {
+    let places = brokers_for_planner(image, &[Vacancy::Open]);
     let leaves = |id: &BrokerId| {
         places
             .get(id)
@@ -131,7 +131,7 @@ fn moves<'a>(
         });
     let movable: Vec<_> = movable.collect();
     // Replicas that have nowhere else to go are assigned to full brokers, and wait there for room.
-    let with_full = || self::places(image, &[Vacancy::Open, Vacancy::Full]);
+    let with_full = || self::brokers_for_planner(image, &[Vacancy::Open, Vacancy::Full]);
     let planned =
         plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
     let planned = planned.map_err(|error| {
@@ -151,7 +151,7 @@ fn moves<'a>(
 }
 
 /// The planner's view of all registered brokers, and of the decommissioned brokers that are already unregistered.
-fn places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
+fn brokers_for_planner(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
         let (rack, room) = (None, Room::Leaving);
         (id, Place { rack, room })

@@ -170,7 +170,7 @@ impl World {
     }
 
     /// Sets the highest feature level at which brokers cannot yet report their logs for an unclean recovery.
-    fn before_repair(self) -> Self {
+    fn below_repair_level(self) -> Self {
         self.at_level(REPAIR_SINCE - 1)
     }
 
@@ -215,7 +215,7 @@ impl World {
     }
 
     /// Reports the directory that holds the broker's replica of partition 0.
-    fn place(
+    fn report_directory(
         &mut self,
         id: i32,
         directory: DirectoryId,
@@ -270,7 +270,7 @@ fn topic(name: &str) -> NewTopic {
     CreateTopics::with_defaults(name).topics.remove(0)
 }
 
-fn sized(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
+fn sized_topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic {
         partitions,
         replication_factor,

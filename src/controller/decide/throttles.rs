@@ -16,12 +16,12 @@ use crate::command::{ConfigChange, ConfigOp};
 
 /// Whether the change sets the key `MARKER` to `value`. Always false without `Feature::MoveThrottles`, because the key is then unknown.
 pub(crate) fn is_marked(image: &MetadataImage, change: &ConfigChange, value: &str) -> bool {
-    let mut assigned = assignments(change);
+    let mut assigned = assigned_values(change);
     image.supports(Feature::MoveThrottles) && assigned.any(|it| it == (MARKER, value))
 }
 
 /// The keys that an incremental change sets, with their values.
-fn assignments(change: &ConfigChange) -> impl Iterator<Item = (&str, &str)> {
+fn assigned_values(change: &ConfigChange) -> impl Iterator<Item = (&str, &str)> {
     let ops: &[(String, ConfigOp)] = match change {
         ConfigChange::Incremental(ops) => ops,
         ConfigChange::Replace(_) => &[],
@@ -40,11 +40,11 @@ pub(super) fn begin(
     new: &Overrides,
 ) -> Vec<Record> {
     let mut records = Vec::new();
-    for (key, _) in assignments(change) {
+    for (key, _) in assigned_values(change) {
         let is_throttle = RATES.contains(&key) || [LEADERS, FOLLOWERS].contains(&key);
         if is_throttle && let Some(value) = new.get(key) {
             let throttle = MoveThrottle {
-                previous: without_moves(image, resource, key),
+                previous: value_without_moves(image, resource, key),
                 value: value.clone(),
             };
             if image.move_throttle(resource, key) != Some(&throttle) {
@@ -60,7 +60,7 @@ pub(super) fn end(image: &MetadataImage, resource: &ConfigResource) -> Vec<Recor
     if *resource == ConfigResource::Cluster {
         end_finished(image)
     } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {
-        undo(image, resource, DIRECTORY_RATE)
+        remove_throttle(image, resource, DIRECTORY_RATE)
     } else {
         Vec::new()
     }
@@ -82,7 +82,7 @@ pub(super) fn end_finished(image: &MetadataImage) -> Vec<Record> {
             _ => are_rates_needed,
         };
         if !is_needed {
-            records.extend(undo(image, resource, key));
+            records.extend(remove_throttle(image, resource, key));
         }
     }
     records
@@ -99,10 +99,10 @@ fn is_moving(image: &MetadataImage, topic: TopicId) -> bool {
     })
 }
 
-fn undo(image: &MetadataImage, resource: &ConfigResource, key: &str) -> Vec<Record> {
+fn remove_throttle(image: &MetadataImage, resource: &ConfigResource, key: &str) -> Vec<Record> {
     let mut records = Vec::new();
-    let value = without_moves(image, resource, key);
-    if value.as_ref() != current(image, resource, key) {
+    let value = value_without_moves(image, resource, key);
+    if value.as_ref() != current_value(image, resource, key) {
         records.push(Record::Config {
             resource: resource.to_record(),
             key: key.to_owned(),
@@ -114,15 +114,19 @@ fn undo(image: &MetadataImage, resource: &ConfigResource, key: &str) -> Vec<Reco
 }
 
 /// The value that a setting would have if no move had changed it.
-fn without_moves(image: &MetadataImage, resource: &ConfigResource, key: &str) -> Option<String> {
-    let value = current(image, resource, key)?;
+fn value_without_moves(
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    key: &str,
+) -> Option<String> {
+    let value = current_value(image, resource, key)?;
     match image.move_throttle(resource, key) {
         Some(throttle) => throttle.undone(value),
         None => Some(value.clone()),
     }
 }
 
-fn current<'a>(
+fn current_value<'a>(
     image: &'a MetadataImage,
     resource: &ConfigResource,
     key: &str,

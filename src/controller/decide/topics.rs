@@ -78,9 +78,9 @@ pub(super) fn create_one(
     let overrides =
         configs::check_topic_values(settings, image, &topic.name, &Overrides::new(), &given)?;
     let replicas = if topic.assignments.is_empty() {
-        place(settings, image, topic, budget, draw)?
+        place_new_topic(settings, image, topic, budget, draw)?
     } else {
-        assigned(image, topic, budget)?
+        check_manual_assignments(image, topic, budget)?
     };
     let too_large = OperationTooLarge {
         max: settings.operation_records_max,
@@ -103,7 +103,7 @@ pub(super) fn create_one(
     for (index, replicas) in (0..).zip(&replicas) {
         records.push(new_partition(image, id, index, replicas));
     }
-    records.extend(super::growth::mark(
+    records.extend(super::growth::start_record(
         settings,
         image,
         (id, topic),
@@ -170,7 +170,7 @@ fn given_configs(configs: &[(String, Option<String>)]) -> Result<Overrides, Crea
     Ok(given.collect())
 }
 
-fn place(
+fn place_new_topic(
     settings: &Settings,
     image: &MetadataImage,
     topic: &NewTopic,
@@ -217,7 +217,7 @@ fn place(
     Ok(placed.collect::<Result<Vec<_>, _>>()?)
 }
 
-fn assigned(
+fn check_manual_assignments(
     image: &MetadataImage,
     topic: &NewTopic,
     budget: usize,
@@ -383,7 +383,7 @@ pub(super) fn delete(
     let mut resolved: Vec<Result<DeletedTopic, DeleteTopicError>> = command
         .topics
         .iter()
-        .map(|topic| find(settings, image, topic))
+        .map(|topic| find_deletable_topic(settings, image, topic))
         .collect();
     let ids: Vec<TopicId> = resolved.iter().flatten().map(|topic| topic.id).collect();
     let named = occurrences(ids.iter());
@@ -408,7 +408,7 @@ pub(super) fn delete(
     Decision::last(records, resolved)
 }
 
-fn find(
+fn find_deletable_topic(
     settings: &Settings,
     image: &MetadataImage,
     topic: &TopicRef,
@@ -517,8 +517,8 @@ pub(super) fn add_to_one(
             return Err(AssignmentError::Count { added, assigned }.into());
         }
         _ if added > budget => return Err(too_large.into()),
-        Some(assignments) => chosen(image, topic, assignments)?,
-        None => placed(image, topic, added, draw)?,
+        Some(assignments) => check_added_assignments(image, topic, assignments)?,
+        None => place_added_partitions(image, topic, added, draw)?,
     };
     let positions = (current..).map_while(PartitionIndex::from_position);
     let partitions = positions.zip(&replicas);
@@ -527,7 +527,7 @@ pub(super) fn add_to_one(
         .collect())
 }
 
-fn chosen(
+fn check_added_assignments(
     image: &MetadataImage,
     topic: &TopicImage,
     assignments: &[Vec<i32>],
@@ -540,7 +540,7 @@ fn chosen(
         .collect()
 }
 
-fn placed(
+fn place_added_partitions(
     image: &MetadataImage,
     topic: &TopicImage,
     added: usize,

@@ -84,7 +84,7 @@ impl Consequences {
         lossless: &BTreeSet<PartitionKey>,
     ) -> Self {
         let mut found = Self::default();
-        let standing = LazyCell::new(|| standing(before));
+        let standing = LazyCell::new(|| replica_distribution(before));
         let has_lost_brokers = LazyCell::new(|| before.lost_brokers().next().is_some());
         let is_only_sidelined = |id, partition: &PartitionImage| {
             let place = after.brokers().find(id).zip(partition.directory_of(id));
@@ -102,18 +102,19 @@ impl Consequences {
                         && let Some(old) = before.partition(index)
                         && let Some(new) = after.partition(index)
                     {
-                        let is_best = lossless.contains(&(topic, index)) || has_returned(old, new);
+                        let is_best = lossless.contains(&(topic, index))
+                            || has_sole_replica_returned(old, new);
                         let is_lossless = is_best && !(old.awaits_survivors() && *has_lost_brokers);
                         let name = format_args!("{}-{index}", after.name());
-                        found.partition(name, old, new, is_lossless);
+                        found.note_partition_change(name, old, new, is_lossless);
                         found.has_other_departure |= old
                             .isr
                             .iter()
                             .any(|id| !new.isr.contains(id) && !is_only_sidelined(*id, new));
-                        let to = without(new, &new.removing_replicas);
-                        let from = without(old, &old.adding_replicas);
+                        let to = replicas_except(new, &new.removing_replicas);
+                        let from = replicas_except(old, &old.adding_replicas);
                         let is_cancelled = old.is_reassigning() && !new.is_reassigning();
-                        if to != without(old, &old.removing_replicas) && !is_cancelled {
+                        if to != replicas_except(old, &old.removing_replicas) && !is_cancelled {
                             let what =
                                 format!("{}-{index} moves from {from:?} to {to:?}", after.name());
                             let grows =
@@ -125,26 +126,29 @@ impl Consequences {
                     }
                 }
                 Record::BrokerChange(BrokerChange { broker, .. }) => {
-                    found.broker(before, after, *broker);
+                    found.note_fencing(before, after, *broker);
                 }
                 Record::BrokerRegistration(registration) => {
-                    found.broker(before, after, registration.broker);
+                    found.note_fencing(before, after, registration.broker);
                 }
                 Record::TopicRemoval { id } => {
-                    found.topic("a topic is deleted", before.topics().by_id(topic_id(id)));
+                    found.note_topic_event(
+                        "a topic is deleted",
+                        before.topics().by_id(topic_id(id)),
+                    );
                 }
-                Record::TopicDeletion { id, .. } => found.topic(
+                Record::TopicDeletion { id, .. } => found.note_topic_event(
                     "a topic is deleted, and is kept for `ottla topic restore`",
                     before.topics().by_id(topic_id(id)),
                 ),
                 Record::TopicRestoration { id, .. } => {
-                    found.topic(
+                    found.note_topic_event(
                         "a deleted topic is restored",
                         after.topics().by_id(topic_id(id)),
                     );
                 }
                 Record::TopicPurge { id, .. } => {
-                    found.topic(
+                    found.note_topic_event(
                         "a deleted topic is purged",
                         before.deletions().kept(topic_id(id)),
                     );
@@ -174,12 +178,12 @@ impl Consequences {
         }
     }
 
-    fn topic(&mut self, message: &'static str, topic: Option<&Arc<TopicImage>>) {
+    fn note_topic_event(&mut self, message: &'static str, topic: Option<&Arc<TopicImage>>) {
         self.topics
             .extend(topic.map(|topic| (message, topic.name().clone(), topic.id())));
     }
 
-    fn partition(
+    fn note_partition_change(
         &mut self,
         name: fmt::Arguments<'_>,
         old: &PartitionImage,
@@ -228,7 +232,7 @@ impl Consequences {
         ));
     }
 
-    fn broker(&mut self, before: &MetadataImage, after: &MetadataImage, broker: i32) {
+    fn note_fencing(&mut self, before: &MetadataImage, after: &MetadataImage, broker: i32) {
         let broker = BrokerId::from_wire(broker);
         let old = broker.and_then(|broker| before.brokers().find(broker));
         let new = broker.and_then(|broker| after.brokers().find(broker));
@@ -307,7 +311,7 @@ impl Consequences {
             "leaders or in-sync sets changed"
         };
         tracing::info!(
-            why = self.text(why),
+            why = self.describe_cause(why),
             broker,
             epoch,
             isr_shrunk = field(&self.shrunk),
@@ -328,7 +332,7 @@ impl Consequences {
         }
     }
 
-    const fn text(&self, why: Cause) -> &'static str {
+    const fn describe_cause(&self, why: Cause) -> &'static str {
         match why {
             Cause::Session => {
                 "the broker's session timed out without a heartbeat: it is down, hangs or is unreachable"
@@ -355,7 +359,7 @@ impl Consequences {
             Cause::Unfenced => "a broker is ready and was unfenced",
             // Any change to a partition removes sidelined replicas from its ISR, even a change that only records a replica's directory.
             Cause::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
-                self.text(Cause::Sidelined)
+                self.describe_cause(Cause::Sidelined)
             }
             Cause::Directory | Cause::Replica => {
                 "a broker reported that a data directory or a replica has failed or recovered; \
@@ -374,12 +378,12 @@ impl Consequences {
 impl<Q, P> Driver<Q, P> {
     /// Logs a command's effects and updates the counters.
     pub(super) fn log_and_count(&self, command: &Command, consequences: &Consequences) {
-        let why = self.why(command);
+        let why = self.cause_of(command);
         consequences.count(why, &self.counters);
         consequences.log_effects(why);
     }
 
-    fn why(&self, command: &Command) -> Cause {
+    fn cause_of(&self, command: &Command) -> Cause {
         match command {
             Command::ChangeBroker(ChangeBroker { broker, epoch, to }) => match to {
                 BrokerState::Fenced if self.watch.sessions.is_gone(*broker, *epoch) => Cause::Probe,
@@ -442,7 +446,7 @@ fn topic_id(bytes: &[u8; 16]) -> TopicId {
 }
 
 /// The partition's replicas, excluding those in `some`.
-fn without(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
+fn replicas_except(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
     partition
         .replicas
         .iter()
@@ -451,7 +455,7 @@ fn without(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
         .collect()
 }
 
-fn standing(image: &MetadataImage) -> Standing {
+fn replica_distribution(image: &MetadataImage) -> Standing {
     let mut standing = Standing::default();
     standing.leaving.extend(image.leaving().map(BrokerId::get));
     for (broker, load) in image.topics().loads() {
@@ -464,7 +468,7 @@ fn standing(image: &MetadataImage) -> Standing {
 
 /// Whether a partition's only replica has returned with its previous log. A replica that an operator elected does not count, because it may
 /// have lost its disk.
-fn has_returned(old: &PartitionImage, new: &PartitionImage) -> bool {
+fn has_sole_replica_returned(old: &PartitionImage, new: &PartitionImage) -> bool {
     let is_chosen = new.unclean_epoch == Some(new.leader_epoch);
     old.replicas.len() == 1 && old.last_known_elr == old.replicas && !is_chosen
 }
@@ -542,7 +546,7 @@ mod tests {
         })
     }
 
-    fn counted(before: &MetadataImage, records: &[Record]) -> (Consequences, [u64; 6]) {
+    fn apply_and_count(before: &MetadataImage, records: &[Record]) -> (Consequences, [u64; 6]) {
         let mut after = before.clone();
         after.apply_records(records).unwrap();
         let found = Consequences::of(before, &after, records, &BTreeSet::new());
@@ -562,10 +566,12 @@ mod tests {
 
     #[test]
     fn a_member_that_leaves_or_joins_is_no_election() {
-        let (found, counts) = counted(&image(1, &[1, 2, 3], &[]), &[change(0, &[1, 3], &[], None)]);
+        let (found, counts) =
+            apply_and_count(&image(1, &[1, 2, 3], &[]), &[change(0, &[1, 3], &[], None)]);
         assert_eq!(counts, [1, 0, 0, 0, 0, 0]);
         assert_eq!(found.shrunk.to_string(), "t-0 [1, 3]");
-        let (found, counts) = counted(&image(1, &[1], &[]), &[change(0, &[1, 2], &[], None)]);
+        let (found, counts) =
+            apply_and_count(&image(1, &[1], &[]), &[change(0, &[1, 2], &[], None)]);
         assert_eq!(counts, [0, 1, 0, 0, 0, 0]);
         assert_eq!(found.grown.to_string(), "t-0 [1, 2]");
     }
@@ -574,24 +580,24 @@ mod tests {
     fn an_election_is_classified_by_the_winners_isr_or_elr_membership() {
         let clean = [change(0, &[2, 3], &[], Some(2))];
         assert_eq!(
-            counted(&image(1, &[1, 2, 3], &[]), &clean).1,
+            apply_and_count(&image(1, &[1, 2, 3], &[]), &clean).1,
             [1, 0, 1, 0, 0, 0]
         );
         let nobody = [change(0, &[], &[1, 2], Some(-1))];
         assert_eq!(
-            counted(&image(1, &[1], &[2]), &nobody).1,
+            apply_and_count(&image(1, &[1], &[2]), &nobody).1,
             [1, 0, 0, 0, 0, 1]
         );
         let eligible = [change(0, &[2], &[1], Some(2))];
         assert_eq!(
-            counted(&image(1, &[], &[1, 2]), &eligible).1,
+            apply_and_count(&image(1, &[], &[1, 2]), &eligible).1,
             [0, 0, 0, 1, 0, 0]
         );
         let mut unclean = change(0, &[3], &[], Some(3));
         if let Record::PartitionChange(change) = &mut unclean {
             change.recovering = Some(true);
         }
-        let (found, counts) = counted(&image(1, &[], &[1]), &[unclean]);
+        let (found, counts) = apply_and_count(&image(1, &[], &[1]), &[unclean]);
         assert_eq!(counts, [0, 0, 0, 0, 1, 0]);
         assert_eq!(found.unclean.to_string(), "t-0 by 3 (epoch 5)");
     }
@@ -634,13 +640,16 @@ mod tests {
     #[test]
     fn an_election_that_completes_a_move_is_clean() {
         let moved = [change(0, &[3], &[], Some(3))];
-        assert_eq!(counted(&image(1, &[1], &[]), &moved).1, [1, 0, 1, 0, 0, 0]);
+        assert_eq!(
+            apply_and_count(&image(1, &[1], &[]), &moved).1,
+            [1, 0, 1, 0, 0, 0]
+        );
     }
 
     #[test]
     fn a_log_line_lists_the_first_partitions_and_counts_the_rest() {
         let records: Vec<_> = (0..8).map(|p| change(p, &[2, 3], &[], Some(2))).collect();
-        let (found, counts) = counted(&image(8, &[1, 2, 3], &[]), &records);
+        let (found, counts) = apply_and_count(&image(8, &[1, 2, 3], &[]), &records);
         assert_eq!(counts, [8, 0, 8, 0, 0, 0]);
         let said = found.clean.to_string();
         assert!(said.starts_with("t-0 by 2 (epoch 5), t-1 by 2 (epoch 5), "));
@@ -684,7 +693,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_returns_from_an_older_copy_is_named() {
+    fn a_restart_from_an_older_copy_of_the_data_is_detected() {
         let before = with_sidelined_broker();
         let mut after = before.clone();
         after.apply_records(&[registration(3)]).unwrap();
@@ -708,10 +717,17 @@ mod tests {
             if let Record::PartitionChange(change) = &mut record {
                 change.directories = Some(vec![directory; 3]);
             }
-            let (found, _) = counted(&before, &[record]);
-            assert!(found.text(Cause::Replica).contains(cause), "{cause}");
+            let (found, _) = apply_and_count(&before, &[record]);
+            assert!(
+                found.describe_cause(Cause::Replica).contains(cause),
+                "{cause}"
+            );
             // A failed directory counts as online until all of its replicas have left their ISRs, which can take several steps.
-            assert!(found.text(Cause::Directory).contains("data directory"));
+            assert!(
+                found
+                    .describe_cause(Cause::Directory)
+                    .contains("data directory")
+            );
         }
     }
 
@@ -723,8 +739,11 @@ mod tests {
             (&[1, 2], "data directory"),
             (&[1], "data directory"),
         ] {
-            let (found, _) = counted(&before, &[change(0, isr, &[], None)]);
-            assert!(found.text(Cause::Replica).contains(cause), "{isr:?}");
+            let (found, _) = apply_and_count(&before, &[change(0, isr, &[], None)]);
+            assert!(
+                found.describe_cause(Cause::Replica).contains(cause),
+                "{isr:?}"
+            );
         }
     }
 }

@@ -217,7 +217,7 @@ mod tests {
     /// The bytes that an entry may have beyond `GROUP_SIZE_MAX`, for the header and for errors of the estimate.
     const SLACK: usize = 64 << 10;
 
-    fn encoded(record: &Record, count: usize) -> usize {
+    fn encoded_size(record: &Record, count: usize) -> usize {
         let records = vec![record.clone(); count];
         Entry {
             decided_on: 0,
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn the_estimate_is_never_below_the_encoded_size() {
         for record in [every_record(), security_records()].concat() {
-            let (estimated, truth) = (estimated_size(&record) * 100, encoded(&record, 100));
+            let (estimated, truth) = (estimated_size(&record) * 100, encoded_size(&record, 100));
             assert!(
                 estimated + 100 >= truth,
                 "{record:?}: {estimated} for {truth}"
@@ -257,7 +257,7 @@ mod tests {
             partition_epoch: 1,
             recovering: Some(true),
         };
-        let size = encoded(&Record::PartitionChange(change), STEP_RECORDS_MAX + 1);
+        let size = encoded_size(&Record::PartitionChange(change), STEP_RECORDS_MAX + 1);
         assert!(size <= GROUP_SIZE_MAX + SLACK, "{size}");
     }
 

@@ -22,7 +22,7 @@ use crate::handle::{QUEUE_MAX, Request, Suspect};
 use crate::probe::Prober;
 
 /// The interval between balancing checks while a broker is being decommissioned.
-const LEAVING_INTERVAL: Duration = Duration::from_secs(1);
+const DECOMMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between balancing checks while `balance.enable` is set or an internal topic needs more replicas.
 const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -43,28 +43,28 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     pub(super) async fn wait_for_work(&mut self) -> bool {
         loop {
             // Read the queued heartbeats before expiring any session.
-            self.drain();
+            self.drain_request_queues();
             self.poll_suspects_and_probes();
             if self.unfinished.is_some() {
                 return true;
             }
-            self.expire();
-            self.balance();
-            self.follow_up();
+            self.fence_expired_broker();
+            self.queue_balance_if_due();
+            self.queue_due_follow_ups();
             if !self.waiting.is_empty() || self.is_leader_unactivated() {
                 return true;
             }
-            match self.event().await {
-                Event::Request(request) => self.take(request),
-                Event::Suspect(suspect) => self.suspect(suspect),
-                Event::Probed(probed) => self.probed(probed),
+            match self.next_event().await {
+                Event::Request(request) => self.enqueue_request(request),
+                Event::Suspect(suspect) => self.probe_suspect(suspect),
+                Event::Probed(probed) => self.handle_probe_result(probed),
                 Event::Leadership | Event::Deadline => (),
                 Event::End => return false,
             }
         }
     }
 
-    async fn event(&mut self) -> Event {
+    async fn next_event(&mut self) -> Event {
         let wait = self.next_deadline().map(|at| at.since(clock::mono()));
         let deadline = async {
             match wait {
@@ -102,7 +102,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Queues the delayed commands that are due. They move leaderships back to preferred replicas and remove unneeded throttles.
-    fn follow_up(&mut self) {
+    fn queue_due_follow_ups(&mut self) {
         if self.is_active() {
             let due = self.follow_ups.take_due(clock::mono());
             self.waiting.extend(due.into_iter().map(Request::own));
@@ -110,7 +110,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// If a balancing check is due, queues a `Balance` command and unregisters the brokers whose decommissioning is complete.
-    fn balance(&mut self) {
+    fn queue_balance_if_due(&mut self) {
         let now = clock::mono();
         if !self.is_active() || self.balance_at > now {
             return;
@@ -126,7 +126,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             if !image.has_any_replica(broker.id) && !self.quorum.has_vote(broker.id) {
                 tracing::info!(broker = %broker.id, "a decommissioned broker has no replicas and no vote left, and leaves the cluster");
                 let to = BrokerState::Unregistered;
-                self.change(broker.id, broker.epoch, to);
+                self.queue_broker_change(broker.id, broker.epoch, to);
             }
         }
     }
@@ -157,7 +157,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let may_grow =
             image.growing_topics().next().is_some() && image.brokers().iter().count() > 1;
         let interval = if !image.leaving().all(has_left) {
-            LEAVING_INTERVAL
+            DECOMMISSION_CHECK_INTERVAL
         } else if may_grow || spreads_replicas(&self.settings, image) {
             SPREAD_INTERVAL
         } else {
@@ -181,7 +181,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Queues the fencing of the broker whose session expired first, if any has expired.
-    fn expire(&mut self) {
+    fn fence_expired_broker(&mut self) {
         if !self.is_active() || self.expire_at > clock::mono() {
             return;
         }
@@ -200,10 +200,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     fn fence(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
-        self.change(broker, epoch, BrokerState::Fenced);
+        self.queue_broker_change(broker, epoch, BrokerState::Fenced);
     }
 
-    fn change(&mut self, broker: BrokerId, epoch: BrokerEpoch, to: BrokerState) {
+    fn queue_broker_change(&mut self, broker: BrokerId, epoch: BrokerEpoch, to: BrokerState) {
         let change = ChangeBroker { broker, epoch, to };
         let change = Request::own(Command::ChangeBroker(change));
         self.waiting.push_front(change);
@@ -212,23 +212,23 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// Handles pending reports of suspected brokers and probe results. This runs before each group, so that commands cannot starve them.
     fn poll_suspects_and_probes(&mut self) {
         while let Ok(suspect) = self.requests.suspects.try_recv() {
-            self.suspect(suspect);
+            self.probe_suspect(suspect);
         }
         while let Some(probed) = self.watch.try_next_result() {
-            self.probed(probed);
+            self.handle_probe_result(probed);
         }
     }
 
-    fn suspect(&mut self, suspect: Suspect) {
+    fn probe_suspect(&mut self, suspect: Suspect) {
         if self.is_active() {
             let image = self.publisher.image();
             self.watch.suspect(clock::mono(), &image, suspect);
         }
     }
 
-    fn probed(&mut self, probed: ProbeResult) {
+    fn handle_probe_result(&mut self, probed: ProbeResult) {
         let (now, image) = (clock::mono(), self.publisher.image());
-        let (admitted, gone) = self.watch.take(now, &image, probed);
+        let (admitted, gone) = self.watch.handle_probe_result(now, &image, probed);
         self.expire_at = MonoMillis::ZERO;
         self.put_back(admitted);
         if let Some(Suspect { broker, epoch }) = gone.filter(|_| self.is_active()) {
@@ -238,7 +238,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Holds back registrations that conflict with a live session, until a probe shows whether the previous process is gone.
-    pub(super) fn admit(&mut self) {
+    pub(super) fn hold_conflicting_registrations(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let waiting = std::mem::take(&mut self.waiting);
         let watch = &mut self.watch;
@@ -254,18 +254,18 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Moves queued requests into `waiting`. Non-urgent requests are taken only up to `QUEUE_MAX`, which applies backpressure to senders.
-    pub(super) fn drain(&mut self) {
+    pub(super) fn drain_request_queues(&mut self) {
         while let Ok(request) = self.requests.urgent.try_recv() {
-            self.take(request);
+            self.enqueue_request(request);
         }
         while self.waiting.len() < QUEUE_MAX
             && let Ok(request) = self.requests.bulk.try_recv()
         {
-            self.take(request);
+            self.enqueue_request(request);
         }
     }
 
-    fn take(&mut self, request: Request) {
+    fn enqueue_request(&mut self, request: Request) {
         self.watch.sessions.hear(clock::mono(), &request.command);
         queue_up(&mut self.waiting, request);
     }

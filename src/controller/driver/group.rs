@@ -124,7 +124,7 @@ impl<'a> Group<'a> {
             self.consequences.push(Consequences::default());
             return true;
         }
-        let lossless = recovery::lossless(self.settings, &self.so_far, command);
+        let lossless = recovery::lossless_partitions(self.settings, &self.so_far, command);
         let mut consequences = Consequences::of(&self.so_far, &next, &decision.records, &lossless);
         consequences.note_restored(&self.so_far, &next, command);
         self.consequences.push(consequences);

@@ -7,7 +7,7 @@ use crate::command::AlterKeptTopics;
 use crate::decide::Settings;
 
 /// Work on more partitions than this can take longer than the interval of the quorum's heartbeats.
-const PARTITIONS_MAX: usize = 2_000;
+const INLINE_PARTITIONS_MAX: usize = 2_000;
 
 /// Whether deciding a command may involve very many partitions.
 pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Command) -> bool {
@@ -52,7 +52,7 @@ pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Com
         | Command::AllocateProducerIds { .. } => 0,
         _ => image.topics().partition_count(),
     };
-    partitions > PARTITIONS_MAX
+    partitions > INLINE_PARTITIONS_MAX
 }
 
 /// Runs `work` on another thread and waits for it.

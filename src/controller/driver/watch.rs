@@ -125,7 +125,7 @@ impl<P: Prober> FailureDetector<P> {
     }
 
     /// Handles a probe's result. Returns the registrations that can now be decided, and the broker to fence, if any.
-    pub(super) fn take(
+    pub(super) fn handle_probe_result(
         &mut self,
         now: MonoMillis,
         image: &MetadataImage,

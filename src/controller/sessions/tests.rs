@@ -53,13 +53,13 @@ fn heartbeat(image: &MetadataImage, id: i32) -> Heartbeat {
     }
 }
 
-fn active(image: &MetadataImage, now: u64) -> Sessions {
+fn activated_sessions(image: &MetadataImage, now: u64) -> Sessions {
     let mut sessions = Sessions::new(TIMEOUT);
     sessions.activate(at(now), image);
     sessions
 }
 
-fn expired(sessions: &mut Sessions, now: u64, image: &MetadataImage) -> Option<i32> {
+fn take_expired_broker(sessions: &mut Sessions, now: u64, image: &MetadataImage) -> Option<i32> {
     let taken = sessions.take_expired(at(now), image);
     taken.map(|(id, _)| id.get())
 }
@@ -68,10 +68,10 @@ fn expired(sessions: &mut Sessions, now: u64, image: &MetadataImage) -> Option<i
 #[test]
 fn a_heartbeat_renews_the_session_when_it_is_heard() {
     let image = image(1);
-    let mut sessions = active(&image, 0);
+    let mut sessions = activated_sessions(&image, 0);
     sessions.hear(at(150), &Command::Heartbeat(heartbeat(&image, 1)));
-    assert_eq!(expired(&mut sessions, 249, &image), None);
-    assert_eq!(expired(&mut sessions, 251, &image), Some(1));
+    assert_eq!(take_expired_broker(&mut sessions, 249, &image), None);
+    assert_eq!(take_expired_broker(&mut sessions, 251, &image), Some(1));
 }
 
 /// Regression: a network outage of 7 s expired a session of 9 s if it began just before a heartbeat was due.
@@ -93,28 +93,28 @@ fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
     sessions.touch(at(8_000), &heartbeat);
     sessions.end(heartbeat.broker, heartbeat.epoch);
     sessions.hear(at(9_000), &silent);
-    assert_eq!(expired(&mut sessions, 9_000, &image), Some(1));
+    assert_eq!(take_expired_broker(&mut sessions, 9_000, &image), Some(1));
 }
 
 #[test]
 fn a_new_leadership_gives_every_broker_a_whole_session() {
     let image = image(2);
-    let mut sessions = active(&image, 0);
+    let mut sessions = activated_sessions(&image, 0);
     assert_eq!(sessions.next_deadline(&image), Some(at(100)));
-    assert_eq!(expired(&mut sessions, 99, &image), None);
+    assert_eq!(take_expired_broker(&mut sessions, 99, &image), None);
     sessions.activate(at(99), &image);
-    assert_eq!(expired(&mut sessions, 198, &image), None);
-    assert_eq!(expired(&mut sessions, 199, &image), Some(1));
+    assert_eq!(take_expired_broker(&mut sessions, 198, &image), None);
+    assert_eq!(take_expired_broker(&mut sessions, 199, &image), Some(1));
 }
 
 #[test]
 fn sessions_expire_one_at_a_time_oldest_first() {
     let mut image = image(3);
-    let mut sessions = active(&image, 0);
+    let mut sessions = activated_sessions(&image, 0);
     sessions.touch(at(10), &heartbeat(&image, 1));
     sessions.touch(at(20), &heartbeat(&image, 2));
     for id in [3, 1, 2] {
-        assert_eq!(expired(&mut sessions, 500, &image), Some(id));
+        assert_eq!(take_expired_broker(&mut sessions, 500, &image), Some(id));
         change(&mut image, id, BrokerState::Fenced);
         sessions.observe(at(500), &image);
     }
@@ -122,21 +122,24 @@ fn sessions_expire_one_at_a_time_oldest_first() {
 }
 
 #[test]
-fn a_fence_that_did_not_come_about_is_tried_again_later() {
+fn a_failed_fencing_is_retried() {
     let image = image(1);
-    let mut sessions = active(&image, 0);
-    assert_eq!(expired(&mut sessions, 100, &image), Some(1));
-    assert_eq!(expired(&mut sessions, 101, &image), None);
+    let mut sessions = activated_sessions(&image, 0);
+    assert_eq!(take_expired_broker(&mut sessions, 100, &image), Some(1));
+    assert_eq!(take_expired_broker(&mut sessions, 101, &image), None);
     let again = sessions.next_deadline(&image).unwrap();
     assert!(again > at(101));
-    assert_eq!(expired(&mut sessions, again.as_millis(), &image), Some(1));
+    assert_eq!(
+        take_expired_broker(&mut sessions, again.as_millis(), &image),
+        Some(1)
+    );
 }
 
 #[test]
 fn a_heartbeat_with_a_stale_epoch_is_ignored() {
     let mut image = image(1);
     let old = heartbeat(&image, 1);
-    let mut sessions = active(&image, 0);
+    let mut sessions = activated_sessions(&image, 0);
     let incarnation = Incarnation(Uuid::from_bytes([9; 16]));
     run(
         &mut image,
@@ -155,7 +158,7 @@ fn a_heartbeat_with_a_stale_epoch_is_ignored() {
 #[test]
 fn a_registration_from_another_disk_conflicts_only_with_a_live_session() {
     let mut image = image(1);
-    let sessions = active(&image, 0);
+    let sessions = activated_sessions(&image, 0);
     let same_disk = RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([9; 16])),
         ..registration(1)
@@ -184,7 +187,7 @@ fn a_registration_from_another_disk_conflicts_only_with_a_live_session() {
 #[test]
 fn a_heartbeat_after_a_fence_by_probe_suspends_probing_for_a_session() {
     let mut image = image(1);
-    let mut sessions = active(&image, 0);
+    let mut sessions = activated_sessions(&image, 0);
     let epoch = image.brokers().find(broker(1)).unwrap().epoch;
     let is_suspect = |sessions: &Sessions, now, image: &MetadataImage| {
         sessions.suspect(at(now), image, broker(1), epoch).is_some()
@@ -192,7 +195,10 @@ fn a_heartbeat_after_a_fence_by_probe_suspends_probing_for_a_session() {
     assert!(is_suspect(&sessions, 0, &image));
     sessions.fenced_by_probe(at(0), broker(1), epoch);
     // The fencing is retried until the image shows it.
-    assert_eq!(expired(&mut sessions.clone(), 500, &image), Some(1));
+    assert_eq!(
+        take_expired_broker(&mut sessions.clone(), 500, &image),
+        Some(1)
+    );
     change(&mut image, 1, BrokerState::Fenced);
     assert!(!is_suspect(&sessions, 1, &image));
     sessions.touch(at(10), &heartbeat(&image, 1));
@@ -215,7 +221,7 @@ proptest! {
         steps in vec((0_u64..60, 1_i32..=3), 0..40),
     ) {
         let image = image(3);
-        let mut sessions = active(&image, 0);
+        let mut sessions = activated_sessions(&image, 0);
         let mut heard = BTreeMap::from([(1, 0), (2, 0), (3, 0)]);
         let mut now = 0;
         for (wait, id) in steps {
@@ -225,7 +231,7 @@ proptest! {
                 longest.filter(|(_, last)| now - **last >= 100).map(|(id, _)| *id)
             };
             let first = silent(&heard);
-            prop_assert_eq!(expired(&mut sessions.clone(), now, &image), first);
+            prop_assert_eq!(take_expired_broker(&mut sessions.clone(), now, &image), first);
             if let Some(first) = first {
                 // The broker sends a heartbeat just before it would be fenced.
                 sessions.touch(at(now), &heartbeat(&image, first));

@@ -80,7 +80,7 @@ impl MirrorsImage {
             Some(value) => self.by_name.insert(name.into(), Arc::new(value.clone())),
             None => self.by_name.remove(name),
         };
-        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror(name, it?))));
+        self.update_digest([old.as_deref(), value].map(|it| Some(Record::of_mirror(name, it?))));
         if value.is_none() {
             self.set_history(name, None);
             self.set_standing(name, None);
@@ -92,7 +92,9 @@ impl MirrorsImage {
             Some(value) => self.histories.insert(name.into(), Arc::new(value.clone())),
             None => self.histories.remove(name),
         };
-        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror_history(name, it?))));
+        self.update_digest(
+            [old.as_deref(), value].map(|it| Some(Record::of_mirror_history(name, it?))),
+        );
     }
 
     pub(super) fn forget_histories(&mut self) {
@@ -106,13 +108,15 @@ impl MirrorsImage {
             Some(value) => self.standings.insert(name.into(), Arc::new(value.clone())),
             None => self.standings.remove(name),
         };
-        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror_standing(name, it?))));
+        self.update_digest(
+            [old.as_deref(), value].map(|it| Some(Record::of_mirror_standing(name, it?))),
+        );
     }
 
     pub(super) fn set_site(&mut self, site: &Site) {
         let old = self.site_record();
         self.site = Arc::new(site.clone());
-        self.replace([old, self.site_record()]);
+        self.update_digest([old, self.site_record()]);
     }
 
     fn site_record(&self) -> Option<Record> {
@@ -139,10 +143,12 @@ impl MirrorsImage {
             Some(value) => self.topics.insert(id, Arc::new(value.clone())),
             None => self.topics.remove(&id),
         };
-        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirrored_topic(id, it?))));
+        self.update_digest(
+            [old.as_deref(), value].map(|it| Some(Record::of_mirrored_topic(id, it?))),
+        );
     }
 
-    fn replace(&mut self, old_and_new: [Option<Record>; 2]) {
+    fn update_digest(&mut self, old_and_new: [Option<Record>; 2]) {
         self.digest = Digest::replace_in(self.digest, old_and_new);
     }
 

@@ -112,14 +112,14 @@ impl PartitionImage {
 
     pub(super) fn from_record(state: &PartitionState) -> Result<Self, RecordError> {
         let partition = Self {
-            replicas: ids(&state.replicas)?,
-            directories: directories(&state.directories, state.replicas.len())?,
-            isr: ids(&state.isr)?,
-            elr: ids(&state.elr)?,
-            last_known_elr: ids(&state.last_known_elr)?,
-            adding_replicas: ids(&state.adding)?,
-            removing_replicas: ids(&state.removing)?,
-            leader: leader(state.leader)?,
+            replicas: parse_broker_ids(&state.replicas)?,
+            directories: parse_directories(&state.directories, state.replicas.len())?,
+            isr: parse_broker_ids(&state.isr)?,
+            elr: parse_broker_ids(&state.elr)?,
+            last_known_elr: parse_broker_ids(&state.last_known_elr)?,
+            adding_replicas: parse_broker_ids(&state.adding)?,
+            removing_replicas: parse_broker_ids(&state.removing)?,
+            leader: parse_leader(state.leader)?,
             leader_epoch: LeaderEpoch::from_wire(state.leader_epoch)
                 .ok_or(RecordError::Field("leader epoch"))?,
             partition_epoch: PartitionEpoch::from_wire(state.partition_epoch)
@@ -128,14 +128,14 @@ impl PartitionImage {
             unclean_epoch: None,
             is_handing_over: false,
         };
-        partition.check()?;
+        partition.check_invariants()?;
         Ok(partition)
     }
 
-    pub(super) fn changed(&self, change: &PartitionChange) -> Result<Self, RecordError> {
+    pub(super) fn with_change(&self, change: &PartitionChange) -> Result<Self, RecordError> {
         let mut next = self.clone();
         if let Some(replicas) = &change.replicas {
-            next.replicas = ids(replicas)?;
+            next.replicas = parse_broker_ids(replicas)?;
             // A replica keeps its directory when the change doesn't name directories.
             let kept = next
                 .replicas
@@ -146,7 +146,7 @@ impl PartitionImage {
                 .collect();
         }
         if let Some(named) = &change.directories {
-            next.directories = directories(named, next.replicas.len())?;
+            next.directories = parse_directories(named, next.replicas.len())?;
         }
         set_ids(&mut next.isr, change.isr.as_ref())?;
         set_ids(&mut next.elr, change.elr.as_ref())?;
@@ -154,7 +154,7 @@ impl PartitionImage {
         set_ids(&mut next.adding_replicas, change.adding.as_ref())?;
         set_ids(&mut next.removing_replicas, change.removing.as_ref())?;
         if let Some(named) = change.leader {
-            next.leader = leader(named)?;
+            next.leader = parse_leader(named)?;
             next.is_handing_over = false;
         }
         if let Some(recovering) = change.recovering {
@@ -171,7 +171,7 @@ impl PartitionImage {
         next.partition_epoch = PartitionEpoch::from_wire(change.partition_epoch)
             .filter(|epoch| self.partition_epoch.next() == Some(*epoch))
             .ok_or(RecordError::Field("partition epoch"))?;
-        next.check()?;
+        next.check_invariants()?;
         Ok(next)
     }
 
@@ -197,7 +197,7 @@ impl PartitionImage {
 
     /// Checks that the ISR and the ELR are disjoint subsets of the replicas, and that the leader is in the ISR (M3). None of these lists
     /// may contain duplicates.
-    fn check(&self) -> Result<(), RecordError> {
+    fn check_invariants(&self) -> Result<(), RecordError> {
         let is_set = |list: &[BrokerId]| {
             list.iter()
                 .enumerate()
@@ -292,7 +292,7 @@ pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
-fn ids(raw: &[i32]) -> Result<Vec<BrokerId>, RecordError> {
+fn parse_broker_ids(raw: &[i32]) -> Result<Vec<BrokerId>, RecordError> {
     let ids = raw.iter().map(|id| BrokerId::from_wire(*id));
     ids.collect::<Option<Vec<_>>>()
         .ok_or(RecordError::Field("broker id"))
@@ -300,12 +300,12 @@ fn ids(raw: &[i32]) -> Result<Vec<BrokerId>, RecordError> {
 
 fn set_ids(list: &mut Vec<BrokerId>, named: Option<&Vec<i32>>) -> Result<(), RecordError> {
     if let Some(named) = named {
-        *list = ids(named)?;
+        *list = parse_broker_ids(named)?;
     }
     Ok(())
 }
 
-fn directories(named: &[[u8; 16]], replicas: usize) -> Result<Vec<DirectoryId>, RecordError> {
+fn parse_directories(named: &[[u8; 16]], replicas: usize) -> Result<Vec<DirectoryId>, RecordError> {
     if named.is_empty() {
         return Ok(vec![DIRECTORY_UNASSIGNED; replicas]);
     }
@@ -318,7 +318,7 @@ fn directories(named: &[[u8; 16]], replicas: usize) -> Result<Vec<DirectoryId>, 
         .collect())
 }
 
-fn leader(raw: i32) -> Result<Option<BrokerId>, RecordError> {
+fn parse_leader(raw: i32) -> Result<Option<BrokerId>, RecordError> {
     match raw {
         -1 => Ok(None),
         id => BrokerId::from_wire(id)

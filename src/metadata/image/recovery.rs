@@ -123,7 +123,7 @@ impl MetadataImage {
                     added = recovery.new_partitions(known.id(), logs, *partition + 1, 0);
                 }
             }
-            recovery.amend(&mut record);
+            recovery.adjust_record(&mut record);
             records.push(record);
             records.append(&mut added);
         }
@@ -143,7 +143,7 @@ impl MetadataImage {
             let must_be_compacted =
                 is_internal(topic.name()) || self.is_registry_topic(topic.name());
             if recovery.keeps_records && !must_be_compacted {
-                records.extend(configs(topic.id(), KEEPING_SETTINGS));
+                records.extend(config_records(topic.id(), KEEPING_SETTINGS));
             }
         }
         let mut image = Self::default();
@@ -175,7 +175,7 @@ impl QuorumRecovery {
     }
 
     /// Adjusts a record for the recovered cluster. Partition records are handled by `reset` instead.
-    fn amend(&self, record: &mut Record) {
+    fn adjust_record(&self, record: &mut Record) {
         match record {
             Record::BrokerRegistration(registration) => {
                 registration.fenced = true;
@@ -277,7 +277,7 @@ impl QuorumRecovery {
         logs: &Logs<'_>,
         owns_name: bool,
     ) -> Vec<Record> {
-        let mut name = name_in(logs).to_owned();
+        let mut name = topic_name_in_logs(logs).to_owned();
         let is_taken =
             image.topics.by_name(&name).is_some() || image.topics.colliding_name(&name).is_some();
         if is_taken || !owns_name {
@@ -296,13 +296,13 @@ impl QuorumRecovery {
             name,
         }];
         records.extend(self.new_partitions(id, logs, 0, internal.map_or(0, |it| it.1)));
-        records.extend(configs(id, settings));
+        records.extend(config_records(id, settings));
         records
     }
 }
 
 /// The topic's name according to its logs. Displaced logs are used last, because their names may be outdated or truncated.
-fn name_in<'a>(logs: &Logs<'a>) -> &'a str {
+fn topic_name_in_logs<'a>(logs: &Logs<'a>) -> &'a str {
     let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
     named.map_or("", |&log| log.name.as_str())
 }
@@ -315,7 +315,7 @@ fn name_owners(unknown: &BTreeMap<TopicId, Logs<'_>>) -> BTreeSet<TopicId> {
     let mut by_name: BTreeMap<_, Vec<TopicId>> = BTreeMap::new();
     for (id, logs) in unknown {
         by_name
-            .entry(squashed_name(name_in(logs)))
+            .entry(squashed_name(topic_name_in_logs(logs)))
             .or_default()
             .push(*id);
     }
@@ -331,7 +331,10 @@ fn name_owners(unknown: &BTreeMap<TopicId, Logs<'_>>) -> BTreeSet<TopicId> {
     owners
 }
 
-fn configs(topic: TopicId, settings: &'static [(&str, &str)]) -> impl Iterator<Item = Record> {
+fn config_records(
+    topic: TopicId,
+    settings: &'static [(&str, &str)],
+) -> impl Iterator<Item = Record> {
     settings.iter().map(move |&(key, value)| Record::Config {
         resource: Resource::Topic(topic.to_bytes()),
         key: key.to_owned(),

@@ -148,7 +148,7 @@ fn without_reused_ids(mut log: Vec<(bool, Vec<Record>)>) -> Vec<(bool, Vec<Recor
 }
 
 /// Applies a log and returns every image. An entry whose flag is false is made stale.
-fn play(log: &[(bool, Vec<Record>)]) -> Vec<MetadataImage> {
+fn replay_log(log: &[(bool, Vec<Record>)]) -> Vec<MetadataImage> {
     let mut images = vec![MetadataImage::default()];
     for (is_current, records) in log {
         let image = images.last().unwrap();
@@ -185,8 +185,8 @@ proptest! {
     /// digests.
     #[test]
     fn the_digest_is_a_function_of_the_content(log in log()) {
-        let images = play(&log);
-        let again = play(&log);
+        let images = replay_log(&log);
+        let again = replay_log(&log);
         for (image, other) in images.iter().zip(&again) {
             prop_assert_eq!(image.digest(), other.digest());
             prop_assert_eq!(image, other);
@@ -202,7 +202,7 @@ proptest! {
     /// The incrementally updated counts equal those from a scan of all partitions.
     #[test]
     fn loads_follow_the_partitions(log in log()) {
-        for image in play(&log) {
+        for image in replay_log(&log) {
             for broker in (0..4).filter_map(BrokerId::from_wire) {
                 let count = |has_role: &dyn Fn(&PartitionImage) -> bool| {
                     let all = image.topics().iter().flat_map(|topic| topic.partitions());
@@ -224,7 +224,7 @@ proptest! {
 
     #[test]
     fn changing_brokers_or_acls_changes_their_version(log in log()) {
-        let images = play(&log);
+        let images = replay_log(&log);
         for (before, after) in images.iter().zip(&images[1..]) {
             if before.brokers_and_acls_version() == after.brokers_and_acls_version() {
                 prop_assert_eq!(before.brokers(), after.brokers());
@@ -240,7 +240,7 @@ proptest! {
     /// M1: equal images produce equal snapshots, and decoding a snapshot returns the original image.
     #[test]
     fn an_image_survives_its_snapshot(log in log()) {
-        let images = play(&log);
+        let images = replay_log(&log);
         let image = images.last().unwrap();
         let bytes = snapshot::encode(image).unwrap();
         let loaded = snapshot::decode(&bytes).unwrap();
@@ -252,7 +252,7 @@ proptest! {
     /// M2 and M3 hold in every image, and a rejection changes nothing but its count.
     #[test]
     fn every_image_keeps_the_invariants(log in log()) {
-        let images = play(&log);
+        let images = replay_log(&log);
         for pair in images.windows(2) {
             let (before, after) = (&pair[0], &pair[1]);
             if after.rejected() > before.rejected() {
@@ -280,7 +280,7 @@ proptest! {
     /// The delta from an image to any later image contains exactly their differences.
     #[test]
     fn applying_a_delta_yields_the_newer_image(log in log(), from in any::<prop::sample::Index>()) {
-        let images = play(&log);
+        let images = replay_log(&log);
         let old = &images[from.index(images.len())];
         let new = images.last().unwrap();
         let delta = MetadataDelta::between(old, new);
@@ -316,7 +316,7 @@ proptest! {
 
     #[test]
     fn a_damaged_snapshot_is_refused(log in log(), at in any::<prop::sample::Index>(), bit in 0..8_u32) {
-        let images = play(&log);
+        let images = replay_log(&log);
         let mut bytes = snapshot::encode(images.last().unwrap()).unwrap();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;

@@ -256,7 +256,9 @@ impl TopicsImage {
     }
 
     pub(super) fn change_partition(&mut self, change: &PartitionChange) -> Result<(), RecordError> {
-        self.replace_partition(change.topic, change.partition, |old| old.changed(change))
+        self.replace_partition(change.topic, change.partition, |old| {
+            old.with_change(change)
+        })
     }
 
     pub(super) fn set_unclean_epoch(

@@ -124,7 +124,7 @@ impl MirrorChange {
             );
         }
         for source in &self.topics {
-            let changes = source.changes(image, self.is_of_standby(name, image));
+            let changes = source.describe_changes(image, self.is_of_standby(name, image));
             if !changes.is_empty() {
                 effects.push((format!("Topic:{}", source.name), changes.join(", ")));
             }
@@ -152,7 +152,7 @@ fn effect_of(record: &Record, image: &MetadataImage) -> Option<(String, String)>
                 .map(|it| Some(it?.get().to_string()));
             (
                 format!("Quota:{entity}"),
-                assignment(key.name(), old.as_ref(), new.as_ref()),
+                describe_value_change(key.name(), old.as_ref(), new.as_ref()),
             )
         }
         Record::Credential {
@@ -174,12 +174,13 @@ fn effect_of(record: &Record, image: &MetadataImage) -> Option<(String, String)>
             let old = image.users().administrator().map(str::to_owned);
             (
                 "Cluster".to_owned(),
-                assignment("administrator", old.as_ref(), user.as_ref()),
+                describe_value_change("administrator", old.as_ref(), user.as_ref()),
             )
         }
-        Record::Config { key, value, .. } => {
-            ("Cluster".to_owned(), assignment(key, None, value.as_ref()))
-        }
+        Record::Config { key, value, .. } => (
+            "Cluster".to_owned(),
+            describe_value_change(key, None, value.as_ref()),
+        ),
         _ => return None,
     })
 }
@@ -203,7 +204,7 @@ impl Site {
 }
 
 impl SourceTopic {
-    fn changes(&self, image: &MetadataImage, is_standby: bool) -> Vec<String> {
+    fn describe_changes(&self, image: &MetadataImage, is_standby: bool) -> Vec<String> {
         let (local, count) = (image.topics().by_name(&self.name), self.partition_count);
         let old = local
             .and_then(|it| image.topic_overrides(it.id()))
@@ -235,13 +236,13 @@ impl SourceTopic {
             .collect();
         changes.extend(
             keys.into_iter()
-                .map(|key| assignment(key, old.get(key), new.get(key))),
+                .map(|key| describe_value_change(key, old.get(key), new.get(key))),
         );
         changes
     }
 }
 
-fn assignment(key: &str, old: Option<&String>, new: Option<&String>) -> String {
+fn describe_value_change(key: &str, old: Option<&String>, new: Option<&String>) -> String {
     let was = old.map(|old| format!(" (was {old})")).unwrap_or_default();
     match new {
         Some(new) => format!("set {key}={new}{was}"),

@@ -422,7 +422,7 @@ proptest! {
     ) {
         let _ = Entry::decode(&frame(MAGIC, version, &payload).unwrap());
         let golden = if version == 1 { GOLDEN_V1 } else { GOLDEN_V2 };
-        let mut near = golden[FRAME_SIZE..].to_vec();
+        let mut near = golden[HEADER_SIZE..].to_vec();
         for (at, byte) in flips {
             let at = at.index(near.len());
             near[at] = byte;

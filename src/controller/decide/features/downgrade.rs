@@ -31,7 +31,7 @@ pub(super) fn prepare(
     usages.sort_unstable();
     let mut records = Vec::new();
     for (usage, is_blocking) in usages {
-        let found = find(image, usage, wanted);
+        let found = check_usage(image, usage, wanted);
         if is_blocking && let Some(refusal) = found.refusal {
             return Err(refusal);
         }
@@ -51,7 +51,7 @@ struct Found {
 
 impl Found {
     /// A result without removal records.
-    const fn fixed(refusal: Option<FeatureErrorKind>) -> Self {
+    const fn without_removals(refusal: Option<FeatureErrorKind>) -> Self {
         Self {
             refusal,
             removals: Vec::new(),
@@ -59,7 +59,7 @@ impl Found {
     }
 
     fn when(is_used: bool, refusal: FeatureErrorKind) -> Self {
-        Self::fixed(is_used.then_some(refusal))
+        Self::without_removals(is_used.then_some(refusal))
     }
 
     /// A result that has a refusal only if `removals` is not empty.
@@ -72,7 +72,7 @@ impl Found {
     }
 }
 
-fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
+fn check_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
     use FeatureErrorKind as E;
     match usage {
         Usage::RecoveredQuorum => Found::when(image.is_recovered(), E::Recovered),
@@ -89,7 +89,7 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
         Usage::SafestSettings => {
             let deleting = agreement::differences(image)
                 .find(|it| it.used.is_some() && it.name != agreement::SIDELINE_ENABLE);
-            Found::fixed(deleting.map(|it| E::SettingsDiffer { setting: it.name }))
+            Found::without_removals(deleting.map(|it| E::SettingsDiffer { setting: it.name }))
         }
         Usage::Transactions => {
             let has_topic = image.topics().by_name(TRANSACTION_TOPIC).is_some();
@@ -97,14 +97,14 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
         }
         Usage::NodeRecords => {
             let first = image.nodes().next();
-            Found::fixed(first.map(|(node, _)| E::HasNodeRecord { node }))
+            Found::without_removals(first.map(|(node, _)| E::HasNodeRecord { node }))
         }
         Usage::Cordons => {
             let first = image.brokers().iter().find(|it| has_cordon(image, it.id));
-            Found::fixed(first.map(|it| E::Cordoned { broker: it.id }))
+            Found::without_removals(first.map(|it| E::Cordoned { broker: it.id }))
         }
         Usage::Moves => {
-            let count = moving(image);
+            let count = count_reassigning_partitions(image);
             Found::when(count > 0, E::Moving { count })
         }
         Usage::LimitedBrokers => {
@@ -114,12 +114,12 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
             Found::when(count > 0, E::Limited { count })
         }
         Usage::GroupConfigs => {
-            let (count, removals) = all_configs(image, is_group);
+            let (count, removals) = config_removals(image, is_group);
             Found::removable(removals, E::Loses { count })
         }
         Usage::Subscriptions => {
             let (count, removals) =
-                all_configs(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
+                config_removals(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
             Found::removable(removals, E::LosesSubscriptions { count })
         }
         // The check for a lower-level feature already covers these settings, so do not remove them twice.
@@ -150,7 +150,7 @@ fn has_handovers(image: &MetadataImage) -> bool {
 }
 
 /// The number of partitions that are being reassigned.
-fn moving(image: &MetadataImage) -> usize {
+fn count_reassigning_partitions(image: &MetadataImage) -> usize {
     let partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     partitions
         .filter(|(_, partition)| partition.is_reassigning())
@@ -211,7 +211,7 @@ fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
 
 /// The records that remove the settings of share groups which the level `wanted` does not have.
 fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
-    let (_, mut removals) = all_configs(image, is_group);
+    let (_, mut removals) = config_removals(image, is_group);
     removals.retain(
         |it| matches!(it, Record::Config { key, .. } if share::level_of(key) > Some(wanted)),
     );
@@ -262,7 +262,7 @@ fn kept_topics(image: &MetadataImage) -> Found {
 }
 
 /// Returns the number of resources of one kind that have configs, and the records that remove those configs.
-fn all_configs(
+fn config_removals(
     image: &MetadataImage,
     is_of_kind: fn(&ConfigResource) -> bool,
 ) -> (usize, Vec<Record>) {

@@ -73,14 +73,14 @@ impl PartitionUpdate<'_> {
         self.settle(topic);
         let is_replaced = self.leader.is_some_and(|new| new != leader);
         if is_replaced && self.handover != Handover::Granted {
-            asking.ask(leader, self);
+            asking.request_handover(leader, self);
             *self = asking;
         }
     }
 
     /// Requests a handover instead of replacing the leader. A reassignment that would remove the leader stays in progress. `settled` is the
     /// state that replacing the leader at once would produce. Followers that are out of sync in `settled` leave the ISR in this update too.
-    fn ask(&mut self, leader: BrokerId, settled: &Self) {
+    fn request_handover(&mut self, leader: BrokerId, settled: &Self) {
         self.handover = Handover::Asked;
         if !self.isr.contains(&leader) {
             let position = self.old.isr.iter().take_while(|id| **id != leader).count();
@@ -89,7 +89,7 @@ impl PartitionUpdate<'_> {
         self.eject_damaged();
         let is_ejected = |id: &BrokerId| settled.replicas.contains(id) && !settled.isr.contains(id);
         self.isr.retain(|id| *id == leader || !is_ejected(id));
-        self.settle_elr();
+        self.update_elr();
     }
 
     /// Cancels a reassignment in which an added replica already leads, by reassigning the partition to its old replicas. Returns whether it

@@ -26,11 +26,11 @@ pub(super) fn stamp(
     }
     // After a quorum recovery, an overtaken partition keeps rejecting writes until its leader has chosen the local or the uploaded records.
     let is_undecided = |key: &Key| {
-        typed(*key).is_some_and(|(topic, index)| {
+        parse_partition_key(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
         })
     };
-    let mut records = replace(
+    let mut records = history_records(
         image,
         Some(next),
         old.overtaken.iter().copied().filter(is_undecided).collect(),
@@ -50,23 +50,27 @@ pub(super) fn stamp(
 
 pub(super) fn overtake(image: &MetadataImage, partitions: &[Key]) -> Vec<Record> {
     let old = image.remote().history();
-    replace(
+    history_records(
         image,
         old.stamp,
         old.overtaken.iter().chain(partitions).copied().collect(),
     )
 }
 
-fn typed((topic, index): Key) -> Option<(TopicId, PartitionIndex)> {
+fn parse_partition_key((topic, index): Key) -> Option<(TopicId, PartitionIndex)> {
     TopicId::from_wire(topic).zip(PartitionIndex::from_wire(index))
 }
 
 /// Returns the records that set the stamp and the overtaken partitions. A leader decides only once per epoch whether it accepts writes, so
 /// a partition that enters or leaves that set gets a new leader epoch.
-fn replace(image: &MetadataImage, stamp: Option<Stamp>, overtaken: BTreeSet<Key>) -> Vec<Record> {
+fn history_records(
+    image: &MetadataImage,
+    stamp: Option<Stamp>,
+    overtaken: BTreeSet<Key>,
+) -> Vec<Record> {
     let old = image.remote().history().overtaken.iter().copied().collect();
     let changes = overtaken.symmetric_difference(&old).filter_map(|key| {
-        let (topic, index) = typed(*key)?;
+        let (topic, index) = parse_partition_key(*key)?;
         let partition = image
             .topics()
             .by_id(topic)?
@@ -131,7 +135,7 @@ pub(super) fn attach(
             && new.insert(TIERING.to_owned(), "true".to_owned()).is_none()
             && configs::check_topic_values(settings, image, topic.name(), &old, &new).is_ok()
         {
-            records.extend(configs::difference(
+            records.extend(configs::change_records(
                 &ConfigResource::Topic(topic.id()),
                 &old,
                 &new,

@@ -20,13 +20,15 @@ pub(super) fn begin(
     draw: &mut Draw,
 ) -> Result<Vec<Record>, RemoteError> {
     if is_internal(&topic.name) {
-        return Err(refused(&"only the coordinators write to an internal topic"));
+        return Err(restore_error(
+            &"only the coordinators write to an internal topic",
+        ));
     }
     if let Some(reason) = image.read_only() {
-        return Err(refused(&reason));
+        return Err(restore_error(&reason));
     }
-    let epoch =
-        epochs::above_source(topic.leader_epoch).ok_or_else(|| refused(&RaiseError::Exhausted))?;
+    let epoch = epochs::above_source(topic.leader_epoch)
+        .ok_or_else(|| restore_error(&RaiseError::Exhausted))?;
     let new = NewTopic {
         name: topic.name.clone(),
         partitions: topic.partition_count,
@@ -39,7 +41,7 @@ pub(super) fn begin(
             .collect(),
     };
     let created = topics::create_one(settings, image, &new, settings.operation_records_max, draw);
-    let (created, mut records) = created.map_err(|error| refused(&error))?;
+    let (created, mut records) = created.map_err(|error| restore_error(&error))?;
     let phase = if image.supports(Feature::Standby) {
         Phase::Frozen(0)
     } else {
@@ -62,7 +64,7 @@ pub(super) fn thaw(image: &MetadataImage, id: [u8; 16]) -> Result<Vec<Record>, R
         .restoring_topics()
         .find(|(topic, _)| topic.id().to_bytes() == id && image.awaits_positions(topic.id()));
     let (topic, state) = found.ok_or(RemoteError::Outdated)?;
-    let (_, changes) = epochs::raise_topic(topic, 0).map_err(|error| refused(&error))?;
+    let (_, changes) = epochs::raise_topic(topic, 0).map_err(|error| restore_error(&error))?;
     let state = MirroredTopic {
         phase: Phase::Following,
         ..MirroredTopic::clone(state)
@@ -88,7 +90,8 @@ pub(super) fn finish(
     {
         return Err(RemoteError::Outdated);
     }
-    let (first_epoch, changes) = epochs::raise_topic(topic, 0).map_err(|error| refused(&error))?;
+    let (first_epoch, changes) =
+        epochs::raise_topic(topic, 0).map_err(|error| restore_error(&error))?;
     // X3: the producers in the backup may still run, and their new batches must not be taken for duplicates.
     let phase = Phase::Promoted(Promotion {
         at_ms: now_ms,
@@ -105,6 +108,6 @@ pub(super) fn finish(
     Ok([vec![Record::of_mirrored_topic(topic.id(), &state)], changes].concat())
 }
 
-fn refused(reason: &dyn std::fmt::Display) -> RemoteError {
+fn restore_error(reason: &dyn std::fmt::Display) -> RemoteError {
     RemoteError::Restore(reason.to_string())
 }

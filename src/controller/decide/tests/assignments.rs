@@ -1,9 +1,13 @@
 //! Tests draining, decommissioning and automatic balancing.
 
-use super::reassignments::{settled, state, sync, with_replicas};
+use super::reassignments::{set_isr, settled, state, with_replicas};
 use super::*;
 
-fn give(world: &mut World, id: &str, value: Option<&str>) -> Result<(), AlterConfigsError> {
+fn set_assignments(
+    world: &mut World,
+    id: &str,
+    value: Option<&str>,
+) -> Result<(), AlterConfigsError> {
     let op = value.map_or(ConfigOp::Delete, |value| {
         ConfigOp::Set(Some(value.to_owned()))
     });
@@ -28,22 +32,22 @@ fn leader(world: &World) -> Option<i32> {
 #[test]
 fn a_drained_broker_leads_only_what_nobody_else_can() {
     let mut world = with_replicas(&[1, 2]);
-    give(&mut world, "1", Some("replicas")).unwrap();
+    set_assignments(&mut world, "1", Some("replicas")).unwrap();
     world.run(Command::Balance(None));
     assert_eq!((leader(&world), state(&world)), (Some(2), settled(&[1, 2])));
     world.change(2, BrokerState::Fenced);
     assert_eq!(leader(&world), Some(1), "better than nobody");
     world.change(2, BrokerState::Unfenced);
-    sync(&mut world, &[1, 2]);
+    set_isr(&mut world, &[1, 2]);
     assert_eq!(leader(&world), Some(2), "as soon as another one can");
-    let created = world.create_one(sized("new", 12, 3)).unwrap();
+    let created = world.create_one(sized_topic("new", 12, 3)).unwrap();
     assert_eq!(created.partitions, 12);
     let leads = world
         .topic("new")
         .partitions()
         .filter(|(_, one)| one.leader == Some(broker(1)));
     assert_eq!(leads.count(), 0);
-    give(&mut world, "1", None).unwrap();
+    set_assignments(&mut world, "1", None).unwrap();
     world.run(Command::Balance(None));
     assert_eq!(leader(&world), Some(1));
 }
@@ -51,7 +55,7 @@ fn a_drained_broker_leads_only_what_nobody_else_can() {
 #[test]
 fn a_decommissioned_broker_loses_its_replicas_and_needs_recommissioning_to_rejoin() {
     let mut world = with_replicas(&[1, 2]);
-    give(&mut world, "1", Some("none")).unwrap();
+    set_assignments(&mut world, "1", Some("none")).unwrap();
     world.run(Command::Balance(None));
     let [replicas, adding, removing, _] = state(&world);
     assert_eq!((replicas, removing), (vec![3, 2, 1], vec![1]));
@@ -60,9 +64,9 @@ fn a_decommissioned_broker_loses_its_replicas_and_needs_recommissioning_to_rejoi
     let moving = state(&world);
     world.run(Command::Balance(None));
     assert_eq!(state(&world), moving, "it is on its way");
-    sync(&mut world, &[1, 2, 3]);
+    set_isr(&mut world, &[1, 2, 3]);
     assert!(!world.image.has_any_replica(broker(1)));
-    let created = world.create_one(sized("new", 20, 3));
+    let created = world.create_one(sized_topic("new", 20, 3));
     assert!(created.is_ok() && !world.image.has_any_replica(broker(1)));
     world.change(1, BrokerState::Unregistered);
     let refused = world.register(registration(1));
@@ -70,15 +74,15 @@ fn a_decommissioned_broker_loses_its_replicas_and_needs_recommissioning_to_rejoi
         refused,
         Err(RegisterError::Decommissioned { broker: broker(1) })
     );
-    give(&mut world, "1", None).unwrap();
+    set_assignments(&mut world, "1", None).unwrap();
     assert!(world.register(registration(1)).is_ok());
 }
 
 /// If a broker is killed during its decommissioning, the decommissioning continues after the restart.
 #[test]
-fn a_broker_that_leaves_may_restart() {
+fn a_broker_may_restart_during_its_decommissioning() {
     let mut world = with_replicas(&[1, 2]);
-    give(&mut world, "1", Some("none")).unwrap();
+    set_assignments(&mut world, "1", Some("none")).unwrap();
     let restarted = RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([99; 16])),
         ..registration(1)
@@ -89,23 +93,23 @@ fn a_broker_that_leaves_may_restart() {
 #[test]
 fn an_indispensable_broker_cannot_be_decommissioned() {
     let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2, 3]);
-    let refused = give(&mut world, "1", Some("none")).unwrap_err();
+    let refused = set_assignments(&mut world, "1", Some("none")).unwrap_err();
     assert!(
         refused
             .to_string()
             .starts_with("t-0 has 3 replicas, and only 2 brokers"),
         "{refused}"
     );
-    give(&mut world, "1", Some("replicas")).unwrap();
-    give(&mut world, "2", Some("replicas")).unwrap();
-    let refused = give(&mut world, "3", Some("replicas"));
+    set_assignments(&mut world, "1", Some("replicas")).unwrap();
+    set_assignments(&mut world, "2", Some("replicas")).unwrap();
+    let refused = set_assignments(&mut world, "3", Some("replicas"));
     assert_eq!(refused, Err(AlterConfigsError::NobodyLeft));
-    let refused = give(&mut world, "", Some("none"));
+    let refused = set_assignments(&mut world, "", Some("none"));
     assert!(matches!(
         refused,
         Err(AlterConfigsError::OnlyPerBroker { .. })
     ));
-    let refused = give(&mut world, "9", Some("none"));
+    let refused = set_assignments(&mut world, "9", Some("none"));
     assert!(matches!(
         refused,
         Err(AlterConfigsError::UnknownBroker { .. })
@@ -126,7 +130,7 @@ fn enable_balancing(world: &mut World) {
 #[test]
 fn enabled_balancing_spreads_replicas_and_then_stops() {
     let mut world = World::with_brokers(settings(), 2);
-    world.create_one(sized("many", 30, 1)).unwrap();
+    world.create_one(sized_topic("many", 30, 1)).unwrap();
     world.join(registration(3));
     let balance = Command::Balance(Some(LogSizes::default()));
     let nothing = |world: &mut World| world.decide(&balance).records.is_empty();
@@ -145,7 +149,7 @@ fn enabled_balancing_spreads_replicas_and_then_stops() {
 #[test]
 fn a_broker_with_the_large_logs_exchanges_one_for_a_small_one() {
     let mut world = World::with_brokers(settings(), 2);
-    world.create_one(sized("t", 4, 1)).unwrap();
+    world.create_one(sized_topic("t", 4, 1)).unwrap();
     enable_balancing(&mut world);
     let topic = world.image.topics().by_name("t").unwrap();
     let large = topic

@@ -18,7 +18,7 @@ fn epoch(world: &World, id: i32) -> BrokerEpoch {
 }
 
 #[test]
-fn a_registered_broker_is_fenced_until_it_is_let_in() {
+fn a_newly_registered_broker_starts_fenced() {
     let mut world = World::new(settings());
     let first = world.register(registration(1)).unwrap();
     let second = world.register(registration(2)).unwrap();
@@ -264,7 +264,7 @@ fn a_controlled_shutdown_hands_over_before_the_broker_goes() {
     let own = world.image.brokers().find(broker(1)).unwrap();
     assert!(!own.is_fenced && own.in_controlled_shutdown);
     // A broker that is shutting down gets no new replicas.
-    world.create_one(sized("u", 1, 1)).unwrap();
+    world.create_one(sized_topic("u", 1, 1)).unwrap();
     assert_eq!(world.partition("u", 0).replicas, ids(&[2]));
     world.change(1, BrokerState::Unregistered);
     assert!(world.image.brokers().find(broker(1)).is_none());
@@ -274,7 +274,7 @@ fn a_controlled_shutdown_hands_over_before_the_broker_goes() {
 #[test]
 fn many_partitions_are_changed_in_steps_with_the_fence_last() {
     let mut world = World::with_brokers(settings(), 1);
-    world.create_one(sized("t", 10_000, 1)).unwrap();
+    world.create_one(sized_topic("t", 10_000, 1)).unwrap();
     let command = Command::ChangeBroker(ChangeBroker {
         broker: broker(1),
         epoch: epoch(&world, 1),

@@ -9,7 +9,7 @@ fn world(replicas: &[i32], minimum: &str) -> World {
     World::with_brokers(settings(), 3).with_settings(replicas, &[("min.insync.replicas", minimum)])
 }
 
-fn call(world: &mut World, id: i32, ailment: Option<Ailment>) {
+fn report_health(world: &mut World, id: i32, ailment: Option<Ailment>) {
     world.run(Command::Checkup(Checkup::Health(
         broker(id),
         world.epoch(id),
@@ -19,31 +19,31 @@ fn call(world: &mut World, id: i32, ailment: Option<Ailment>) {
 
 /// N3: sidelining never shrinks an ISR below two members or below `min.insync.replicas`.
 #[test]
-fn a_sidelined_leader_yields_but_the_isr_keeps_its_minimum_and_two() {
+fn sidelining_moves_the_leader_but_keeps_min_isr_and_at_least_two_members() {
     for (replicas, minimum, isr) in [
         (&[1, 2, 3][..], "1", &[2, 3][..]),
         (&[1, 2, 3], "3", &[1, 2, 3]),
         (&[1, 2], "1", &[1, 2]),
     ] {
         let mut world = world(replicas, minimum);
-        call(&mut world, 1, Some(Ailment::Slow));
+        report_health(&mut world, 1, Some(Ailment::Slow));
         world.run(Command::Balance(None));
-        assert_eq!(world.roles(), (2, isr.to_vec(), vec![]));
+        assert_eq!(world.leader_isr_elr(), (2, isr.to_vec(), vec![]));
     }
 }
 
 #[test]
 fn only_a_minority_is_sidelined_and_stays_out_until_it_is_well() {
     let mut world = world(&[1, 2, 3], "1");
-    call(&mut world, 3, Some(Ailment::Slow));
-    call(&mut world, 1, Some(Ailment::Slow));
-    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    report_health(&mut world, 3, Some(Ailment::Slow));
+    report_health(&mut world, 1, Some(Ailment::Slow));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1, 2], vec![]));
     assert_eq!(
-        world.propose(&[1, 2, 3]),
+        world.propose_isr(&[1, 2, 3]),
         Err(AlterPartitionError::IneligibleReplica { broker: broker(3) })
     );
-    call(&mut world, 3, None);
-    assert_eq!(world.propose(&[1, 2, 3]).unwrap().isr.len(), 3);
+    report_health(&mut world, 3, None);
+    assert_eq!(world.propose_isr(&[1, 2, 3]).unwrap().isr.len(), 3);
 }
 
 /// Regression: a leader whose links dropped packets for two seconds was replaced, and its acknowledged records were truncated.
@@ -58,7 +58,7 @@ fn a_silent_broker_leaves_an_isr_only_as_a_spare_follower() {
     ] {
         let mut world = world(replicas, minimum);
         world.run(Command::Checkup(Checkup::Silent(broker(1), world.epoch(1))));
-        assert_eq!(world.roles(), (leader, isr.to_vec(), vec![]));
+        assert_eq!(world.leader_isr_elr(), (leader, isr.to_vec(), vec![]));
         assert!(!world.image.brokers().find(broker(1)).unwrap().is_fenced);
         assert_eq!(world.image.ailment(broker(1)), None);
     }
@@ -68,7 +68,9 @@ fn a_silent_broker_leaves_an_isr_only_as_a_spare_follower() {
 fn an_internal_topic_grows_unless_somebody_chose_its_factor() {
     for (asked, declared, replicas) in [(-1, "", 2), (1, "", 1), (-1, "1", 1)] {
         let mut world = World::with_brokers(settings(), 1);
-        world.create_one(sized(GROUP_TOPIC, 1, asked)).unwrap();
+        world
+            .create_one(sized_topic(GROUP_TOPIC, 1, asked))
+            .unwrap();
         world.join(registration(2));
         for id in [1, 2] {
             let values = [("default.replication.factor".to_owned(), declared.to_owned())];
@@ -85,8 +87,8 @@ fn an_internal_topic_grows_unless_somebody_chose_its_factor() {
 #[test]
 fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
     let mut world = world(&[1, 2], "1");
-    call(&mut world, 3, Some(Ailment::Slow));
-    world.create_one(sized("new", 6, 2)).unwrap();
+    report_health(&mut world, 3, Some(Ailment::Slow));
+    world.create_one(sized_topic("new", 6, 2)).unwrap();
     assert!(
         world
             .topic("new")
@@ -94,7 +96,7 @@ fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
             .all(|(_, it)| !it.replicas.contains(&broker(3)))
     );
     reassignments::move_to(&mut world, &[1, 3]);
-    reassignments::sync(&mut world, &[1, 2, 3]);
+    reassignments::set_isr(&mut world, &[1, 2, 3]);
     assert_eq!(
         reassignments::state(&world),
         reassignments::settled(&[1, 3])

@@ -25,12 +25,12 @@ fn set(key: &str, value: &str) -> (String, ConfigOp) {
     (key.to_owned(), ConfigOp::Set(Some(value.to_owned())))
 }
 
-fn on_topic(world: &mut World, ops: Vec<(String, ConfigOp)>) -> Result<(), AlterConfigsError> {
+fn alter_topic(world: &mut World, ops: Vec<(String, ConfigOp)>) -> Result<(), AlterConfigsError> {
     let resource = NamedResource::Topic("t".to_owned());
     alter(world, vec![(resource, ConfigChange::Incremental(ops))]).remove(0)
 }
 
-fn on_broker(
+fn alter_broker(
     world: &mut World,
     name: &str,
     ops: Vec<(String, ConfigOp)>,
@@ -53,7 +53,7 @@ fn value(world: &World, key: &str) -> Option<String> {
 #[test]
 fn keys_are_set_deleted_appended_and_subtracted() {
     let mut world = world();
-    on_topic(
+    alter_topic(
         &mut world,
         vec![set("retention.ms", " 1d "), set("segment.bytes", "2MiB")],
     )
@@ -62,15 +62,15 @@ fn keys_are_set_deleted_appended_and_subtracted() {
     assert_eq!(value(&world, "segment.bytes").as_deref(), Some("2097152"));
     // Without an override, the item is appended to the default value, `delete`.
     let append = ConfigOp::Append(Some("compact".to_owned()));
-    on_topic(&mut world, vec![("cleanup.policy".to_owned(), append)]).unwrap();
+    alter_topic(&mut world, vec![("cleanup.policy".to_owned(), append)]).unwrap();
     assert_eq!(
         value(&world, "cleanup.policy").as_deref(),
         Some("delete,compact")
     );
     let subtract = ConfigOp::Subtract(Some("delete".to_owned()));
-    on_topic(&mut world, vec![("cleanup.policy".to_owned(), subtract)]).unwrap();
+    alter_topic(&mut world, vec![("cleanup.policy".to_owned(), subtract)]).unwrap();
     assert_eq!(value(&world, "cleanup.policy").as_deref(), Some("compact"));
-    on_topic(
+    alter_topic(
         &mut world,
         vec![("retention.ms".to_owned(), ConfigOp::Delete)],
     )
@@ -81,7 +81,7 @@ fn keys_are_set_deleted_appended_and_subtracted() {
 #[test]
 fn an_unchanged_value_produces_no_record() {
     let mut world = world();
-    on_topic(&mut world, vec![set("retention.ms", "5")]).unwrap();
+    alter_topic(&mut world, vec![set("retention.ms", "5")]).unwrap();
     let ops = vec![
         set("retention.ms", "5"),
         ("segment.ms".to_owned(), ConfigOp::Delete),
@@ -146,14 +146,14 @@ fn each_wrong_change_of_a_topic_has_its_error() {
     ];
     let mut world = world();
     for (ops, error) in table {
-        assert_eq!(on_topic(&mut world, ops), Err(error));
+        assert_eq!(alter_topic(&mut world, ops), Err(error));
     }
     for wrong in [
         set("no.such.key", "1"),
         set("segment.bytes", "1"),
         set("segment.ms", "x"),
     ] {
-        let result = on_topic(&mut world, vec![wrong]);
+        let result = alter_topic(&mut world, vec![wrong]);
         assert!(
             matches!(result, Err(AlterConfigsError::Topic(_))),
             "{result:?}"
@@ -163,7 +163,7 @@ fn each_wrong_change_of_a_topic_has_its_error() {
         set("min.compaction.lag.ms", "2"),
         set("max.compaction.lag.ms", "1"),
     ];
-    assert!(on_topic(&mut world, lag).is_err());
+    assert!(alter_topic(&mut world, lag).is_err());
     assert_eq!(world.image.configs().iter().count(), 0);
 }
 
@@ -226,8 +226,8 @@ fn each_wrong_resource_has_its_error() {
 #[test]
 fn broker_keys_change_if_they_are_dynamic() {
     let mut world = world();
-    on_broker(&mut world, "1", vec![set("message.max.bytes", "1MiB")]).unwrap();
-    on_broker(
+    alter_broker(&mut world, "1", vec![set("message.max.bytes", "1MiB")]).unwrap();
+    alter_broker(
         &mut world,
         "",
         vec![
@@ -243,7 +243,7 @@ fn broker_keys_change_if_they_are_dynamic() {
         "86400000"
     );
     let error = |key: &str, value: &str, name: &str, world: &mut World| {
-        on_broker(world, name, vec![set(key, value)]).unwrap_err()
+        alter_broker(world, name, vec![set(key, value)]).unwrap_err()
     };
     assert_eq!(
         error("num.partitions", "3", "1", &mut world),
@@ -270,9 +270,9 @@ fn broker_keys_change_if_they_are_dynamic() {
 }
 
 #[test]
-fn the_old_api_replaces_everything() {
+fn non_incremental_alter_configs_replaces_all_overrides() {
     let mut world = world();
-    on_topic(
+    alter_topic(
         &mut world,
         vec![set("retention.ms", "5"), set("segment.ms", "6")],
     )
@@ -317,7 +317,7 @@ fn validate_only_writes_nothing() {
 #[test]
 fn a_new_minimum_re_evaluates_the_eligible_replicas() {
     let mut world = World::with_brokers(settings(), 3);
-    world.create_one(sized("t", 1, 3)).unwrap();
+    world.create_one(sized_topic("t", 1, 3)).unwrap();
     let leader = world.partition("t", 0).leader.unwrap();
     for id in 1..=3_u8 {
         if broker(i32::from(id)) != leader {
@@ -326,7 +326,7 @@ fn a_new_minimum_re_evaluates_the_eligible_replicas() {
     }
     let partition = world.partition("t", 0);
     assert_eq!((partition.isr.len(), partition.elr.len()), (1, 1));
-    on_topic(&mut world, vec![set("min.insync.replicas", "1")]).unwrap();
+    alter_topic(&mut world, vec![set("min.insync.replicas", "1")]).unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
 }
 
@@ -334,7 +334,7 @@ fn a_new_minimum_re_evaluates_the_eligible_replicas() {
 #[test]
 fn a_lower_minimum_takes_effect_only_after_the_elrs_are_cleared() {
     let mut world = World::with_brokers(settings(), 3);
-    world.create_one(sized("t", 5_000, 3)).unwrap();
+    world.create_one(sized_topic("t", 5_000, 3)).unwrap();
     for id in [2, 3] {
         world.change(id, BrokerState::Fenced);
     }
@@ -367,15 +367,15 @@ fn a_lower_minimum_takes_effect_only_after_the_elrs_are_cleared() {
 
 #[test]
 fn below_level_7_allowing_unclean_elections_elects_at_once() {
-    let mut world = World::with_brokers(settings(), 2).before_repair();
-    world.create_one(sized("t", 1, 2)).unwrap();
+    let mut world = World::with_brokers(settings(), 2).below_repair_level();
+    world.create_one(sized_topic("t", 1, 2)).unwrap();
     let leader = world.partition("t", 0).leader.unwrap();
     let (leading, other) = if leader == broker(1) { (1, 2) } else { (2, 1) };
     world.change(other, BrokerState::Fenced);
     world.change(leading, BrokerState::Fenced);
     world.change(other, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None);
-    on_topic(
+    alter_topic(
         &mut world,
         vec![set("unclean.leader.election.enable", "true")],
     )
@@ -391,12 +391,12 @@ fn below_level_7_allowing_unclean_elections_elects_at_once() {
 #[test]
 fn the_retention_of_deleted_topics_is_the_clusters_and_survives_a_replacement() {
     let (mut world, key) = (world(), ottla_config::DELETED_TOPIC_RETENTION);
-    let refused = on_broker(&mut world, "1", vec![set(key, "0")]);
+    let refused = alter_broker(&mut world, "1", vec![set(key, "0")]);
     assert!(matches!(
         refused,
         Err(AlterConfigsError::NotPerBroker { .. })
     ));
-    on_broker(&mut world, "", vec![set(key, "0")]).unwrap();
+    alter_broker(&mut world, "", vec![set(key, "0")]).unwrap();
     let cluster = NamedResource::Broker(String::new());
     let outcome = alter(
         &mut world,
@@ -418,10 +418,10 @@ fn world_with_store() -> World {
 
 #[test]
 fn tiering_needs_a_store_its_level_and_an_ordinary_topic() {
-    let enable = |mut world| on_topic(&mut world, vec![set("remote.storage.enable", "true")]);
+    let enable = |mut world| alter_topic(&mut world, vec![set("remote.storage.enable", "true")]);
     assert_eq!(enable(world()), Err(TopicConfigError::RemoteStorage.into()));
     assert!(matches!(
-        enable(world_with_store().before_repair()),
+        enable(world_with_store().below_repair_level()),
         Err(AlterConfigsError::Topic(
             TopicConfigError::TieringLevel { .. }
         ))
@@ -440,7 +440,7 @@ fn tiering_needs_a_store_its_level_and_an_ordinary_topic() {
 fn every_way_to_turn_tiering_off_needs_permission_to_delete() {
     const KEY: &str = "remote.storage.enable";
     let mut world = world_with_store();
-    on_topic(&mut world, vec![set(KEY, "TRUE")]).unwrap();
+    alter_topic(&mut world, vec![set(KEY, "TRUE")]).unwrap();
     for change in [
         ConfigChange::Incremental(vec![set(KEY, "false")]),
         ConfigChange::Incremental(vec![(KEY.to_owned(), ConfigOp::Delete)]),
@@ -456,5 +456,5 @@ fn every_way_to_turn_tiering_off_needs_permission_to_delete() {
         set(KEY, "false"),
         set("remote.log.delete.on.disable", "true"),
     ];
-    on_topic(&mut world, permitted).unwrap();
+    alter_topic(&mut world, permitted).unwrap();
 }

@@ -11,16 +11,16 @@ fn world(replicas: &[i32]) -> World {
 
 impl World {
     pub(super) fn damage(&mut self, id: i32) {
-        self.place(id, DIRECTORY_DAMAGED, "t").unwrap();
+        self.report_directory(id, DIRECTORY_DAMAGED, "t").unwrap();
     }
 
     pub(super) fn repair(&mut self, id: u8) {
         let home = registration(id).directories[0];
-        self.place(i32::from(id), home, "t").unwrap();
+        self.report_directory(i32::from(id), home, "t").unwrap();
     }
 
     /// The leader, the ISR and the ELR of "t".
-    pub(super) fn roles(&self) -> (i32, Vec<i32>, Vec<i32>) {
+    pub(super) fn leader_isr_elr(&self) -> (i32, Vec<i32>, Vec<i32>) {
         let partition = self.partition("t", 0);
         let raw = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
         let leader = BrokerId::to_wire(partition.leader);
@@ -28,7 +28,10 @@ impl World {
     }
 
     /// The leader proposes an ISR.
-    pub(super) fn propose(&mut self, isr: &[i32]) -> Result<AlteredPartition, AlterPartitionError> {
+    pub(super) fn propose_isr(
+        &mut self,
+        isr: &[i32],
+    ) -> Result<AlteredPartition, AlterPartitionError> {
         let partition = self.partition("t", 0);
         let leader = partition.leader.unwrap();
         let one = AlterPartitionOne {
@@ -69,13 +72,21 @@ impl World {
 fn a_damaged_replica_leaves_the_isr_and_rejoins_only_after_its_repair() {
     let mut world = world(&[1, 2, 3]);
     world.damage(1);
-    assert_eq!(world.roles(), (2, vec![2, 3], vec![]), "it hands over");
+    assert_eq!(
+        world.leader_isr_elr(),
+        (2, vec![2, 3], vec![]),
+        "it hands over"
+    );
     world.damage(3);
-    assert_eq!(world.roles(), (2, vec![2], vec![]), "and is not eligible");
+    assert_eq!(
+        world.leader_isr_elr(),
+        (2, vec![2], vec![]),
+        "and is not eligible"
+    );
     let refused = AlterPartitionError::IneligibleReplica { broker: broker(1) };
-    assert_eq!(world.propose(&[2, 1]), Err(refused));
+    assert_eq!(world.propose_isr(&[2, 1]), Err(refused));
     world.repair(1);
-    assert!(world.propose(&[2, 1]).is_ok());
+    assert!(world.propose_isr(&[2, 1]).is_ok());
 }
 
 #[test]
@@ -84,12 +95,12 @@ fn the_last_member_leads_although_it_is_damaged_until_an_intact_one_is_in_sync()
     world.damage(2);
     let epoch = world.partition("t", 0).leader_epoch;
     world.damage(1);
-    assert_eq!(world.roles(), (1, vec![1], vec![]));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![]));
     assert_eq!(world.partition("t", 0).leader_epoch, epoch);
     world.repair(2);
     let handed_over = Err(AlterPartitionError::NewLeaderElected);
-    assert_eq!(world.propose(&[1, 2]), handed_over);
-    assert_eq!(world.roles(), (2, vec![2], vec![]));
+    assert_eq!(world.propose_isr(&[1, 2]), handed_over);
+    assert_eq!(world.leader_isr_elr(), (2, vec![2], vec![]));
 }
 
 #[test]
@@ -97,9 +108,9 @@ fn a_damaged_leader_hands_over_to_a_member_of_the_elr_when_it_returns() {
     let mut world = world(&[1, 2]);
     world.change(2, BrokerState::Fenced);
     world.damage(1);
-    assert_eq!(world.roles(), (1, vec![1], vec![2]));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![2]));
     world.change(2, BrokerState::Unfenced);
-    assert_eq!(world.roles(), (2, vec![2], vec![]));
+    assert_eq!(world.leader_isr_elr(), (2, vec![2], vec![]));
 }
 
 #[test]
@@ -109,22 +120,22 @@ fn a_damaged_replica_in_the_elr_leads_only_if_no_intact_one_returns_first() {
         world.change(2, BrokerState::Fenced);
         world.damage(1);
         world.change(1, BrokerState::Fenced);
-        assert_eq!(world.roles(), (-1, vec![], vec![2, 1]));
+        assert_eq!(world.leader_isr_elr(), (-1, vec![], vec![2, 1]));
         world.change(first, BrokerState::Unfenced);
-        assert_eq!(world.roles(), expected);
+        assert_eq!(world.leader_isr_elr(), expected);
     }
 }
 
 #[test]
 fn a_damaged_only_replica_leads_again_after_any_restart() {
-    for mut world in [world(&[1]), world(&[1]).before_repair()] {
+    for mut world in [world(&[1]), world(&[1]).below_repair_level()] {
         world.damage(1);
         for (is_clean, state) in [
             (true, RecoveryState::Recovered),
             (false, RecoveryState::Recovering),
         ] {
             world.restart(1, is_clean);
-            assert_eq!(world.roles(), (1, vec![1], vec![]));
+            assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![]));
             assert_eq!(world.partition("t", 0).recovery_state, state);
         }
     }
@@ -147,10 +158,10 @@ fn cancelling_a_move_does_not_remove_the_last_intact_replica() {
     let mut world = world(&[1, 2]);
     world.change(2, BrokerState::Fenced);
     world.reassign(Some(&[2, 3])).unwrap();
-    world.propose(&[1, 3]).unwrap();
+    world.propose_isr(&[1, 3]).unwrap();
     world.change(3, BrokerState::Fenced);
     world.damage(1);
-    assert_eq!(world.roles(), (1, vec![1], vec![3]));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![3]));
     let refused = world.reassign(None);
     assert!(matches!(refused, Err(ReassignError::Unclean { .. })));
     world.repair(1);

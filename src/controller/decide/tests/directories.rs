@@ -10,7 +10,7 @@ fn directory(id: u8) -> DirectoryId {
 }
 
 /// The two directories of broker 3.
-fn both() -> Vec<DirectoryId> {
+fn both_dirs() -> Vec<DirectoryId> {
     vec![directory(0x91), directory(0x92)]
 }
 
@@ -18,14 +18,18 @@ fn both() -> Vec<DirectoryId> {
 fn world(replicas: &[i32]) -> World {
     let mut world = World::with_brokers(settings(), 2);
     world.join(RegisterBroker {
-        directories: both(),
+        directories: both_dirs(),
         ..registration(3)
     });
     world.with_replicas(replicas)
 }
 
 /// The registration of broker 3 after a restart.
-fn again(incarnation: u8, proof: Option<BrokerEpoch>, dirs: &[DirectoryId]) -> RegisterBroker {
+fn restart_registration(
+    incarnation: u8,
+    proof: Option<BrokerEpoch>,
+    dirs: &[DirectoryId],
+) -> RegisterBroker {
     RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([incarnation; 16])),
         previous_epoch: proof,
@@ -35,7 +39,7 @@ fn again(incarnation: u8, proof: Option<BrokerEpoch>, dirs: &[DirectoryId]) -> R
 }
 
 /// Sends a heartbeat in which broker 3 reports failed directories.
-fn fail(world: &mut World, failed: &[DirectoryId]) {
+fn fail_directories(world: &mut World, failed: &[DirectoryId]) {
     let command = Heartbeat {
         broker: broker(3),
         epoch: world.epoch(3),
@@ -60,16 +64,16 @@ fn the_controller_assigns_a_directory_only_if_the_broker_has_just_one() {
 fn a_directory_that_a_broker_names_is_noted_once() {
     let mut world = world(&[3, 1]);
     let before = world.partition("t", 0).clone();
-    assert_eq!(world.place(3, both()[1], "t"), Ok(()));
+    assert_eq!(world.report_directory(3, both_dirs()[1], "t"), Ok(()));
     let after = world.partition("t", 0).clone();
-    assert_eq!(world.directory("t", 3), Some(both()[1]));
+    assert_eq!(world.directory("t", 3), Some(both_dirs()[1]));
     assert_eq!(world.directory("t", 1), before.directory_of(broker(1)));
     assert_eq!(Some(after.partition_epoch), before.partition_epoch.next());
     // M2: assigning a directory does not raise the leader epoch.
     assert_eq!(after.leader_epoch, before.leader_epoch);
     assert_eq!((after.leader, &after.isr), (before.leader, &before.isr));
     let version = world.partition("t", 0).partition_epoch;
-    assert_eq!(world.place(3, both()[1], "t"), Ok(()));
+    assert_eq!(world.report_directory(3, both_dirs()[1], "t"), Ok(()));
     assert_eq!(world.partition("t", 0).partition_epoch, version);
 }
 
@@ -78,7 +82,7 @@ fn each_invalid_assignment_fails_independently() {
     let mut world = world(&[3, 1]);
     let topic = world.topic("t").id();
     let unknown = TopicId::new(Uuid::from_u128(1 << 100));
-    let (here, nowhere) = (both()[0], DIRECTORY_UNASSIGNED);
+    let (here, nowhere) = (both_dirs()[0], DIRECTORY_UNASSIGNED);
     let command = |epoch| {
         let here = vec![(unknown, vec![0]), (topic, vec![-1, 7, 0, 0])];
         let directories = vec![(directory(0x91), here), (nowhere, vec![(topic, vec![1])])];
@@ -114,7 +118,7 @@ fn each_invalid_assignment_fails_independently() {
     assert_eq!(outcome, Outcome::AssignReplicas(Ok(expected)));
     assert_eq!(world.directory("t", 3), Some(here));
     let only = registration(2).directories[0];
-    let other = world.place(2, only, "t");
+    let other = world.report_directory(2, only, "t");
     assert_eq!(other, Err(AssignReplicaError::NotReplica));
     let stale = world.run(command(epoch.next().unwrap()));
     assert!(matches!(stale, Outcome::AssignReplicas(Err(_))));
@@ -124,30 +128,30 @@ fn each_invalid_assignment_fails_independently() {
 #[test]
 fn a_replica_that_is_lost_leads_no_more_and_is_back_once_it_is_found() {
     let mut world = world(&[3, 1]);
-    let home = both()[0];
-    world.place(3, home, "t").unwrap();
+    let home = both_dirs()[0];
+    world.report_directory(3, home, "t").unwrap();
     let before = world.partition("t", 0).clone();
-    assert_eq!(world.place(3, DIRECTORY_LOST, "t"), Ok(()));
+    assert_eq!(world.report_directory(3, DIRECTORY_LOST, "t"), Ok(()));
     let lost = world.partition("t", 0).clone();
     assert_eq!((lost.leader, &lost.isr), (Some(broker(1)), &ids(&[1])));
     assert!(lost.leader_epoch > before.leader_epoch);
     assert_eq!(world.directory("t", 3), Some(DIRECTORY_LOST));
     // If no other replica has the acknowledged records, the partition waits for the lost replica.
     let mut world = self::world(&[3]);
-    world.place(3, home, "t").unwrap();
-    world.place(3, DIRECTORY_LOST, "t").unwrap();
+    world.report_directory(3, home, "t").unwrap();
+    world.report_directory(3, DIRECTORY_LOST, "t").unwrap();
     let lost = world.partition("t", 0).clone();
     assert_eq!((lost.leader, &lost.elr), (None, &ids(&[3])));
-    world.place(3, home, "t").unwrap();
+    world.report_directory(3, home, "t").unwrap();
     let found = world.partition("t", 0);
     assert_eq!((found.leader, &found.isr), (Some(broker(3)), &ids(&[3])));
     assert_eq!(found.recovery_state, RecoveryState::Recovered);
 }
 
 #[test]
-fn a_replica_in_a_directory_that_is_not_registered_is_out_at_once() {
+fn a_replica_in_an_unregistered_directory_leaves_the_isr() {
     let mut world = world(&[3, 1]);
-    world.place(3, directory(0x99), "t").unwrap();
+    world.report_directory(3, directory(0x99), "t").unwrap();
     let partition = world.partition("t", 0);
     assert_eq!(
         (partition.leader, &partition.isr),
@@ -160,22 +164,22 @@ fn a_replica_in_a_directory_that_is_not_registered_is_out_at_once() {
 fn an_unassigned_replica_counts_as_lost_until_its_directory_is_reported() {
     for is_left in [true, false] {
         let mut world = world(&[3, 1]);
-        fail(&mut world, &both()[..1]);
+        fail_directories(&mut world, &both_dirs()[..1]);
         let partition = world.partition("t", 0);
         assert_eq!(
             (partition.leader, &partition.isr),
             (Some(broker(1)), &ids(&[1]))
         );
         assert_eq!(world.directory("t", 3), Some(DIRECTORY_LOST));
-        let home = both()[usize::from(is_left)];
-        world.place(3, home, "t").unwrap();
+        let home = both_dirs()[usize::from(is_left)];
+        world.report_directory(3, home, "t").unwrap();
         world.change(1, BrokerState::Fenced);
         // Broker 3 is not in the ELR, because the ISR kept its minimum of one. The next case makes it the only replica.
         assert_eq!(world.partition("t", 0).leader, None);
         let mut world = self::world(&[3]);
-        fail(&mut world, &both()[..1]);
+        fail_directories(&mut world, &both_dirs()[..1]);
         assert_eq!(world.partition("t", 0).leader, None);
-        world.place(3, home, "t").unwrap();
+        world.report_directory(3, home, "t").unwrap();
         let leader = is_left.then_some(broker(3));
         assert_eq!(world.partition("t", 0).leader, leader);
     }
@@ -184,16 +188,16 @@ fn an_unassigned_replica_counts_as_lost_until_its_directory_is_reported() {
 #[test]
 fn a_failed_directory_does_not_come_back_with_the_same_process() {
     let mut world = world(&[3, 1]);
-    world.place(3, both()[0], "t").unwrap();
-    fail(&mut world, &both()[..1]);
+    world.report_directory(3, both_dirs()[0], "t").unwrap();
+    fail_directories(&mut world, &both_dirs()[..1]);
     assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
     let amended = RegisterBroker {
-        directories: both(),
+        directories: both_dirs(),
         ..registration(3)
     };
     world.register(amended).unwrap();
     let own = world.image.brokers().find(broker(3)).unwrap();
-    assert_eq!(own.directories, both()[1..]);
+    assert_eq!(own.directories, both_dirs()[1..]);
 }
 
 /// Regression: a node shut down cleanly and restarted without one of its directories. The clean shutdown was trusted for that directory
@@ -203,18 +207,20 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
     let is_placed = |at: Option<usize>, dirs: &[DirectoryId]| {
         let mut world = world(&[3]);
         if let Some(at) = at {
-            world.place(3, both()[at], "t").unwrap();
+            world.report_directory(3, both_dirs()[at], "t").unwrap();
         }
         let proof = world.epoch(3);
-        world.register(again(9, Some(proof), dirs)).unwrap();
+        world
+            .register(restart_registration(9, Some(proof), dirs))
+            .unwrap();
         world.change(3, BrokerState::Unfenced);
         world
     };
     // Nothing is lost if the replica is in the remaining directory, or if both directories are present.
     for (at, dirs) in [
-        (Some(1), &both()[1..]),
-        (Some(0), &both()[..]),
-        (None, &both()[..]),
+        (Some(1), &both_dirs()[1..]),
+        (Some(0), &both_dirs()[..]),
+        (None, &both_dirs()[..]),
     ] {
         let world = is_placed(at, dirs);
         let partition = world.partition("t", 0);
@@ -223,7 +229,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
     }
     // The replica was in the missing directory, or is unassigned and may have been there.
     for at in [Some(0), None] {
-        let mut world = is_placed(at, &both()[1..]);
+        let mut world = is_placed(at, &both_dirs()[1..]);
         let partition = world.partition("t", 0).clone();
         assert_eq!(partition.leader, None);
         assert!(partition.isr.is_empty() && partition.elr.is_empty());
@@ -235,10 +241,12 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
         assert_eq!(world.partition("t", 0).leader, None);
         // The disk was only unplugged, and returns with its data.
         let proof = world.epoch(3);
-        world.register(again(10, Some(proof), &both())).unwrap();
+        world
+            .register(restart_registration(10, Some(proof), &both_dirs()))
+            .unwrap();
         world.change(3, BrokerState::Unfenced);
         if at.is_none() {
-            world.place(3, both()[0], "t").unwrap();
+            world.report_directory(3, both_dirs()[0], "t").unwrap();
         }
         let partition = world.partition("t", 0);
         assert_eq!(partition.leader, Some(broker(3)));
@@ -250,25 +258,27 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
 #[test]
 fn a_new_copy_does_not_inherit_elr_membership() {
     let mut world = world(&[1, 2, 3]);
-    world.place(3, both()[0], "t").unwrap();
+    world.report_directory(3, both_dirs()[0], "t").unwrap();
     world.change(3, BrokerState::Fenced);
     world.change(2, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).elr, ids(&[2]));
     // Now broker 3 is the member of the ELR, and restarts without the failed directory.
     let mut world = self::world(&[1, 2, 3]);
-    world.place(3, both()[0], "t").unwrap();
+    world.report_directory(3, both_dirs()[0], "t").unwrap();
     world.change(2, BrokerState::Fenced);
-    fail(&mut world, &both()[..1]);
+    fail_directories(&mut world, &both_dirs()[..1]);
     assert_eq!(world.partition("t", 0).elr, ids(&[3]));
     let proof = world.epoch(3);
-    world.register(again(9, Some(proof), &both()[1..])).unwrap();
+    world
+        .register(restart_registration(9, Some(proof), &both_dirs()[1..]))
+        .unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
     // The new copy is also ineligible if the broker creates it without a restart.
     let mut world = self::world(&[1, 2, 3]);
-    world.place(3, both()[0], "t").unwrap();
+    world.report_directory(3, both_dirs()[0], "t").unwrap();
     world.change(2, BrokerState::Fenced);
-    fail(&mut world, &both()[..1]);
-    world.place(3, both()[1], "t").unwrap();
+    fail_directories(&mut world, &both_dirs()[..1]);
+    world.report_directory(3, both_dirs()[1], "t").unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
     world.change(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, None);
@@ -277,8 +287,8 @@ fn a_new_copy_does_not_inherit_elr_membership() {
 #[test]
 fn an_operator_can_not_elect_a_replica_whose_directory_is_offline() {
     let mut world = world(&[3, 1]);
-    world.place(3, both()[0], "t").unwrap();
-    fail(&mut world, &both()[..1]);
+    world.report_directory(3, both_dirs()[0], "t").unwrap();
+    fail_directories(&mut world, &both_dirs()[..1]);
     for kind in [ElectionKind::Preferred, ElectionKind::Unclean] {
         world.run(Command::ElectLeaders(ElectLeaders {
             kind,
@@ -292,13 +302,13 @@ fn an_operator_can_not_elect_a_replica_whose_directory_is_offline() {
 #[test]
 fn a_log_that_moves_to_another_directory_stays_eligible() {
     let mut world = world(&[3]);
-    assert_eq!(world.place(3, both()[0], "t"), Ok(()));
-    world.run(Command::RegisterBroker(again(
+    assert_eq!(world.report_directory(3, both_dirs()[0], "t"), Ok(()));
+    world.run(Command::RegisterBroker(restart_registration(
         0x55,
         Some(world.epoch(3)),
-        &both(),
+        &both_dirs(),
     )));
     assert_eq!(world.partition("t", 0).elr, [broker(3)]);
-    assert_eq!(world.place(3, both()[1], "t"), Ok(()));
+    assert_eq!(world.report_directory(3, both_dirs()[1], "t"), Ok(()));
     assert_eq!(world.partition("t", 0).elr, [broker(3)]);
 }

@@ -24,7 +24,7 @@ fn report(world: &World, id: u8, vacancy: Vacancy) -> Command {
     })
 }
 
-fn set(world: &mut World, id: u8, vacancy: Vacancy) {
+fn set_vacancy(world: &mut World, id: u8, vacancy: Vacancy) {
     let outcome = world.run(report(world, id, vacancy));
     assert_eq!(outcome, Outcome::ReportDirectories(Ok(())));
 }
@@ -49,54 +49,56 @@ fn configure(
 }
 
 #[test]
-fn a_full_leader_stays_out_until_it_has_room() {
+fn a_leader_with_a_full_disk_leaves_the_isr_until_it_has_space() {
     let mut world = world(&[1, 2, 3]);
-    set(&mut world, 1, Vacancy::Full);
-    assert_eq!(world.roles(), (2, vec![2, 3], vec![]));
+    set_vacancy(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.leader_isr_elr(), (2, vec![2, 3], vec![]));
     let refusal = AlterPartitionError::IneligibleReplica { broker: broker(1) };
-    assert_eq!(world.propose(&[1, 2, 3]), Err(refusal));
-    set(&mut world, 1, Vacancy::Open);
-    world.propose(&[1, 2, 3]).unwrap();
+    assert_eq!(world.propose_isr(&[1, 2, 3]), Err(refusal));
+    set_vacancy(&mut world, 1, Vacancy::Open);
+    world.propose_isr(&[1, 2, 3]).unwrap();
     world.run(Command::Balance(None));
-    assert_eq!(world.roles(), (1, vec![1, 2, 3], vec![]));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1, 2, 3], vec![]));
 }
 
 #[test]
 fn a_full_leader_leads_until_a_replica_with_room_is_in_sync() {
     let mut world = world(&[1, 2]);
-    set(&mut world, 2, Vacancy::Full);
-    set(&mut world, 1, Vacancy::Full);
-    assert_eq!(world.roles(), (1, vec![1], vec![]));
-    set(&mut world, 2, Vacancy::Open);
-    world.propose(&[1, 2]).unwrap();
-    assert_eq!(world.roles(), (2, vec![2], vec![]));
+    set_vacancy(&mut world, 2, Vacancy::Full);
+    set_vacancy(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![]));
+    set_vacancy(&mut world, 2, Vacancy::Open);
+    world.propose_isr(&[1, 2]).unwrap();
+    assert_eq!(world.leader_isr_elr(), (2, vec![2], vec![]));
 }
 
 #[test]
 fn full_disks_never_take_the_isr_below_its_minimum() {
     let mut world = world(&[1, 2, 3]);
-    set(&mut world, 2, Vacancy::Full);
-    set(&mut world, 1, Vacancy::Full);
+    set_vacancy(&mut world, 2, Vacancy::Full);
+    set_vacancy(&mut world, 1, Vacancy::Full);
     world.run(Command::Balance(None));
-    assert_eq!(world.roles(), (3, vec![1, 3], vec![]));
+    assert_eq!(world.leader_isr_elr(), (3, vec![1, 3], vec![]));
     // A full leader is better than none, and a full follower lets its high watermark advance.
     world.change(3, BrokerState::Fenced);
-    assert_eq!(world.roles(), (1, vec![1], vec![3]));
-    world.propose(&[1, 2]).unwrap();
-    set(&mut world, 2, Vacancy::Open);
-    assert_eq!(world.roles(), (2, vec![1, 2], vec![]));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![3]));
+    world.propose_isr(&[1, 2]).unwrap();
+    set_vacancy(&mut world, 2, Vacancy::Open);
+    assert_eq!(world.leader_isr_elr(), (2, vec![1, 2], vec![]));
 }
 
 #[test]
 fn a_full_coordinator_moves_only_if_the_next_one_can_commit() {
     let mut world = World::with_brokers(settings(), 3);
-    world.create_one(sized(TRANSACTION_TOPIC, 1, 3)).unwrap();
+    world
+        .create_one(sized_topic(TRANSACTION_TOPIC, 1, 3))
+        .unwrap();
     let leader = |world: &World| {
         u8::try_from(world.partition(TRANSACTION_TOPIC, 0).leader.unwrap().get()).unwrap()
     };
     for moves in [true, false] {
         let before = leader(&world);
-        set(&mut world, before, Vacancy::Full);
+        set_vacancy(&mut world, before, Vacancy::Full);
         assert_eq!(leader(&world) != before, moves);
     }
 }
@@ -113,19 +115,19 @@ fn a_full_directory_does_not_affect_the_brokers_other_one() {
         ..registration(3)
     });
     let mut world = world.with_replicas(&[3, 1, 2]);
-    set(&mut world, 3, Vacancy::Full);
-    world.place(3, other, "t").unwrap();
-    assert_eq!(world.roles(), (3, vec![3, 1, 2], vec![]));
-    world.place(3, full, "t").unwrap();
-    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    set_vacancy(&mut world, 3, Vacancy::Full);
+    world.report_directory(3, other, "t").unwrap();
+    assert_eq!(world.leader_isr_elr(), (3, vec![3, 1, 2], vec![]));
+    world.report_directory(3, full, "t").unwrap();
+    assert_eq!(world.leader_isr_elr(), (1, vec![1, 2], vec![]));
 }
 
 #[test]
 fn a_move_waits_for_a_full_replica_only_if_it_would_cost_a_copy() {
     let mut world = World::with_brokers(settings(), 4).with_replicas(&[1, 2, 3]);
-    set(&mut world, 2, Vacancy::Full);
+    set_vacancy(&mut world, 2, Vacancy::Full);
     world.reassign(Some(&[1, 2, 4])).unwrap();
-    world.propose(&[1, 3, 4]).unwrap();
+    world.propose_isr(&[1, 3, 4]).unwrap();
     assert_eq!(world.partition("t", 0).replicas, ids(&[1, 2, 4]));
     world.reassign(Some(&[1, 2])).unwrap();
     assert!(world.partition("t", 0).is_reassigning());
@@ -135,25 +137,25 @@ fn a_move_waits_for_a_full_replica_only_if_it_would_cost_a_copy() {
 fn a_report_is_stored_only_with_the_last_of_its_partitions() {
     let mut world = World::with_brokers(settings(), 3);
     let count = i32::try_from(STEP_RECORDS_MAX).unwrap() + 1;
-    world.create_one(sized("t", count, 3)).unwrap();
+    world.create_one(sized_topic("t", count, 3)).unwrap();
     let first = world.decide(&report(&world, 1, Vacancy::Full));
     world.apply(first.records);
     assert_eq!(world.image.vacancy(broker(1)), Vacancy::Open);
-    set(&mut world, 1, Vacancy::Full);
+    set_vacancy(&mut world, 1, Vacancy::Full);
     assert_eq!(world.image.topics().load(broker(1)).in_sync, 0);
 }
 
 #[test]
 fn a_full_broker_gets_new_replicas_only_as_a_last_resort() {
     let mut world = World::with_brokers(settings(), 3);
-    set(&mut world, 1, Vacancy::Full);
-    world.create_one(sized("two", 6, 2)).unwrap();
-    world.create_one(sized("three", 5, -1)).unwrap();
+    set_vacancy(&mut world, 1, Vacancy::Full);
+    world.create_one(sized_topic("two", 6, 2)).unwrap();
+    world.create_one(sized_topic("three", 5, -1)).unwrap();
     let load = world.image.topics().load(broker(1));
     assert_eq!((load.replicas, load.in_sync), (5, 0));
-    set(&mut world, 2, Vacancy::Full);
-    set(&mut world, 3, Vacancy::Full);
-    world.create_one(sized("t", 1, 3)).unwrap();
+    set_vacancy(&mut world, 2, Vacancy::Full);
+    set_vacancy(&mut world, 3, Vacancy::Full);
+    world.create_one(sized_topic("t", 1, 3)).unwrap();
     assert_eq!(world.partition("t", 0).isr.len(), 3);
 }
 
@@ -166,8 +168,8 @@ fn a_full_disk_does_not_cost_new_partitions_a_rack() {
             ..registration(id)
         });
     }
-    set(&mut world, 4, Vacancy::Full);
-    world.create_one(sized("t", 6, 3)).unwrap();
+    set_vacancy(&mut world, 4, Vacancy::Full);
+    world.create_one(sized_topic("t", 6, 3)).unwrap();
     let load = world.image.topics().load(broker(4));
     assert_eq!((load.replicas, load.led), (6, 0));
 }
@@ -175,10 +177,10 @@ fn a_full_disk_does_not_cost_new_partitions_a_rack() {
 #[test]
 fn a_cordoned_broker_keeps_its_replicas_and_gets_no_more() {
     let mut world = world(&[1, 2]);
-    set(&mut world, 1, Vacancy::Cordoned);
-    set(&mut world, 3, Vacancy::Cordoned);
+    set_vacancy(&mut world, 1, Vacancy::Cordoned);
+    set_vacancy(&mut world, 3, Vacancy::Cordoned);
     world.restart(3, true);
-    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1, 2], vec![]));
     let refusal = PlacementError::Cordoned {
         wanted: 3,
         cordoned: 2,
@@ -192,11 +194,11 @@ fn a_cordoned_broker_keeps_its_replicas_and_gets_no_more() {
 #[test]
 fn balancing_fills_only_open_brokers() {
     let mut world = World::with_brokers(settings(), 1);
-    world.create_one(sized("t", 4, 1)).unwrap();
+    world.create_one(sized_topic("t", 4, 1)).unwrap();
     world.join(registration(2));
     configure(&mut world, "", "balance.enable", "true").unwrap();
     for vacancy in [Vacancy::Full, Vacancy::Cordoned, Vacancy::Open] {
-        set(&mut world, 2, vacancy);
+        set_vacancy(&mut world, 2, vacancy);
         world.run(Command::Balance(Some(LogSizes::default())));
         assert_eq!(
             world.image.has_any_replica(broker(2)),
@@ -208,8 +210,8 @@ fn balancing_fills_only_open_brokers() {
 #[test]
 fn the_states_are_in_snapshots_and_no_lower_level_has_them() {
     let mut world = world(&[1, 2]);
-    set(&mut world, 2, Vacancy::Cordoned);
-    set(&mut world, 3, Vacancy::Full);
+    set_vacancy(&mut world, 2, Vacancy::Cordoned);
+    set_vacancy(&mut world, 3, Vacancy::Full);
     let mut copy = MetadataImage::default();
     copy.apply_records(&world.image.to_records()).unwrap();
     assert_eq!(copy.vacancy(broker(3)), Vacancy::Full);
@@ -226,7 +228,7 @@ fn the_states_are_in_snapshots_and_no_lower_level_has_them() {
         world.run(lower.clone()),
         Outcome::UpdateFeatures(Err(_))
     ));
-    set(&mut world, 2, Vacancy::Open);
+    set_vacancy(&mut world, 2, Vacancy::Open);
     configure(&mut world, "2", "cordoned.log.dirs", "*").unwrap();
     assert!(matches!(
         world.run(lower.clone()),
@@ -235,8 +237,8 @@ fn the_states_are_in_snapshots_and_no_lower_level_has_them() {
     configure(&mut world, "2", "cordoned.log.dirs", "").unwrap();
     assert_eq!(world.run(lower), Outcome::UpdateFeatures(Ok(())));
     assert_eq!(world.image.vacancy(broker(3)), Vacancy::Open);
-    set(&mut world, 1, Vacancy::Full);
-    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    set_vacancy(&mut world, 1, Vacancy::Full);
+    assert_eq!(world.leader_isr_elr(), (1, vec![1, 2], vec![]));
     let refused = configure(&mut world, "1", "cordoned.log.dirs", "*");
     assert!(matches!(refused, Err(AlterConfigsError::Level { .. })));
 }

@@ -74,12 +74,12 @@ fn world_with(usages: &[Usage]) -> World {
     let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2]);
     world.grants_handovers = false;
     for usage in usages {
-        begin(&mut world, *usage);
+        add_usage(&mut world, *usage);
     }
     world
 }
 
-fn begin(world: &mut World, usage: Usage) {
+fn add_usage(world: &mut World, usage: Usage) {
     let id = world.topic("t").id();
     let of_topic = |key, value| config(Resource::Topic(id.to_bytes()), key, value);
     let of_group = |key, value| config(Resource::Group("g".to_owned()), key, value);
@@ -116,7 +116,9 @@ fn begin(world: &mut World, usage: Usage) {
             }
         }
         Usage::Transactions => {
-            world.create_one(sized(TRANSACTION_TOPIC, 1, 1)).unwrap();
+            world
+                .create_one(sized_topic(TRANSACTION_TOPIC, 1, 1))
+                .unwrap();
         }
         Usage::NodeRecords => {
             let value = Some(NodeRecord {
@@ -141,7 +143,7 @@ fn begin(world: &mut World, usage: Usage) {
             world.apply(vec![of_topic("confluent.value.schema.validation", "true")]);
         }
         Usage::KeptTopics => {
-            world.create_one(sized("kept", 1, 1)).unwrap();
+            world.create_one(sized_topic("kept", 1, 1)).unwrap();
             world.apply(vec![Record::TopicDeletion {
                 id: world.topic("kept").id().to_bytes(),
                 name: "kept".to_owned(),
@@ -232,7 +234,7 @@ fn mirrored(id: TopicId, mirror: &str) -> Record {
 }
 
 /// Decides a downgrade and returns its records without applying them.
-fn lower(
+fn decide_downgrade(
     world: &World,
     level: u16,
     change: FeatureChange,
@@ -272,13 +274,13 @@ fn a_usage_blocks_a_downgrade_exactly_below_its_level() {
     } in cases()
     {
         let world = world_with(&[usage]);
-        let just_below = lower(&world, level - 1, SafeDowngrade);
+        let just_below = decide_downgrade(&world, level - 1, SafeDowngrade);
         assert_eq!(just_below, Err(refusal), "{usage:?}");
         for wanted in FEATURE_MIN..=FEATURE_MAX {
             let is_allowed = wanted >= level;
-            let safely = lower(&world, wanted, SafeDowngrade);
+            let safely = decide_downgrade(&world, wanted, SafeDowngrade);
             assert_eq!(safely.is_ok(), is_allowed, "{usage:?} at {wanted}");
-            let unsafely = lower(&world, wanted, UnsafeDowngrade);
+            let unsafely = decide_downgrade(&world, wanted, UnsafeDowngrade);
             assert_eq!(
                 unsafely.is_ok(),
                 is_allowed || is_loss,
@@ -292,8 +294,8 @@ fn a_usage_blocks_a_downgrade_exactly_below_its_level() {
 fn an_unsafe_downgrade_removes_every_loss_except_transactions() {
     for Case { usage, level, .. } in cases().into_iter().filter(|case| case.is_loss) {
         let mut world = world_with(&[usage]);
-        world.apply(lower(&world, level - 1, UnsafeDowngrade).unwrap());
-        let again = lower(&world.at_level(FEATURE_MAX), level - 1, SafeDowngrade);
+        world.apply(decide_downgrade(&world, level - 1, UnsafeDowngrade).unwrap());
+        let again = decide_downgrade(&world.at_level(FEATURE_MAX), level - 1, SafeDowngrade);
         assert_eq!(again.is_err(), usage == Usage::Transactions, "{usage:?}");
     }
 }
@@ -301,15 +303,18 @@ fn an_unsafe_downgrade_removes_every_loss_except_transactions() {
 #[test]
 fn a_restore_does_not_block_a_downgrade_between_the_levels_15_and_19() {
     let world = world_with(&[Usage::Restores]).at_level(19);
-    assert!(lower(&world, 15, SafeDowngrade).is_ok());
-    assert_eq!(lower(&world, 14, SafeDowngrade), Err(E::NeedsStamps));
+    assert!(decide_downgrade(&world, 15, SafeDowngrade).is_ok());
+    assert_eq!(
+        decide_downgrade(&world, 14, SafeDowngrade),
+        Err(E::NeedsStamps)
+    );
 }
 
 #[test]
 fn a_setting_that_several_levels_lack_is_removed_once() {
     let world = world_with(&[Usage::RetrySettings]);
     for wanted in [16, 11, 1] {
-        let records = lower(&world, wanted, UnsafeDowngrade).unwrap();
+        let records = decide_downgrade(&world, wanted, UnsafeDowngrade).unwrap();
         let removals = records
             .iter()
             .filter(|it| matches!(it, Record::Config { .. }));
@@ -326,8 +331,8 @@ fn of_two_usages_the_earlier_is_reported() {
             let both = world_with(&[later.usage, earlier.usage]);
             let wanted = earlier.level.min(later.level) - 1;
             assert_eq!(
-                lower(&both, wanted, SafeDowngrade).unwrap_err(),
-                lower(&alone, wanted, SafeDowngrade).unwrap_err(),
+                decide_downgrade(&both, wanted, SafeDowngrade).unwrap_err(),
+                decide_downgrade(&alone, wanted, SafeDowngrade).unwrap_err(),
                 "{:?} and {:?}",
                 earlier.usage,
                 later.usage

@@ -77,7 +77,7 @@ fn the_preferred_replica_is_elected_once_it_is_in_sync() {
 #[test]
 fn an_election_for_all_partitions_omits_those_that_need_none() {
     let mut world = led_by_another(settings());
-    world.create_one(sized("u", 5, 3)).unwrap();
+    world.create_one(sized_topic("u", 5, 3)).unwrap();
     catch_up(&mut world);
     let elected = elect(&mut world, ElectionKind::Preferred, None);
     let expected = TopicElections {
@@ -91,7 +91,7 @@ fn an_election_for_all_partitions_omits_those_that_need_none() {
 #[test]
 fn a_requested_unclean_election_overrides_the_topic_setting() {
     let mut world = World::with_brokers(settings(), 2)
-        .before_repair()
+        .below_repair_level()
         .with_replicas(&[1, 2]);
     let unclean = ElectionKind::Unclean;
     let not_needed = Err(ElectionError::NotNeeded);
@@ -170,7 +170,7 @@ fn a_leader_returns_after_30_seconds_in_sync_unless_the_operator_has_set_otherwi
         catch_up(&mut world);
         assert_eq!(leader_at(&mut world, &mut timers, 0), 2);
         // Broker 1 drops out of the ISR, which restarts the delay.
-        reassignments::sync(&mut world, &[2, 3]);
+        reassignments::set_isr(&mut world, &[2, 3]);
         assert_eq!(leader_at(&mut world, &mut timers, 10), 2);
         catch_up(&mut world);
         for (second, expected) in [(20, 2), (49, 2), (50, last_leader)] {
@@ -186,7 +186,7 @@ fn no_leadership_returns_early_to_a_broker_that_lags_in_another_topic() {
         return_delay: Some(RETURN_DELAY),
         ..settings()
     });
-    world.create_one(sized("other", 1, 3)).unwrap();
+    world.create_one(sized_topic("other", 1, 3)).unwrap();
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
     catch_up(&mut world);

@@ -9,14 +9,14 @@ use ottla_metadata::snapshot;
 
 use super::*;
 
-fn knowing(id: u8, max: u16) -> RegisterBroker {
+fn registration_up_to_level(id: u8, max: u16) -> RegisterBroker {
     RegisterBroker {
         feature: FeatureRange { min: 1, max },
         ..registration(id)
     }
 }
 
-fn founders(count: usize) -> Settings {
+fn settings_with_initial_nodes(count: usize) -> Settings {
     Settings {
         founder_count: count,
         ..settings()
@@ -59,29 +59,41 @@ fn configure_group(world: &mut World) -> Result<(), AlterConfigsError> {
 /// Regression: the first controller wrote its own highest level, so initial nodes with an older release could not read the first entry.
 #[test]
 fn a_new_cluster_starts_at_the_highest_level_common_to_its_initial_nodes() {
-    let mut world = World::new(founders(3));
-    world.register(knowing(1, FEATURE_MAX)).unwrap();
-    world.register(knowing(2, FEATURE_MAX)).unwrap();
+    let mut world = World::new(settings_with_initial_nodes(3));
+    world
+        .register(registration_up_to_level(1, FEATURE_MAX))
+        .unwrap();
+    world
+        .register(registration_up_to_level(2, FEATURE_MAX))
+        .unwrap();
     assert_eq!(world.image.feature_level(), 0, "one is missing");
     // A repeated registration does not count as the third node.
-    world.register(knowing(2, FEATURE_MAX)).unwrap();
+    world
+        .register(registration_up_to_level(2, FEATURE_MAX))
+        .unwrap();
     assert_eq!(world.image.feature_level(), 0);
-    world.register(knowing(3, 1)).unwrap();
+    world.register(registration_up_to_level(3, 1)).unwrap();
     assert_eq!(world.image.feature_level(), 1);
     // Upgrading broker 3 does not raise the level automatically.
-    world.register(knowing(3, FEATURE_MAX)).unwrap();
+    world
+        .register(registration_up_to_level(3, FEATURE_MAX))
+        .unwrap();
     assert_eq!(world.image.feature_level(), 1);
 
-    let mut alone = World::new(founders(0));
-    alone.register(knowing(1, FEATURE_MAX)).unwrap();
+    let mut alone = World::new(settings_with_initial_nodes(0));
+    alone
+        .register(registration_up_to_level(1, FEATURE_MAX))
+        .unwrap();
     assert_eq!(alone.image.feature_level(), FEATURE_MAX);
 }
 
 #[test]
 fn an_upgrade_waits_for_the_last_broker() {
-    let mut world = World::new(founders(2));
-    world.register(knowing(1, FEATURE_MAX)).unwrap();
-    world.register(knowing(2, 1)).unwrap();
+    let mut world = World::new(settings_with_initial_nodes(2));
+    world
+        .register(registration_up_to_level(1, FEATURE_MAX))
+        .unwrap();
+    world.register(registration_up_to_level(2, 1)).unwrap();
     let refused = update(&mut world, FEATURE_MAX, FeatureChange::Upgrade).unwrap_err();
     assert!(
         refused.contains("Broker 2 only supports versions 1-1"),
@@ -89,7 +101,7 @@ fn an_upgrade_waits_for_the_last_broker() {
     );
     let newer = RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([9; 16])),
-        ..knowing(2, FEATURE_MAX)
+        ..registration_up_to_level(2, FEATURE_MAX)
     };
     world.register(newer).unwrap();
     update(&mut world, FEATURE_MAX, FeatureChange::Upgrade).unwrap();
@@ -99,7 +111,7 @@ fn an_upgrade_waits_for_the_last_broker() {
     // A broker with the older release can no longer register.
     let older = RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([8; 16])),
-        ..knowing(2, 1)
+        ..registration_up_to_level(2, 1)
     };
     assert!(matches!(
         world.register(older),

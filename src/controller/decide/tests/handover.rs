@@ -23,7 +23,7 @@ fn elect_second(world: &mut World) {
     world.run(Command::ElectLeaders(ElectLeaders { kind, partitions }));
 }
 
-fn is_asked(world: &World) -> bool {
+fn is_handing_over(world: &World) -> bool {
     world.partition("t", 0).is_handing_over
 }
 
@@ -38,7 +38,7 @@ fn every_planned_change_waits_for_the_leader() {
         (
             |it| {
                 it.reassign(Some(&[2, 3, 4])).unwrap();
-                it.propose(&[1, 2, 3, 4]).unwrap();
+                it.propose_isr(&[1, 2, 3, 4]).unwrap();
             },
             &[2, 3, 4],
         ),
@@ -46,11 +46,15 @@ fn every_planned_change_waits_for_the_leader() {
     for (row, (plan, isr)) in plans.into_iter().enumerate() {
         let mut world = world(&[1, 2, 3]);
         plan(&mut world);
-        assert_eq!((world.roles().0, is_asked(&world)), (1, true), "{row}");
-        let granted = world.propose(&[2, 3]);
+        assert_eq!(
+            (world.leader_isr_elr().0, is_handing_over(&world)),
+            (1, true),
+            "{row}"
+        );
+        let granted = world.propose_isr(&[2, 3]);
         assert_eq!(granted, Err(AlterPartitionError::NewLeaderElected), "{row}");
-        assert_eq!(world.roles(), (2, isr.to_vec(), vec![]), "{row}");
-        assert!(!is_asked(&world), "{row}");
+        assert_eq!(world.leader_isr_elr(), (2, isr.to_vec(), vec![]), "{row}");
+        assert!(!is_handing_over(&world), "{row}");
     }
 }
 
@@ -59,8 +63,8 @@ fn another_change_of_the_partition_does_not_replace_a_leader_that_was_asked() {
     let mut world = world(&[1, 2, 3]);
     sideline(&mut world, Some(Ailment::Slow));
     world.change(3, BrokerState::Fenced);
-    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
-    assert!(is_asked(&world));
+    assert_eq!(world.leader_isr_elr(), (1, vec![1, 2], vec![]));
+    assert!(is_handing_over(&world));
 }
 
 #[test]
@@ -68,8 +72,8 @@ fn a_fenced_leader_is_replaced_without_its_consent() {
     let mut world = world(&[1, 2, 3]);
     sideline(&mut world, Some(Ailment::Slow));
     world.change(1, BrokerState::Fenced);
-    assert_eq!(world.roles(), (2, vec![2, 3], vec![]));
-    assert!(!is_asked(&world));
+    assert_eq!(world.leader_isr_elr(), (2, vec![2, 3], vec![]));
+    assert!(!is_handing_over(&world));
 }
 
 #[test]
@@ -83,9 +87,15 @@ fn a_handover_without_a_reason_or_a_successor_is_withdrawn() {
         sideline(&mut world, Some(Ailment::Slow));
         let asked_at = world.partition("t", 0).partition_epoch;
         end(&mut world);
-        assert_eq!((world.roles().0, is_asked(&world)), (1, false));
+        assert_eq!(
+            (world.leader_isr_elr().0, is_handing_over(&world)),
+            (1, false)
+        );
         assert!(world.partition("t", 0).partition_epoch > asked_at);
-        assert_eq!(world.propose(&[2]), Err(AlterPartitionError::WithoutLeader));
+        assert_eq!(
+            world.propose_isr(&[2]),
+            Err(AlterPartitionError::WithoutLeader)
+        );
     }
 }
 
@@ -93,10 +103,10 @@ fn a_handover_without_a_reason_or_a_successor_is_withdrawn() {
 fn a_leader_that_stops_can_drop_a_follower_that_holds_up_its_handover() {
     let mut world = world(&[1, 2, 3]);
     world.change(1, BrokerState::ShuttingDown);
-    world.propose(&[1, 3]).unwrap();
-    assert!(is_asked(&world));
-    world.propose(&[3]).unwrap_err();
-    assert_eq!(world.roles().0, 3);
+    world.propose_isr(&[1, 3]).unwrap();
+    assert!(is_handing_over(&world));
+    world.propose_isr(&[3]).unwrap_err();
+    assert_eq!(world.leader_isr_elr().0, 3);
 }
 
 /// Regression: the handover request removed the sidelined replica, because the ISR seemed large enough without it. The reassignment then
@@ -107,9 +117,9 @@ fn a_handover_keeps_the_members_that_its_move_needs() {
     let checkup = Checkup::Health(broker(2), world.epoch(2), Some(Ailment::Slow));
     world.run(Command::Checkup(checkup));
     world.reassign(Some(&[3, 2])).unwrap();
-    world.propose(&[1, 2, 3]).unwrap();
-    world.propose(&[2, 3]).unwrap_err();
-    assert_eq!(world.roles(), (3, vec![2, 3], vec![]));
+    world.propose_isr(&[1, 2, 3]).unwrap();
+    world.propose_isr(&[2, 3]).unwrap_err();
+    assert_eq!(world.leader_isr_elr(), (3, vec![2, 3], vec![]));
 }
 
 #[test]
@@ -124,20 +134,23 @@ fn a_leader_that_stops_and_cannot_serve_is_replaced_at_once() {
         wants_shut_down: true,
         offline_directories: vec![],
     }));
-    assert_eq!(world.roles(), (2, vec![2, 3], vec![]));
+    assert_eq!(world.leader_isr_elr(), (2, vec![2, 3], vec![]));
 }
 
 #[test]
 fn a_cancelled_move_waits_for_the_new_replica_that_leads() {
     let mut world = world(&[1]);
     world.reassign(Some(&[2, 3])).unwrap();
-    world.propose(&[1, 2]).unwrap();
+    world.propose_isr(&[1, 2]).unwrap();
     world.run(Command::Balance(None));
-    world.propose(&[2]).unwrap_err();
+    world.propose_isr(&[2]).unwrap_err();
     world.reassign(None).unwrap();
-    assert_eq!((world.roles().0, is_asked(&world)), (2, true));
-    world.propose(&[1]).unwrap_err();
-    assert_eq!(world.roles(), (1, vec![1], vec![]));
+    assert_eq!(
+        (world.leader_isr_elr().0, is_handing_over(&world)),
+        (2, true)
+    );
+    world.propose_isr(&[1]).unwrap_err();
+    assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![]));
     assert_eq!(world.partition("t", 0).replicas, ids(&[1]));
 }
 
@@ -156,5 +169,9 @@ fn a_handover_is_in_the_snapshot_and_holds_up_a_downgrade() {
     sideline(&mut world, None);
     lower(&mut world).unwrap();
     sideline(&mut world, Some(Ailment::Slow));
-    assert_eq!(world.roles().0, 2, "an older release would never grant it");
+    assert_eq!(
+        world.leader_isr_elr().0,
+        2,
+        "an older release would never grant it"
+    );
 }

@@ -16,7 +16,7 @@ fn heartbeat(world: &World, id: i32) -> Heartbeat {
     }
 }
 
-fn stopping(world: &World, id: i32) -> Heartbeat {
+fn shutdown_heartbeat(world: &World, id: i32) -> Heartbeat {
     Heartbeat {
         wants_shut_down: true,
         ..heartbeat(world, id)
@@ -24,7 +24,7 @@ fn stopping(world: &World, id: i32) -> Heartbeat {
 }
 
 /// Processes a heartbeat as the driver does: renews the session, decides the command, and updates the sessions from the new image.
-fn hear(world: &mut World, heartbeat: Heartbeat) -> HeartbeatAnswer {
+fn process_heartbeat(world: &mut World, heartbeat: Heartbeat) -> HeartbeatAnswer {
     let now = MonoMillis::ZERO;
     world.sessions.observe(now, &world.image);
     world.sessions.touch(now, &heartbeat);
@@ -77,7 +77,7 @@ fn a_heartbeat_of_another_registration_does_nothing() {
 }
 
 #[test]
-fn a_fenced_broker_is_let_in_once_it_is_caught_up_and_ready() {
+fn a_broker_is_unfenced_once_it_is_caught_up_and_ready() {
     let mut world = World::new(settings());
     world.register(registration(1)).unwrap();
     let registered_at = world.image.version();
@@ -90,15 +90,15 @@ fn a_fenced_broker_is_let_in_once_it_is_caught_up_and_ready() {
         is_fenced: true,
         should_shut_down: false,
     };
-    assert_eq!(hear(&mut world, early), behind);
+    assert_eq!(process_heartbeat(&mut world, early), behind);
     let unready = Heartbeat {
         wants_fence: true,
         ..heartbeat(&world, 1)
     };
-    assert_eq!(hear(&mut world, unready), answer(true, false));
+    assert_eq!(process_heartbeat(&mut world, unready), answer(true, false));
     assert!(is_fenced(&world, 1));
     let ready = heartbeat(&world, 1);
-    assert_eq!(hear(&mut world, ready), answer(false, false));
+    assert_eq!(process_heartbeat(&mut world, ready), answer(false, false));
     assert!(!is_fenced(&world, 1));
 }
 
@@ -119,66 +119,66 @@ fn a_broker_is_fenced_on_request() {
         wants_fence: true,
         ..heartbeat(&world, 1)
     };
-    assert_eq!(hear(&mut world, sick), answer(true, false));
+    assert_eq!(process_heartbeat(&mut world, sick), answer(true, false));
     assert!(is_fenced(&world, 1));
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
 }
 
 #[test]
-fn a_fenced_broker_and_one_that_leads_nothing_may_go_at_once() {
+fn a_broker_that_is_fenced_or_leads_nothing_may_shut_down_at_once() {
     let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2, 3]);
-    let follower = stopping(&world, 3);
-    assert_eq!(hear(&mut world, follower), answer(true, true));
+    let follower = shutdown_heartbeat(&world, 3);
+    assert_eq!(process_heartbeat(&mut world, follower), answer(true, true));
     assert!(is_fenced(&world, 3));
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
-    let again = stopping(&world, 3);
-    assert_eq!(hear(&mut world, again), answer(true, true));
+    let again = shutdown_heartbeat(&world, 3);
+    assert_eq!(process_heartbeat(&mut world, again), answer(true, true));
     // A broker that can no longer serve requests does not wait for a handover.
     let sick = Heartbeat {
         wants_fence: true,
-        ..stopping(&world, 1)
+        ..shutdown_heartbeat(&world, 1)
     };
-    assert_eq!(hear(&mut world, sick), answer(true, true));
+    assert_eq!(process_heartbeat(&mut world, sick), answer(true, true));
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
 }
 
 #[test]
-fn a_leader_goes_when_every_active_broker_knows_its_successor() {
+fn a_leader_shuts_down_once_every_active_broker_knows_its_successor() {
     let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2, 3]);
     let before = world.image.version();
-    let first = stopping(&world, 1);
-    assert_eq!(hear(&mut world, first), answer(false, false));
+    let first = shutdown_heartbeat(&world, 1);
+    assert_eq!(process_heartbeat(&mut world, first), answer(false, false));
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     let own = world.image.brokers().find(broker(1)).unwrap();
     assert!(!own.is_fenced && own.in_controlled_shutdown);
     // Repeating the heartbeat produces no further records.
-    let again = Command::Heartbeat(stopping(&world, 1));
+    let again = Command::Heartbeat(shutdown_heartbeat(&world, 1));
     assert!(world.decide(&again).records.is_empty());
     let know = heartbeat(&world, 2);
-    hear(&mut world, know);
+    process_heartbeat(&mut world, know);
     for applied in [before, world.image.version()] {
         let third = Heartbeat {
             applied,
             ..heartbeat(&world, 3)
         };
-        hear(&mut world, third);
-        let again = stopping(&world, 1);
+        process_heartbeat(&mut world, third);
+        let again = shutdown_heartbeat(&world, 1);
         let may_go = applied > before;
-        assert_eq!(hear(&mut world, again), answer(may_go, may_go));
+        assert_eq!(process_heartbeat(&mut world, again), answer(may_go, may_go));
     }
     let own = world.image.brokers().find(broker(1)).unwrap();
     assert!(own.is_fenced && !own.in_controlled_shutdown);
 }
 
 #[test]
-fn the_last_broker_waits_for_nobody() {
+fn the_last_broker_shuts_down_without_a_successor() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);
-    let first = stopping(&world, 1);
-    assert_eq!(hear(&mut world, first), answer(false, false));
+    let first = shutdown_heartbeat(&world, 1);
+    assert_eq!(process_heartbeat(&mut world, first), answer(false, false));
     assert_eq!(world.partition("t", 0).leader, None);
     assert_eq!(world.partition("t", 0).elr, ids(&[1]));
-    let second = stopping(&world, 1);
-    assert_eq!(hear(&mut world, second), answer(true, true));
+    let second = shutdown_heartbeat(&world, 1);
+    assert_eq!(process_heartbeat(&mut world, second), answer(true, true));
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn replicas_in_a_failed_directory_leave_the_isr() {
         offline_directories: vec![directories[1]],
         ..heartbeat(&world, 3)
     };
-    assert_eq!(hear(&mut world, other), answer(false, false));
+    assert_eq!(process_heartbeat(&mut world, other), answer(false, false));
     assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
     let own = world.image.brokers().find(broker(3)).unwrap();
     assert_eq!(own.directories, [directories[0]]);
@@ -223,7 +223,7 @@ fn replicas_in_a_failed_directory_leave_the_isr() {
         offline_directories: directories.to_vec(),
         ..heartbeat(&world, 3)
     };
-    assert_eq!(hear(&mut world, holding), answer(false, false));
+    assert_eq!(process_heartbeat(&mut world, holding), answer(false, false));
     let partition = world.partition("t", 0);
     assert_eq!(
         (partition.leader, &partition.isr),
@@ -248,6 +248,6 @@ fn a_heartbeat_elects_an_unfenced_broker_for_leaderless_partitions() {
     };
     world.apply(vec![Record::BrokerChange(unfenced)]);
     let next = heartbeat(&world, 1);
-    hear(&mut world, next);
+    process_heartbeat(&mut world, next);
     assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
 }

@@ -25,7 +25,7 @@ fn turn_on() -> ConfigChange {
     ConfigChange::Incremental(vec![(KEY.to_owned(), ConfigOp::Set(Some("on".to_owned())))])
 }
 
-fn move_to(world: &mut World, level: i16, change: FeatureChange) {
+fn set_feature_level(world: &mut World, level: i16, change: FeatureChange) {
     let command = UpdateFeatures {
         updates: vec![FeatureUpdate {
             feature: FEATURE.to_owned(),
@@ -42,30 +42,30 @@ fn move_to(world: &mut World, level: i16, change: FeatureChange) {
 fn an_upgrade_turns_it_off_and_a_downgrade_removes_the_key() {
     let mut world = World::with_brokers(settings(), 1);
     assert_eq!(value(&world), None);
-    move_to(&mut world, 21, FeatureChange::SafeDowngrade);
-    move_to(&mut world, 22, FeatureChange::Upgrade);
+    set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
+    set_feature_level(&mut world, 22, FeatureChange::Upgrade);
     assert_eq!(value(&world), Some("off"));
     change(&mut world, "", ConfigChange::Replace(Vec::new())).unwrap();
     assert_eq!(value(&world), Some("off"));
-    move_to(&mut world, 21, FeatureChange::SafeDowngrade);
+    set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
     assert_eq!(value(&world), None);
 }
 
 #[test]
-fn it_is_set_for_the_whole_cluster_and_needs_its_level() {
+fn http_produce_is_cluster_wide_and_needs_its_feature_level() {
     let mut world = World::with_brokers(settings(), 1);
     let for_one = change(&mut world, "1", turn_on());
     assert!(matches!(
         for_one,
         Err(AlterConfigsError::NotPerBroker { .. })
     ));
-    move_to(&mut world, 21, FeatureChange::SafeDowngrade);
+    set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
     let too_early = change(&mut world, "", turn_on());
     assert!(matches!(
         too_early,
         Err(AlterConfigsError::Level { needed: 22, .. })
     ));
-    move_to(&mut world, 22, FeatureChange::Upgrade);
+    set_feature_level(&mut world, 22, FeatureChange::Upgrade);
     change(&mut world, "", turn_on()).unwrap();
     assert_eq!(value(&world), Some("on"));
 }

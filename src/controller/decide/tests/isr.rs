@@ -11,7 +11,7 @@ fn world() -> World {
 }
 
 /// A request for this ISR in which all epochs are current.
-fn wanted(world: &World, isr: &[i32]) -> AlterPartitionOne {
+fn isr_change(world: &World, isr: &[i32]) -> AlterPartitionOne {
     let partition = world.partition("t", 0);
     AlterPartitionOne {
         partition: 0,
@@ -54,7 +54,7 @@ fn alter_one(world: &mut World, sender: i32, one: AlterPartitionOne) -> Altered 
 }
 
 #[track_caller]
-fn assert_shown(altered: &AlteredPartition, partition: &PartitionImage) {
+fn assert_matches_image(altered: &AlteredPartition, partition: &PartitionImage) {
     let shown = AlteredPartition {
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
@@ -70,16 +70,16 @@ fn assert_shown(altered: &AlteredPartition, partition: &PartitionImage) {
 fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
     let mut world = world();
     let before = world.partition("t", 0).clone();
-    let shrink = request(&world, 1, vec![wanted(&world, &[1, 3])]);
+    let shrink = request(&world, 1, vec![isr_change(&world, &[1, 3])]);
     let [Record::PartitionChange(shrunk)] = &world.decide(&shrink).records[..] else {
         panic!()
     };
     assert_eq!(shrunk.leader_epoch, before.leader_epoch.get());
     for isr in [&[1, 3][..], &[1], &[1, 2, 3]] {
-        let one = wanted(&world, isr);
+        let one = isr_change(&world, isr);
         let altered = alter_one(&mut world, 1, one).unwrap();
         let partition = world.partition("t", 0);
-        assert_shown(&altered, partition);
+        assert_matches_image(&altered, partition);
         assert_eq!(partition.isr, ids(isr));
         assert_eq!(partition.leader_epoch, before.leader_epoch);
     }
@@ -94,10 +94,10 @@ fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
 #[test]
 fn the_elr_holds_former_members_until_the_isr_regains_its_minimum() {
     let mut world = world();
-    let one = wanted(&world, &[1]);
+    let one = isr_change(&world, &[1]);
     alter_one(&mut world, 1, one).unwrap();
     assert_eq!(world.partition("t", 0).elr, ids(&[2, 3]));
-    let one = wanted(&world, &[1, 2]);
+    let one = isr_change(&world, &[1, 2]);
     alter_one(&mut world, 1, one).unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
 }
@@ -106,14 +106,14 @@ fn the_elr_holds_former_members_until_the_isr_regains_its_minimum() {
 fn an_unchanged_isr_is_accepted_without_a_record() {
     let mut world = world();
     for isr in [[1, 2, 3], [3, 2, 1]] {
-        let command = request(&world, 1, vec![wanted(&world, &isr)]);
+        let command = request(&world, 1, vec![isr_change(&world, &isr)]);
         let decision = world.decide(&command);
         assert!(decision.records.is_empty());
         let Outcome::AlterPartition(Ok(topics)) = decision.outcome else {
             panic!()
         };
         let altered = topics[0].1[0].1.as_ref().unwrap();
-        assert_shown(altered, world.partition("t", 0));
+        assert_matches_image(altered, world.partition("t", 0));
     }
 }
 
@@ -140,7 +140,7 @@ fn an_unknown_topic_does_not_fail_the_other_topics() {
     let mut world = world();
     let unknown = TopicId::from_wire([7; 16]).unwrap();
     let known = world.topic("t").id();
-    let one = wanted(&world, &[1, 2]);
+    let one = isr_change(&world, &[1, 2]);
     let outcome = world.run(Command::AlterPartition(AlterPartition {
         broker: broker(1),
         epoch: world.epoch(1),
@@ -162,13 +162,13 @@ fn the_first_check_that_fails_is_the_answer() {
     // Raise the epochs above zero, so that the cases can use lower ones.
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
-    let one = wanted(&world, &[2, 3, 1]);
+    let one = isr_change(&world, &[2, 3, 1]);
     alter_one(&mut world, 2, one).unwrap();
     let partition = world.partition("t", 0).clone();
     assert_eq!(partition.leader, Some(broker(2)));
     let (leader_epoch, state) = (partition.leader_epoch, partition.partition_epoch);
     assert!(leader_epoch.get() > 0 && state.get() > 1);
-    let good = wanted(&world, &[2, 3]);
+    let good = isr_change(&world, &[2, 3]);
     let bad = || AlterPartitionOne {
         isr: vec![(9, 5)],
         recovery_state: 7,
@@ -296,7 +296,7 @@ fn the_first_check_that_fails_is_the_answer() {
 #[test]
 fn a_leader_that_is_ahead_is_sent_to_another_controller() {
     let mut world = world();
-    let good = wanted(&world, &[1, 2]);
+    let good = isr_change(&world, &[1, 2]);
     let ahead = [
         AlterPartitionOne {
             leader_epoch: good.leader_epoch + 1,
@@ -317,7 +317,7 @@ fn a_leader_that_is_ahead_is_sent_to_another_controller() {
 #[test]
 fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     let mut world = world();
-    let seen = wanted(&world, &[1, 2, 3]).isr;
+    let seen = isr_change(&world, &[1, 2, 3]).isr;
     let incarnation = Incarnation(Uuid::from_bytes([9; 16]));
     world.join(RegisterBroker {
         incarnation,
@@ -326,11 +326,11 @@ fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
     let one = AlterPartitionOne {
         isr: seen,
-        ..wanted(&world, &[1])
+        ..isr_change(&world, &[1])
     };
     let ineligible = AlterPartitionError::IneligibleReplica { broker: broker(3) };
     assert_eq!(alter_one(&mut world, 1, one), Err(ineligible));
-    let one = wanted(&world, &[1, 2, 3]);
+    let one = isr_change(&world, &[1, 2, 3]);
     alter_one(&mut world, 1, one).unwrap();
 }
 
@@ -340,7 +340,7 @@ fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
 fn a_refused_request_is_never_accepted_later() {
     let mut world = world();
     world.change(3, BrokerState::Fenced);
-    let request = wanted(&world, &[1, 2, 3]);
+    let request = isr_change(&world, &[1, 2, 3]);
     let ineligible = AlterPartitionError::IneligibleReplica { broker: broker(3) };
     assert_eq!(alter_one(&mut world, 1, request.clone()), Err(ineligible));
     world.change(3, BrokerState::Unfenced);
@@ -349,7 +349,7 @@ fn a_refused_request_is_never_accepted_later() {
         alter_one(&mut world, 1, request),
         Err(AlterPartitionError::InvalidUpdateVersion { current })
     );
-    let fresh = wanted(&world, &[1, 2, 3]);
+    let fresh = isr_change(&world, &[1, 2, 3]);
     let isr = alter_one(&mut world, 1, fresh).unwrap().isr;
     assert_eq!(isr, ids(&[1, 2, 3]));
 }
@@ -363,22 +363,22 @@ fn only_active_brokers_are_in_sync() {
         BrokerState::Unregistered,
     ] {
         let mut world = world();
-        let seen = wanted(&world, &[1, 2, 3]).isr;
+        let seen = isr_change(&world, &[1, 2, 3]).isr;
         world.change(3, to);
         let one = AlterPartitionOne {
             isr: seen,
-            ..wanted(&world, &[1])
+            ..isr_change(&world, &[1])
         };
         let ineligible = AlterPartitionError::IneligibleReplica { broker: broker(3) };
         assert_eq!(alter_one(&mut world, 1, one), Err(ineligible), "{to:?}");
     }
     // A broker epoch of -1 means unknown, and matches the current registration.
     let mut world = world();
-    let one = wanted(&world, &[1]);
+    let one = isr_change(&world, &[1]);
     alter_one(&mut world, 1, one).unwrap();
     let one = AlterPartitionOne {
         isr: vec![(1, -1), (2, -1)],
-        ..wanted(&world, &[1])
+        ..isr_change(&world, &[1])
     };
     assert_eq!(alter_one(&mut world, 1, one).unwrap().isr, ids(&[1, 2]));
 }
@@ -398,21 +398,21 @@ fn an_uncleanly_elected_leader_reports_its_recovery() {
     assert_eq!(before.recovery_state, RecoveryState::Recovering);
     let still = AlterPartitionOne {
         recovery_state: 1,
-        ..wanted(&world, &[1])
+        ..isr_change(&world, &[1])
     };
     let still = alter_one(&mut world, 1, still).unwrap();
     assert_eq!(still.partition_epoch, before.partition_epoch);
-    let one = wanted(&world, &[1]);
+    let one = isr_change(&world, &[1]);
     let altered = alter_one(&mut world, 1, one).unwrap();
     assert_eq!(altered.recovery_state, RecoveryState::Recovered);
-    assert_shown(&altered, world.partition("t", 0));
+    assert_matches_image(&altered, world.partition("t", 0));
     assert_eq!(altered.leader_epoch, before.leader_epoch);
 }
 
 #[test]
 fn a_partition_is_changed_once_in_a_request() {
     let mut world = world();
-    let (first, second) = (wanted(&world, &[1, 2]), wanted(&world, &[1, 3]));
+    let (first, second) = (isr_change(&world, &[1, 2]), isr_change(&world, &[1, 3]));
     let altered = alter(&mut world, 1, vec![first, second]);
     assert!(altered[0].is_ok());
     assert_eq!(altered[1], Err(AlterPartitionError::Duplicate));
@@ -442,7 +442,7 @@ fn a_change_that_completes_a_reassignment_may_end_the_leadership() {
     };
     world.apply(vec![Record::PartitionChange(change)]);
     let before = world.partition("t", 0).clone();
-    let one = wanted(&world, &[1, 2, 3, 4]);
+    let one = isr_change(&world, &[1, 2, 3, 4]);
     let altered = alter_one(&mut world, 1, one);
     assert_eq!(altered, Err(AlterPartitionError::NewLeaderElected));
     let after = world.partition("t", 0);
@@ -475,11 +475,11 @@ fn a_replica_that_caught_up_on_a_new_disk_is_there_and_can_lead() {
     let before = others(&world);
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
     // The replica cannot join the ISR until its broker has reported the new directory.
-    let early = wanted(&world, &[1, 2, 3]);
+    let early = isr_change(&world, &[1, 2, 3]);
     let refused = AlterPartitionError::IneligibleReplica { broker: broker(3) };
     assert_eq!(alter_one(&mut world, 1, early), Err(refused));
-    assert_eq!(world.place(3, directory, "t"), Ok(()));
-    let back = wanted(&world, &[1, 2, 3]);
+    assert_eq!(world.report_directory(3, directory, "t"), Ok(()));
+    let back = isr_change(&world, &[1, 2, 3]);
     alter_one(&mut world, 1, back).unwrap();
     let found = world.partition("t", 0).directory_of(broker(3));
     assert_eq!((found, others(&world)), (Some(directory), before));
@@ -506,9 +506,9 @@ fn the_only_replica_does_not_lead_from_a_new_disk() {
 #[test]
 fn a_request_that_comes_again_changes_nothing_more() {
     let mut world = world();
-    let shrink = wanted(&world, &[1, 2]);
+    let shrink = isr_change(&world, &[1, 2]);
     let altered = alter_one(&mut world, 1, shrink.clone()).unwrap();
-    let expand = wanted(&world, &[1, 2, 3]);
+    let expand = isr_change(&world, &[1, 2, 3]);
     assert_eq!(expand.partition_epoch, altered.partition_epoch.get());
     alter_one(&mut world, 1, expand).unwrap();
     let before = world.partition("t", 0).clone();
@@ -519,8 +519,8 @@ fn a_request_that_comes_again_changes_nothing_more() {
     };
     assert_eq!(again, Err(stale));
     // A retry with the current epochs succeeds and returns the unchanged state.
-    let one = wanted(&world, &[1, 2, 3]);
+    let one = isr_change(&world, &[1, 2, 3]);
     let altered = alter_one(&mut world, 1, one).unwrap();
-    assert_shown(&altered, &before);
+    assert_matches_image(&altered, &before);
     assert_eq!(world.partition("t", 0), &before);
 }

@@ -117,7 +117,7 @@ fn the_old_leader_leads_again() {
     let (mut world, id) = world();
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
-    reassignments::sync(&mut world, &[1, 2, 3]);
+    reassignments::set_isr(&mut world, &[1, 2, 3]);
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     world.delete_and_keep("t").unwrap();
     world.restore(id, "t").unwrap();

@@ -36,7 +36,7 @@ fn move_back(world: &mut World) -> Result<(), ReassignError> {
 }
 
 /// Makes the leader propose `members` as the ISR.
-pub(super) fn sync(world: &mut World, members: &[i32]) {
+pub(super) fn set_isr(world: &mut World, members: &[i32]) {
     let partition = world.partition("t", 0);
     let leader = partition.leader.unwrap();
     let one = AlterPartitionOne {
@@ -81,7 +81,7 @@ fn old_replicas_stay_until_the_new_ones_are_in_sync() {
     assert_eq!((replicas, adding), (vec![3, 2, 1], vec![3]));
     assert_eq!((removing, isr), (vec![1], vec![1, 2]));
     let before = world.partition("t", 0).leader_epoch;
-    sync(&mut world, &[1, 2, 3]);
+    set_isr(&mut world, &[1, 2, 3]);
     assert_eq!(state(&world), [vec![3, 2], vec![], vec![], vec![2, 3]]);
     let after = world.partition("t", 0);
     assert!(after.leader_epoch > before && after.leader == Some(broker(3)));
@@ -106,9 +106,9 @@ fn replicas_that_are_added_count_for_the_minimum_at_the_end() {
     move_to(&mut world, &[1, 2, 3]);
     assert_eq!(world.partition("t", 0).settled_count(), 1);
     assert_eq!(world.topic("t").replication_factor(), 1);
-    sync(&mut world, &[1, 2]);
+    set_isr(&mut world, &[1, 2]);
     let before = world.partition("t", 0).leader_epoch;
-    sync(&mut world, &[1, 2, 3]);
+    set_isr(&mut world, &[1, 2, 3]);
     assert_eq!(state(&world), settled(&[1, 2, 3]));
     assert_eq!(world.topic("t").replication_factor(), 3);
     assert!(
@@ -122,7 +122,7 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
     let mut world = with_replicas(&[1, 2]);
     assert_eq!(move_back(&mut world), Err(ReassignError::NotReassigning));
     move_to(&mut world, &[3, 4]);
-    sync(&mut world, &[1, 2, 3]);
+    set_isr(&mut world, &[1, 2, 3]);
     // Change the target. The replica that only the first target added is now being removed too.
     move_to(&mut world, &[4, 5]);
     let [replicas, adding, removing, _] = state(&world);
@@ -136,7 +136,7 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
 fn cancelling_fails_if_the_original_replicas_lack_records() {
     let mut world = with_replicas(&[1]);
     move_to(&mut world, &[2, 3]);
-    sync(&mut world, &[1, 2]);
+    set_isr(&mut world, &[1, 2]);
     world.change(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     let before = state(&world);
@@ -152,7 +152,7 @@ fn a_partition_without_a_leader_keeps_the_new_replicas_that_are_eligible() {
         let world = World::with_brokers(settings(), 4);
         let mut world = world.with_settings(&[1, 2], &[("min.insync.replicas", "2")]);
         move_to(&mut world, &[3, 4]);
-        sync(&mut world, &in_sync);
+        set_isr(&mut world, &in_sync);
         for id in in_sync.into_iter().rev() {
             world.change(u8::try_from(id).unwrap(), BrokerState::Fenced);
         }

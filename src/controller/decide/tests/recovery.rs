@@ -11,7 +11,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::*;
-use crate::decide::recovery::{ACTIVE_BROKER_WAIT, OFFLINE_BROKER_WAIT, lossless};
+use crate::decide::recovery::{ACTIVE_BROKER_WAIT, OFFLINE_BROKER_WAIT, lossless_partitions};
 use crate::{Inquiry, PartitionKey};
 
 const FLUSHED: (&str, &str) = ("flush.on.ack", "true");
@@ -73,9 +73,9 @@ impl World {
     }
 
     /// An inquiry with one report, which describes an undamaged log that may have lost records at its end.
-    fn doubting(&self, log: Log) -> Inquiry {
+    fn inquiry_with_log_in_doubt(&self, log: Log) -> Inquiry {
         let mut inquiry = Inquiry::default();
-        self.asked(&mut inquiry);
+        self.brokers_to_query(&mut inquiry);
         let report = LogReport {
             is_in_doubt: true,
             ..self.report(log)
@@ -85,21 +85,21 @@ impl World {
     }
 
     /// The brokers from which the inquiry requests reports, given the current image.
-    fn asked(&self, inquiry: &mut Inquiry) -> Vec<BrokerId> {
+    fn brokers_to_query(&self, inquiry: &mut Inquiry) -> Vec<BrokerId> {
         inquiry.follow(&self.settings, &Arc::new(self.image.clone()));
         inquiry.questions(0).into_keys().collect()
     }
 
     /// Passes these reports to the inquiry, and returns the leader that is elected after `waited`, if any.
     fn inquire(&mut self, mut inquiry: Inquiry, logs: &[Log], waited: Duration) -> Option<i32> {
-        self.asked(&mut inquiry);
+        self.brokers_to_query(&mut inquiry);
         let start = MonoMillis::from_millis(1_000_000);
         for log in logs {
             inquiry.hear(start, self.key(), self.report(*log));
         }
         let command = inquiry.due(start.saturating_add(waited))?;
         self.run(Command::RecoverPartitions(command));
-        assert!(self.asked(&mut inquiry).is_empty() && inquiry.is_empty());
+        assert!(self.brokers_to_query(&mut inquiry).is_empty() && inquiry.is_empty());
         self.partition("t", 0).leader.map(BrokerId::get)
     }
 
@@ -176,7 +176,7 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
     for (start, leader) in [(71, 2), (74, 1)] {
         let mut world = after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
-        world.asked(&mut inquiry);
+        world.brokers_to_query(&mut inquiry);
         let (epoch, start) = (LeaderEpoch::from(1), Offset::from_wire(start).unwrap());
         let former_leader = LogReport {
             epochs: vec![EpochEntry { epoch, start }],
@@ -197,7 +197,7 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
 fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() {
     let mut world = after_power_cut(&[]);
     let mut inquiry = Inquiry::default();
-    world.asked(&mut inquiry);
+    world.brokers_to_query(&mut inquiry);
     for (log, (epoch, start)) in [
         ((1, 2, 27, true), (2_u16, 25_u32)),
         ((2, 1, 8, true), (1, 7)),
@@ -221,7 +221,7 @@ fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
     for (committed, is_intact, leader) in [(76, true, 2), (65, true, 3), (76, false, 3)] {
         let mut world = after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
-        world.asked(&mut inquiry);
+        world.brokers_to_query(&mut inquiry);
         let restored = LogReport {
             epochs: vec![EpochEntry {
                 epoch: 1.into(),
@@ -244,7 +244,7 @@ fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
 }
 
 #[test]
-fn it_waits_for_every_last_member_and_every_active_replica() {
+fn unclean_recovery_waits_for_the_last_known_elr_and_all_active_replicas() {
     let logs = [(1, 0, 7, true), (2, 0, 8, true), (3, 0, 9, true)];
     let mut world = after_power_cut(&[]);
     assert_eq!(world.recover(&logs[1..], MUCH_LATER), None, "1 is active");
@@ -268,11 +268,18 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     };
     let logs = [(1, 0, 8, true), (2, 0, 9, true)];
     let mut world = with_dead_machine(&[]);
-    assert_eq!(world.asked(&mut Inquiry::default()), [], "it waits for 3");
+    assert_eq!(
+        world.brokers_to_query(&mut Inquiry::default()),
+        [],
+        "it waits for 3"
+    );
     assert_eq!(world.recover(&logs, MUCH_LATER), None);
 
     let mut world = with_dead_machine(&[FLUSHED]);
-    assert_eq!(world.asked(&mut Inquiry::default()), ids(&[1, 2]));
+    assert_eq!(
+        world.brokers_to_query(&mut Inquiry::default()),
+        ids(&[1, 2])
+    );
     assert_eq!(world.recover(&logs, NOW), None);
     assert_eq!(
         world.recover(&logs[1..], OFFLINE_BROKER_WAIT),
@@ -281,7 +288,7 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     );
     let damaged = [(1, 0, 8, true), (2, 0, 9, false)];
     assert_eq!(world.recover(&damaged, MUCH_LATER), None);
-    let in_doubt = world.doubting(logs[1]);
+    let in_doubt = world.inquiry_with_log_in_doubt(logs[1]);
     assert_eq!(world.inquire(in_doubt, &logs[..1], MUCH_LATER), None);
     assert_eq!(world.recover(&logs[1..], ACTIVE_BROKER_WAIT), Some(2));
     assert!(!world.is_election_chosen());
@@ -298,15 +305,15 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     };
     let shortened = (1, 0, 99, true);
     let mut world = last_member_is_back(&[]);
-    let inquiry = world.doubting(shortened);
+    let inquiry = world.inquiry_with_log_in_doubt(shortened);
     assert_eq!(world.inquire(inquiry, &[], OFFLINE_BROKER_WAIT), Some(1));
 
     for flushed in [&[FLUSHED], &[("flush.messages", "1")]] {
         let mut world = last_member_is_back(flushed);
-        let inquiry = world.doubting(shortened);
+        let inquiry = world.inquiry_with_log_in_doubt(shortened);
         assert_eq!(world.inquire(inquiry, &[], MUCH_LATER), None);
         world.change(2, BrokerState::Unfenced);
-        let inquiry = world.doubting(shortened);
+        let inquiry = world.inquiry_with_log_in_doubt(shortened);
         assert_eq!(world.inquire(inquiry, &[(2, 0, 100, true)], NOW), Some(2));
     }
 }
@@ -315,7 +322,7 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
 #[test]
 fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
     let mut world = after_power_cut(&[]);
-    let mut inquiry = world.doubting((2, 0, 74, true));
+    let mut inquiry = world.inquiry_with_log_in_doubt((2, 0, 74, true));
     let former_leader = LogReport {
         epochs: vec![EpochEntry {
             epoch: 1.into(),
@@ -345,7 +352,7 @@ fn a_replica_that_returns_from_an_older_copy_does_not_suffice() {
 
 /// A damaged follower may truncate its log to fetch it again. The log is then intact, but lacks acknowledged records.
 #[test]
-fn a_repaired_replica_does_not_suffice() {
+fn a_repaired_replicas_report_alone_elects_no_leader() {
     let mut world = world(&[FLUSHED]);
     world.change(3, BrokerState::Fenced);
     world.damage(2);
@@ -366,7 +373,7 @@ fn if_the_last_member_was_replaced_it_waits_for_all_replicas() {
         directories: vec![new],
         ..registration(1)
     });
-    world.place(1, new, "t").unwrap();
+    world.report_directory(1, new, "t").unwrap();
     let logs = [(1, -1, 0, true), (3, 0, 8, true), (2, 0, 9, true)];
     assert_eq!(world.recover(&logs[..2], MUCH_LATER), None);
     world.change(2, BrokerState::Unfenced);
@@ -374,10 +381,10 @@ fn if_the_last_member_was_replaced_it_waits_for_all_replicas() {
 }
 
 #[test]
-fn a_report_ends_with_its_registration_and_its_leader_epoch() {
+fn a_log_report_with_a_stale_broker_or_leader_epoch_is_ignored() {
     let mut world = after_power_cut(&[]);
     let mut inquiry = Inquiry::default();
-    assert_eq!(world.asked(&mut inquiry), ids(&[1, 2, 3]));
+    assert_eq!(world.brokers_to_query(&mut inquiry), ids(&[1, 2, 3]));
     let mut hear = |report| inquiry.hear(MonoMillis::ZERO, world.key(), report);
     hear(LogReport {
         leader_epoch: LeaderEpoch::from_wire(0).unwrap(),
@@ -385,13 +392,13 @@ fn a_report_ends_with_its_registration_and_its_leader_epoch() {
     });
     hear(world.report((2, 0, 9, true)));
     hear(world.report((3, 0, 9, true)));
-    assert_eq!(world.asked(&mut inquiry), ids(&[1]));
+    assert_eq!(world.brokers_to_query(&mut inquiry), ids(&[1]));
     inquiry.hear(MonoMillis::ZERO, world.key(), world.report((1, 0, 9, true)));
     let command = inquiry.due(MonoMillis::ZERO).unwrap();
     world.restart(2, false);
     world.run(Command::RecoverPartitions(command));
     assert_eq!(world.partition("t", 0).leader, None);
-    assert_eq!(world.asked(&mut inquiry), ids(&[2]));
+    assert_eq!(world.brokers_to_query(&mut inquiry), ids(&[2]));
 }
 
 #[test]
@@ -448,15 +455,15 @@ fn an_election_loses_nothing_if_all_members_answer_or_one_has_synced() {
             }],
             is_chosen: false,
         });
-        let found = lossless(&world.settings, &world.image, &command);
+        let found = lossless_partitions(&world.settings, &world.image, &command);
         assert_eq!(!found.is_empty(), expected, "{settings:?} {logs:?}");
     }
 }
 
 #[test]
 fn below_level_7_the_last_leader_is_elected_without_questions() {
-    let mut world = after_power_cut(&[]).before_repair();
-    assert_eq!(world.asked(&mut Inquiry::default()), []);
+    let mut world = after_power_cut(&[]).below_repair_level();
+    assert_eq!(world.brokers_to_query(&mut Inquiry::default()), []);
     assert_eq!(world.elect_replica(1, -1), Err(ElectReplicaError::Level(6)));
     world.run(Command::Balance(None));
     assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
@@ -503,8 +510,8 @@ fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
 }
 
 #[test]
-fn a_recovered_quorum_leaves_the_levels_of_older_releases_for_good() {
-    let mut world = world(&[]).before_repair();
+fn a_quorum_recovery_raises_the_level_to_9_and_blocks_downgrades_below_it() {
+    let mut world = world(&[]).below_repair_level();
     world.recover_quorum(Vec::new());
     assert_eq!(world.image.feature_level(), 9);
     let lower = UpdateFeatures {

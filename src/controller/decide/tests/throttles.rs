@@ -3,14 +3,14 @@
 use ottla_config::move_throttle::{BEGIN, DIRECTORY_RATE, END, LEADERS, MARKER, RATES};
 use ottla_storage::time::MonoMillis;
 
-use super::reassignments::{move_to, sync, with_replicas};
+use super::reassignments::{move_to, set_isr, with_replicas};
 use super::*;
 use crate::follow_ups::FollowUps;
 
 const RATE: &str = RATES[0];
 
 /// A command that sets `key`: on the topic "t" if it is the list of throttled leaders, and otherwise on broker 1.
-fn setting(key: &str, value: &str, is_for_move: bool) -> Command {
+fn set_config_command(key: &str, value: &str, is_for_move: bool) -> Command {
     let resource = if key == LEADERS {
         NamedResource::Topic("t".to_owned())
     } else {
@@ -29,12 +29,12 @@ fn setting(key: &str, value: &str, is_for_move: bool) -> Command {
 /// Sets `key` to each space-separated value in `steps`. A value with a leading `+` is set for a move, and any other as by an operator.
 fn set(world: &mut World, key: &str, steps: &str) {
     for step in steps.split(' ') {
-        let command = setting(key, step.trim_start_matches('+'), step.starts_with('+'));
+        let command = set_config_command(key, step.trim_start_matches('+'), step.starts_with('+'));
         assert_eq!(world.run(command), Outcome::AlterConfigs(vec![Ok(())]));
     }
 }
 
-fn after_check(world: &mut World, key: &str) -> Option<String> {
+fn value_after_cleanup(world: &mut World, key: &str) -> Option<String> {
     world.run(Command::EndThrottles);
     let mut configs = world.image.configs().iter();
     configs.find_map(|(_, values)| values.get(key).cloned())
@@ -58,7 +58,11 @@ fn only_what_a_move_has_set_is_removed() {
     ] {
         let mut world = with_replicas(&[1]);
         set(&mut world, key, steps);
-        assert_eq!(after_check(&mut world, key).as_deref(), left, "{steps}");
+        assert_eq!(
+            value_after_cleanup(&mut world, key).as_deref(),
+            left,
+            "{steps}"
+        );
         assert_eq!(world.image.move_throttles().count(), 0, "{steps}");
     }
 }
@@ -69,13 +73,13 @@ fn a_throttle_lasts_as_long_as_a_move_runs_or_a_decommission_needs_one() {
     set(&mut world, LEADERS, "+*");
     set(&mut world, RATE, "+5");
     let remaining =
-        |world: &mut World| [LEADERS, RATE].map(|key| after_check(world, key).is_some());
+        |world: &mut World| [LEADERS, RATE].map(|key| value_after_cleanup(world, key).is_some());
     set(&mut world, "broker.assignments", "none");
     assert_eq!(remaining(&mut world), [true, true]);
     set(&mut world, "broker.assignments", "all");
     move_to(&mut world, &[1, 2]);
     assert_eq!(remaining(&mut world), [true, true]);
-    sync(&mut world, &[1, 2]);
+    set_isr(&mut world, &[1, 2]);
     assert_eq!(remaining(&mut world), [false, false]);
 }
 
@@ -85,7 +89,7 @@ fn the_throttle_of_a_deleted_topic_is_forgotten() {
     set(&mut world, LEADERS, "0:1 +*");
     let id = world.topic("t").id().to_bytes();
     world.apply(vec![Record::TopicRemoval { id }]);
-    assert_eq!(after_check(&mut world, LEADERS), None);
+    assert_eq!(value_after_cleanup(&mut world, LEADERS), None);
     assert_eq!(world.image.move_throttles().count(), 0);
 }
 
@@ -93,9 +97,15 @@ fn the_throttle_of_a_deleted_topic_is_forgotten() {
 fn the_rate_between_directories_ends_only_on_request() {
     let mut world = with_replicas(&[1]);
     set(&mut world, DIRECTORY_RATE, "9 +5");
-    assert_eq!(after_check(&mut world, DIRECTORY_RATE).unwrap(), "5");
+    assert_eq!(
+        value_after_cleanup(&mut world, DIRECTORY_RATE).unwrap(),
+        "5"
+    );
     set(&mut world, MARKER, END);
-    assert_eq!(after_check(&mut world, DIRECTORY_RATE).unwrap(), "9");
+    assert_eq!(
+        value_after_cleanup(&mut world, DIRECTORY_RATE).unwrap(),
+        "9"
+    );
 }
 
 #[test]
@@ -103,8 +113,8 @@ fn a_lower_level_keeps_the_throttle_and_refuses_the_marker() {
     let mut world = with_replicas(&[1]);
     set(&mut world, RATE, "+5");
     let mut world = world.at_level(Feature::MoveThrottles.level() - 1);
-    world.run(setting(RATE, "6", true));
-    assert_eq!(after_check(&mut world, RATE).unwrap(), "5");
+    world.run(set_config_command(RATE, "6", true));
+    assert_eq!(value_after_cleanup(&mut world, RATE).unwrap(), "5");
 }
 
 #[test]
@@ -115,7 +125,7 @@ fn a_new_throttle_postpones_the_check() {
     let mut timers = FollowUps::default();
     timers.observe(at(0), &world.settings, &world.image);
     assert_eq!(timers.next_deadline(), at(5));
-    timers.note(at(4), &world.image, &setting(RATE, "5", true));
+    timers.postpone_throttle_check(at(4), &world.image, &set_config_command(RATE, "5", true));
     assert!(timers.take_due(at(8)).is_empty());
     assert!(matches!(
         timers.take_due(at(9))[..],

@@ -135,12 +135,12 @@ fn each_wrong_topic_has_its_error() {
                 keys: vec!["retention.ms".to_owned(), "k".to_owned()],
             },
         ),
-        (sized("t", 0, 1), CreateTopicError::Partitions),
-        (sized("t", -2, 1), CreateTopicError::Partitions),
-        (sized("t", 1, 0), PlacementError::NotPositive.into()),
-        (sized("t", 1, -2), PlacementError::NotPositive.into()),
+        (sized_topic("t", 0, 1), CreateTopicError::Partitions),
+        (sized_topic("t", -2, 1), CreateTopicError::Partitions),
+        (sized_topic("t", 1, 0), PlacementError::NotPositive.into()),
+        (sized_topic("t", 1, -2), PlacementError::NotPositive.into()),
         (
-            sized("t", 1, 3),
+            sized_topic("t", 1, 3),
             PlacementError::TooFewBrokers {
                 wanted: 3,
                 registered: 2,
@@ -148,14 +148,14 @@ fn each_wrong_topic_has_its_error() {
             .into(),
         ),
         (
-            sized("t", 1 << 17, 1),
+            sized_topic("t", 1 << 17, 1),
             OperationTooLarge {
                 max: OPERATION_RECORDS_MAX,
             }
             .into(),
         ),
         (
-            sized("t", i32::MAX, 1),
+            sized_topic("t", i32::MAX, 1),
             OperationTooLarge {
                 max: OPERATION_RECORDS_MAX,
             }
@@ -272,11 +272,11 @@ fn an_operation_too_large_fails_as_a_whole() {
         ..settings()
     };
     let mut world = World::with_brokers(small, 1);
-    let outcome = world.create(vec![sized("a", 4, 1), sized("b", 4, 1)]);
+    let outcome = world.create(vec![sized_topic("a", 4, 1), sized_topic("b", 4, 1)]);
     assert!(outcome.iter().all(Result::is_ok));
     let error = OperationTooLarge { max: 10 };
-    assert_eq!(world.create_one(sized("d", 10, 1)), Err(error.into()));
-    let outcome = world.create(vec![sized("e", 6, 1), sized("f", 6, 1)]);
+    assert_eq!(world.create_one(sized_topic("d", 10, 1)), Err(error.into()));
+    let outcome = world.create(vec![sized_topic("e", 6, 1), sized_topic("f", 6, 1)]);
     assert!(outcome.iter().all(|result| *result == Err(error.into())));
     assert!(world.image.topics().by_name("e").is_none());
 }
@@ -345,15 +345,17 @@ fn a_topic_named_twice_or_protected_is_not_deleted() {
 }
 
 #[test]
-fn partitions_are_added_by_their_rules() {
+fn create_partitions_validates_counts_and_assignments() {
     let mut world = World::with_brokers(settings(), 3);
-    world.create_one(sized("t", 2, 2)).unwrap();
+    world.create_one(sized_topic("t", 2, 2)).unwrap();
     let more = |topic: &str, total, assignments: Option<Vec<Vec<i32>>>| MorePartitions {
         topic: topic.to_owned(),
         total,
         assignments,
     };
-    world.create_one(sized("__consumer_offsets", 2, 2)).unwrap();
+    world
+        .create_one(sized_topic("__consumer_offsets", 2, 2))
+        .unwrap();
     let table: Vec<(MorePartitions, Result<(), CreatePartitionsError>)> = vec![
         (
             more("__consumer_offsets", 3, None),
@@ -451,7 +453,7 @@ proptest! {
 
     /// Replicas are distinct, a fenced broker never leads, leaders are spread evenly, and a partition uses all racks before it reuses one.
     #[test]
-    fn placement_keeps_its_promises(
+    fn placement_spreads_replicas_over_racks_and_leaders_over_unfenced_brokers(
         racks in prop::collection::vec((0_u8..3, prop::bool::weighted(0.2)), 1..9),
         replication_factor in 1_i16..5,
         partitions in 1_i32..40,
@@ -466,7 +468,7 @@ proptest! {
             }
         }
         let active = racks.iter().filter(|(_, fenced)| !fenced).count();
-        let created = world.create_one(sized("t", partitions, replication_factor));
+        let created = world.create_one(sized_topic("t", partitions, replication_factor));
         let wanted = usize::try_from(replication_factor).unwrap();
         if active == 0 {
             prop_assert_eq!(created, Err(PlacementError::NobodyActive.into()));

@@ -17,7 +17,7 @@ use crate::command::{
 const SHORT: Duration = Duration::from_millis(50);
 
 impl World {
-    async fn let_in(&self, id: u8) -> BrokerEpoch {
+    async fn register_and_unfence(&self, id: u8) -> BrokerEpoch {
         testing::join(&self.controller, registration(id)).await
     }
 
@@ -48,7 +48,7 @@ impl World {
         self.controller.register_broker(command).await.unwrap()
     }
 
-    async fn hear(&self, epoch: BrokerEpoch) -> crate::command::HeartbeatAnswer {
+    async fn send_heartbeat(&self, epoch: BrokerEpoch) -> crate::command::HeartbeatAnswer {
         let heartbeat = Heartbeat {
             broker: broker(2),
             epoch,
@@ -67,7 +67,7 @@ impl World {
         (topic.id(), PartitionImage::clone(partition))
     }
 
-    fn elect(&self, term: u64) {
+    fn become_controller(&self, term: u64) {
         self.fake.leader.send_replace(Leader {
             term,
             node: Some(broker(1)),
@@ -82,8 +82,8 @@ fn a_broker_that_is_silent_for_a_session_is_fenced() {
         ..settings()
     };
     with_settings(short, |world| async move {
-        world.let_in(2).await;
-        world.let_in(3).await;
+        world.register_and_unfence(2).await;
+        world.register_and_unfence(3).await;
         world.until_fenced(2).await;
         world.until_fenced(3).await;
         tokio::task::yield_now().await;
@@ -95,7 +95,7 @@ fn a_broker_that_is_silent_for_a_session_is_fenced() {
 #[test]
 fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
     with_driver(|world| async move {
-        let epoch = world.let_in(2).await;
+        let epoch = world.register_and_unfence(2).await;
         world
             .prober
             .refuses_connections
@@ -103,12 +103,12 @@ fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
         world.controller.suspect(broker(2), epoch);
         world.until_fenced(2).await;
         // The broker is alive after all. Its heartbeat unfences it, and it is not probed again for a while.
-        let answer = world.hear(epoch).await;
+        let answer = world.send_heartbeat(epoch).await;
         assert!(!answer.is_fenced);
         world.prober.probe_count.store(0, Ordering::Relaxed);
         world.controller.suspect(broker(2), epoch);
-        world.hear(epoch).await;
-        world.hear(epoch).await;
+        world.send_heartbeat(epoch).await;
+        world.send_heartbeat(epoch).await;
         assert_eq!(world.prober.probe_count.load(Ordering::Relaxed), 0);
         assert!(!world.is_fenced(2));
     });
@@ -118,7 +118,7 @@ fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
 #[test]
 fn a_dead_broker_is_fenced_under_continuous_load() {
     with_driver(|world| async move {
-        let epoch = world.let_in(2).await;
+        let epoch = world.register_and_unfence(2).await;
         world
             .prober
             .refuses_connections
@@ -151,7 +151,7 @@ fn a_dead_broker_is_fenced_under_continuous_load() {
 #[test]
 fn reactivation_in_the_same_term_keeps_the_sessions() {
     with_driver(|world| async move {
-        world.let_in(2).await;
+        world.register_and_unfence(2).await;
         world.fake.fail_next.set(Some(QuorumError::OutcomeUnknown));
         let create = |name| {
             world
@@ -189,7 +189,7 @@ fn probes_use_the_inter_broker_listener() {
 #[test]
 fn a_silent_suspect_is_probed_again() {
     with_driver(|world| async move {
-        let epoch = world.let_in(2).await;
+        let epoch = world.register_and_unfence(2).await;
         world.controller.suspect(broker(2), epoch);
         world.until_probed().await;
         world
@@ -203,10 +203,10 @@ fn a_silent_suspect_is_probed_again() {
 #[test]
 fn an_accepted_probe_does_not_fence_the_broker() {
     with_driver(|world| async move {
-        let epoch = world.let_in(2).await;
+        let epoch = world.register_and_unfence(2).await;
         world.controller.suspect(broker(2), epoch);
         world.until_probed().await;
-        world.hear(epoch).await;
+        world.send_heartbeat(epoch).await;
         assert!(!world.is_fenced(2));
     });
 }
@@ -214,13 +214,13 @@ fn an_accepted_probe_does_not_fence_the_broker() {
 #[test]
 fn a_new_controller_probes_every_other_broker() {
     with_driver(|world| async move {
-        world.let_in(1).await;
-        world.let_in(2).await;
+        world.register_and_unfence(1).await;
+        world.register_and_unfence(2).await;
         world
             .prober
             .refuses_connections
             .store(true, Ordering::Relaxed);
-        world.elect(2);
+        world.become_controller(2);
         world.until_fenced(2).await;
         assert!(!world.is_fenced(1));
         assert_eq!(world.prober.probe_count.load(Ordering::Relaxed), 1);
@@ -231,8 +231,8 @@ fn a_new_controller_probes_every_other_broker() {
 #[test]
 fn a_new_controller_probes_until_it_gets_a_heartbeat() {
     with_driver(|world| async move {
-        world.let_in(2).await;
-        world.elect(2);
+        world.register_and_unfence(2).await;
+        world.become_controller(2);
         world.until_probed().await;
         world
             .prober
@@ -249,10 +249,10 @@ fn a_new_controller_probes_until_it_gets_a_heartbeat() {
 #[test]
 fn a_process_on_another_disk_cannot_replace_a_live_broker() {
     with_driver(|world| async move {
-        let old = world.let_in(2).await;
+        let old = world.register_and_unfence(2).await;
         let refused = world.register_elsewhere().await;
         assert_eq!(refused, Err(RegisterError::Duplicate { broker: broker(2) }));
-        assert!(!world.hear(old).await.is_fenced);
+        assert!(!world.send_heartbeat(old).await.is_fenced);
         world
             .prober
             .refuses_connections
@@ -269,7 +269,7 @@ fn a_process_on_another_disk_cannot_replace_a_live_broker() {
 #[test]
 fn a_process_on_the_same_disk_is_registered_at_once() {
     with_driver(|world| async move {
-        let old = world.let_in(2).await;
+        let old = world.register_and_unfence(2).await;
         let restarted = RegisterBroker {
             incarnation: Incarnation(Uuid::from_bytes([9; 16])),
             ..registration(2)
@@ -283,7 +283,7 @@ fn a_process_on_the_same_disk_is_registered_at_once() {
 #[test]
 fn a_registration_that_waits_for_a_probe_is_answered_when_the_leadership_ends() {
     with_driver(|world| async move {
-        world.let_in(2).await;
+        world.register_and_unfence(2).await;
         world.fake.leader.send_replace(Leader {
             term: 2,
             node: Some(broker(3)),
@@ -319,8 +319,8 @@ fn leaderships_go_back_without_the_periodic_balancing() {
 
 fn assert_leadership_returns(settings: Settings) {
     with_settings(settings, |world| async move {
-        let epoch = world.let_in(2).await;
-        let other = world.let_in(3).await;
+        let epoch = world.register_and_unfence(2).await;
+        let other = world.register_and_unfence(3).await;
         let mut topic = CreateTopics::with_defaults("t");
         topic.topics[0].assignments = vec![Assignment {
             partition: 0,
@@ -373,14 +373,14 @@ fn a_heartbeat_that_waited_counts_when_it_is_taken() {
         ..settings()
     };
     with_settings(short, |world| async move {
-        let epoch = world.let_in(2).await;
+        let epoch = world.register_and_unfence(2).await;
         world.fake.delay_next.set(session * 2);
         let slow = world
             .controller
             .create_topics(CreateTopics::with_defaults("t"));
         let beat = async {
             tokio::time::sleep(session / 6).await;
-            world.hear(epoch).await
+            world.send_heartbeat(epoch).await
         };
         let (slow, _) = tokio::join!(slow, beat);
         slow.unwrap();
@@ -405,7 +405,7 @@ fn each_fence_is_counted_with_its_reason() {
             ]
             .map(Counter::get)
         };
-        let mut epoch = world.let_in(2).await;
+        let mut epoch = world.register_and_unfence(2).await;
         let heartbeat = |epoch, wants_fence, wants_shut_down| Heartbeat {
             broker: broker(2),
             epoch,
@@ -454,7 +454,10 @@ fn each_fence_is_counted_with_its_reason() {
 #[test]
 fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
     with_driver(|world| async move {
-        let epochs = [world.let_in(2).await, world.let_in(3).await];
+        let epochs = [
+            world.register_and_unfence(2).await,
+            world.register_and_unfence(3).await,
+        ];
         let mut large = CreateTopics::with_defaults("t");
         large.topics[0].partitions = 9_000;
         world.controller.create_topics(large).await.unwrap();
@@ -492,13 +495,13 @@ fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
         ..settings()
     };
     with_settings(short, |world| async move {
-        let epoch = world.let_in(2).await;
+        let epoch = world.register_and_unfence(2).await;
         world.fake.delay_next.set(session_timeout + SHORT);
         // The slow command and the heartbeat are in the same group.
         let slow = world.controller.allocate_producer_ids(broker(2), epoch);
-        let (slow, _) = tokio::join!(slow, world.hear(epoch));
+        let (slow, _) = tokio::join!(slow, world.send_heartbeat(epoch));
         slow.unwrap().unwrap();
-        world.hear(epoch).await;
+        world.send_heartbeat(epoch).await;
         assert_eq!(world.fake.counters.fences.session.get(), 0);
     });
 }
@@ -512,7 +515,7 @@ fn a_balance_is_not_repeated_over_the_same_metadata() {
         ..settings()
     };
     with_settings(eager, |world| async move {
-        world.let_in(2).await;
+        world.register_and_unfence(2).await;
         while world.fake.barriers.get() < 2 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
