@@ -191,10 +191,34 @@ impl<E: IndexEntry> EntryFile<E> {
         if at < *first || (at - *first + 1) * E::SIZE > bytes.len() {
             *first = at - at % block_count;
             bytes.resize(block_count.min(self.count - *first) * E::SIZE, 0);
-            let count = self.file.read_at(bytes, (*first * E::SIZE) as u64)?;
+            let read = self.file.read_at(bytes, (*first * E::SIZE) as u64);
+            let count = read.inspect_err(|_| bytes.clear())?;
             bytes.truncate(count);
         }
         let entry = bytes.get((at - *first) * E::SIZE..);
         Ok(entry.and_then(|entry| E::decode(self.base, entry)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::{Fs as _, StdFs};
+
+    /// Regression: the next lookup took the cache's previous contents for the block that could not be read.
+    #[test]
+    fn s8_a_block_that_could_not_be_read_is_not_cached() {
+        // Every read of a directory fails.
+        let dir = tempfile::tempdir().unwrap();
+        let index = EntryFile::<OffsetEntry> {
+            file: StdFs.open(dir.path(), OpenMode::Read).unwrap(),
+            base: crate::ids::Offset::ZERO,
+            len: 16,
+            count: 2,
+            block: RefCell::default(),
+            entries: PhantomData,
+        };
+        assert!(index.get(0, LOOKUP_BLOCK_ENTRIES).is_err());
+        assert!(index.get(1, LOOKUP_BLOCK_ENTRIES).is_err());
     }
 }
