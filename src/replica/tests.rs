@@ -734,7 +734,7 @@ fn a_failed_flush_is_never_a_success() {
     ));
 }
 
-/// Decision 0022: appends fail while the disk is full, and succeed again once it has space. Existing records stay readable.
+/// Decision 0022: appends fail while the disk is full. Existing records stay readable.
 #[test]
 fn a_full_disk_refuses_appends_and_stays_readable() {
     let world = World::opened(&[]);
