@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_telemetry::holdings::{Holder, Holdings};
 
-/// The client that sent a request. Few requests create state, so the client's account in the ledger is looked up only when needed.
+/// The client that sent a request. Its memory account in `Holdings` is looked up only when needed, because few requests create state.
 #[derive(Clone, Debug)]
 pub struct Caller {
     principal: Arc<str>,

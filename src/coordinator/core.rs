@@ -48,7 +48,8 @@ pub struct Cx<'a, Settings> {
     pub now: MonoMillis,
     /// The wall-clock time, for the timestamps in records.
     pub wall: WallMillis,
-    /// The time used to expire offsets and idle transactional ids. It lags behind `wall` while the node's clock is unconfirmed.
+    /// The time used to expire offsets and idle transactional ids. It lags behind `wall` while the node's wall clock is not trusted, so
+    /// that a clock that has jumped ahead expires nothing early.
     pub expiry: WallMillis,
     /// The cluster's metadata.
     pub image: &'a MetadataImage,
@@ -63,7 +64,8 @@ pub enum Event<Request> {
     Ask(AskId, Request),
     /// Time has passed, so timers may be due.
     Tick,
-    /// The cluster's metadata have changed. Contains the names of the deleted topics.
+    /// The cluster's metadata have changed. Contains the names of the deleted topics. If a deleted topic has been restored or purged,
+    /// it also contains the placeholder name under which that topic's offsets were stored.
     Metadata(Vec<Arc<str>>),
     /// The batch has been appended to this leader's log. The offset is the one after its last record.
     Appended(BatchId, Offset),

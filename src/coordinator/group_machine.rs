@@ -41,7 +41,7 @@ pub struct GroupMachine {
 }
 
 impl GroupMachine {
-    /// Updates the ledger and the ranking for the groups that have changed since the last call.
+    /// Updates the memory accounts and the ranking for lag metrics, for the groups that have changed since the last call.
     fn recount(&mut self) {
         for id in self.shard.take_touched() {
             let footprint = self.shard.groups().footprint(&id);

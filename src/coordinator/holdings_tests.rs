@@ -110,7 +110,7 @@ impl<M: Machine<Settings: Default>> World<M> {
 }
 
 impl World<GroupMachine> {
-    /// Whether the ledger refuses the request.
+    /// Sends the request, and returns whether it is rejected because of the memory limit on clients' state.
     fn refuses(&mut self, client: Option<&str>, request: Request) -> bool {
         self.ask(client, request).iter().any(|answer| {
             matches!(

@@ -98,7 +98,7 @@ pub trait Machine: Debug + Default + Send + 'static {
     /// Called when work that the machine requested with `Output::Work` has finished.
     fn work_done(&mut self, cx: &Cx<'_, Self::Settings>, work: Self::Work);
 
-    /// Closes the open batch, and returns all outputs that the runtime must carry out.
+    /// Turns the records collected since the last flush into a batch, and returns all outputs that the runtime must carry out.
     ///
     /// # Errors
     /// The records exceed a size limit of their format.

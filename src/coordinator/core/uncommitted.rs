@@ -15,7 +15,7 @@ struct Batch<Contents> {
     /// `None` if the log has rejected the batch.
     contents: Option<Contents>,
     record_count: usize,
-    /// The offset after the batch's last record. `None` until the batch is appended.
+    /// The offset after the batch's last record. `None` until the batch is appended, and 0 if the log has rejected it.
     end: Option<Offset>,
 }
 

@@ -54,7 +54,7 @@ impl Candidate {
 pub struct Census {
     /// The number of groups in each state.
     pub states: BTreeMap<&'static str, usize>,
-    /// The groups that would be measured if the node had no other coordinator.
+    /// This coordinator's most important groups, up to the node's limits on measuring lag. `select` makes the final choice.
     pub candidates: Vec<Candidate>,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct Ranking {
 }
 
 impl Ranking {
-    /// Ranks a group as it is now. `footprint` is `None` if the group is gone.
+    /// Updates the group's rank and the counts of groups by state. `footprint` is `None` if the group no longer exists.
     pub(crate) fn update(&mut self, id: &GroupId, footprint: Option<&Footprint>) {
         let new = footprint.map(|footprint| (candidate(id, footprint), footprint.state));
         if self.by_id.get(id) == new.as_ref() {

@@ -231,8 +231,8 @@ impl ClassicGroup {
         });
     }
 
-    /// Writes a new generation with empty assignments, so that the next coordinator never reuses its number. Kafka omits this record,
-    /// so there a delayed `SyncGroup` from an old leader can set the assignment of another generation with the same number.
+    /// Writes a new generation with empty assignments, so that the next coordinator never reuses the generation id. Kafka omits this
+    /// record. In Kafka, an old leader's delayed `SyncGroup` can therefore set the assignment of another generation with the same id.
     fn write_unassigned(&mut self, fx: &mut Effects) {
         let mut value = self.value();
         for member in &mut value.members {

@@ -202,7 +202,7 @@ impl ConsumerGroup {
         self.facts.tombstones()
     }
 
-    /// Applies a fact in memory and queues its record. All changes to the durable state go through this function.
+    /// Applies a change of the durable state in memory, and queues its record for the log.
     fn write(&mut self, fact: Fact, fx: &mut Effects) {
         self.replay(fact.clone());
         fx.write(Record {

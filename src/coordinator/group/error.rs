@@ -107,10 +107,10 @@ pub enum GroupError {
         "the cluster is a standby or was made read-only, so nobody can join a group: use the active cluster"
     )]
     ReadOnly,
-    /// The client holds too much state to add a member, or a group with its first member. The text names the limit.
+    /// Adding the member, or its new group, would exceed a limit on the memory that clients' state may use. The text names the limit.
     #[error("{0}")]
     NoRoomForMember(String),
-    /// The client holds too much state to add a group by storing offsets. The text names the limit.
+    /// Storing the offsets would create a group, and exceed a limit on the memory that clients' state may use. The text names the limit.
     #[error("{0}")]
     NoRoomForGroup(String),
 }

@@ -11,7 +11,7 @@ use super::names::GroupId;
 use super::offsets::Expiry;
 use super::record::OffsetValue;
 
-/// A log message about expiries counts as full at this size.
+/// Once the collected text about expired offsets has this size, it is logged without waiting for more groups.
 const LINE_BYTES: usize = 4096;
 
 /// The time, settings and group state that determine whether an offset expires.
@@ -100,7 +100,7 @@ impl Report {
         self.bytes >= LINE_BYTES
     }
 
-    /// The text for everything that was added since the last call, if anything was.
+    /// Returns the log message for the expiries added since the last call, or `None` if there are none.
     pub(super) fn take(&mut self) -> Option<String> {
         let mut text = String::new();
         for ((reason, topics), groups) in std::mem::take(self).groups {

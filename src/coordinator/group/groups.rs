@@ -210,7 +210,7 @@ fn write_offset_tombstones(
     write_all(group, facts.collect(), fx);
 }
 
-/// The group whose members or offsets a request works with.
+/// The group that a membership request, or a request to commit, fetch or restore offsets, is for. `None` for other requests.
 fn group_of(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
@@ -237,7 +237,7 @@ pub struct Groups {
     walk: Walk,
     /// Counts the changes of the metadata. A group is notified of a change only when it is next used.
     metadata_changes: u64,
-    /// The groups whose footprint may have changed.
+    /// The groups whose size or state may have changed since the last call of `take_touched`.
     touched: BTreeSet<GroupId>,
     /// The groups in which each open transaction has offsets.
     transactions: BTreeMap<ProducerId, BTreeSet<GroupId>>,
@@ -266,7 +266,8 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         match (fact, &mut group.kind) {
             (Fact::Offset(of, value), kind) => {
-                // An older release, which ignores the records of share groups, has reused the id for another group.
+                // Share groups have no offset records. So an older release, which ignores share groups, has reused the id for another
+                // kind of group. Discard the share group.
                 if value.is_some() && matches!(kind, Kind::Share(_)) {
                     *kind = Kind::none(&id);
                 }
@@ -356,7 +357,7 @@ impl Groups {
                 outcomes.push((id.clone(), fx));
             }
         }
-        // The previous coordinator may have had a migration policy that prevented a downgrade.
+        // Downgrade the groups that have only classic members. The previous coordinator's migration policy may have prevented that.
         for (id, fx) in &mut outcomes {
             self.downgrade(cx, id, fx);
         }
@@ -746,7 +747,7 @@ impl Groups {
         }
     }
 
-    /// The share group with this id. A group of another kind never becomes one.
+    /// Returns the share group with this id, and creates it if the id is unused and `may_create` is set. Fails for another kind of group.
     fn share(&mut self, id: &GroupId, may_create: bool) -> Result<&mut ShareGroup, GroupError> {
         if may_create && !self.all.contains_key(id) {
             let kind = Kind::Share(Box::new(ShareGroup::new(id.clone())));
@@ -776,8 +777,8 @@ impl Groups {
         let answer = self
             .share(&group, false)
             .and_then(|share| share.store(image, of, state, fx));
-        // A leader drops its locks when a save is rejected. Rewrite the stored state, so that the rejection waits for a commit and a
-        // deposed coordinator cannot send it.
+        // A partition's leader drops its record locks when its save is rejected, so a deposed coordinator must not send a rejection.
+        // Write the stored state again: the rejection then waits for a commit, which only the current coordinator can achieve.
         if is_save && answer.is_err() {
             if let Ok(share) = self.share(&group, false)
                 && let Some(stored) = share.written(of)
@@ -834,7 +835,7 @@ impl Groups {
         let may_commit = match &mut group.kind {
             Kind::Share(_) => return Err(GroupError::NotOfKind("consumer")),
             _ if starts_added && !is_in_transaction => MayCommit::All,
-            // Producers from before KIP-447 name no member. Their epoch alone fences them.
+            // Producers from before KIP-447 name no group member, so only their producer epoch can fence them.
             _ if is_in_transaction && commit.by.is_anonymous() => MayCommit::All,
             Kind::Classic(classic) if is_in_transaction => {
                 classic.check_generation(&commit.by)?;
@@ -859,8 +860,8 @@ impl Groups {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());
-            // The handler saw a topic that this image lacks, so the offset could belong to the deleted topic or to a new topic of that
-            // name.
+            // The request's handler saw a topic that the coordinator's metadata lack. Make the client retry, because the offset could
+            // belong to the deleted topic or to a new topic of that name.
             if topic.is_none() && homes.was_deleted(&new.of.topic) {
                 return Err(GroupError::NotAvailable);
             }
@@ -956,7 +957,7 @@ impl Groups {
         let mut fx = Effects::default();
         let part = group.offsets.after(None).take(DELETION_PART);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
-        // The request waits no longer than this for the part to be committed.
+        // Reject the group's requests until the deletion finishes, or until it times out waiting for this part to be committed.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
         Some(self.track_outcomes(vec![(id.clone(), fx)]))
     }

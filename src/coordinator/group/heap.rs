@@ -1,4 +1,4 @@
-//! Estimates of the memory that the parts of a group take, for the ledger of clients' state.
+//! Estimates of the memory that the parts of a group take, which counts towards the limits on clients' state.
 //!
 //! They include the allocator's overhead and the unused slots of B-trees, whose smallest node has room for eleven entries.
 

@@ -14,12 +14,12 @@ use super::record::OffsetValue;
 
 const PREFIX: char = '~';
 
-/// The name under which the offsets of a kept topic are stored.
+/// The placeholder topic name under which offsets are stored while their topic is deleted but can still be restored.
 pub(crate) fn name(id: TopicId) -> Arc<str> {
     format!("{PREFIX}{id}").into()
 }
 
-/// Whether this is the name for a kept topic's offsets, as returned by [`name`].
+/// Whether this is the placeholder for a deleted topic, as returned by [`name`].
 pub(super) fn is_name(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
@@ -41,7 +41,8 @@ pub(super) fn last_deleted(image: &MetadataImage, name: &Arc<str>) -> Option<Top
 /// Finds the topic for which an offset under `name` was committed at the time `at`, if that topic was deleted afterwards.
 fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Option<TopicId> {
     let current = image.topics().by_name(name);
-    // Prefer the restored topic that has the name now. Its offsets moved here with it, so they may predate its use of this name.
+    // If the topic that now has this name was restored, prefer it. Its offsets were moved to this name, so their commit times may be
+    // from when another topic had the name.
     let restored = current.and_then(|it| image.deletions().find(it.id()));
     let restored = restored.filter(|it| it.deleted_at >= at);
     let later = image
@@ -56,8 +57,8 @@ fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Opti
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Topic(TopicId),
-    /// The value has no topic id. Such commits are rejected once a topic of that name has been deleted, so this one predates any
-    /// deletion.
+    /// The value has no topic id. It predates any deletion of a topic with this name, because commits without a topic id are rejected
+    /// after such a deletion.
     Unknown,
     /// The log stores no id for an offset that has its own retention time, so only the time of its commit is known.
     CommittedAt(WallMillis),

@@ -309,7 +309,8 @@ impl Offsets {
         }
     }
 
-    /// The committed offset for the topic that currently has this name. It is found even before its [`Self::relocation`].
+    /// The committed offset that clients see for the partition. For a restored topic, this also searches the topic's former names,
+    /// because [`Self::relocation`] may not have moved the offset yet.
     pub(super) fn shown(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<&OffsetValue> {
         if kept::is_name(&of.topic) {
             return None;
@@ -407,8 +408,8 @@ impl Offsets {
     }
 }
 
-/// Ranks the offsets that one partition has under several names. The latest commit wins. Within one millisecond, the value under `home`
-/// ranks highest, and a copy under the topic's id ranks lowest.
+/// Ranks the offsets that one partition has under several topic names. The latest commit wins. For equal commit times, the value under
+/// `home`, the name where it belongs, ranks highest. A copy under a deleted topic's placeholder name ranks lowest.
 fn precedence(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
     (value.committed_at, !kept::is_name(name), name == home)
 }

@@ -124,7 +124,7 @@ impl Readers {
             Fact::Share(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
                 of.0 == self.topic
             }
-            // A share group that does not use the topic counts as deleted.
+            // If the share group does not use the topic, turn its record into a tombstone, so that the group is not kept.
             Fact::Share(ShareFact::Group(value)) => {
                 value.take_if(|it| !it.topics.contains_key(&self.topic));
                 true

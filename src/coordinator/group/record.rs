@@ -28,7 +28,7 @@ pub struct Record {
 pub enum Fact {
     /// The group's committed offset in a partition.
     Offset(TopicPartition, Option<OffsetValue>),
-    /// The generation of a classic group.
+    /// The whole state of a classic group: its generation, members and assignments.
     Classic(Option<ClassicValue>),
     /// The epoch of a consumer group.
     ConsumerEpoch(Option<ConsumerEpochValue>),

@@ -71,7 +71,7 @@ pub enum Request {
     AlterShareOffsets(AlterShareOffsets),
     /// Deletes a share group's progress.
     DeleteShareOffsets(DeleteShareOffsets),
-    /// A leader loads or saves a share group's progress.
+    /// A partition's leader loads or saves a share group's progress in that partition.
     StoreShare(StoreShare),
     /// Stores a group's positions in a topic that is being restored from a backup.
     RestorePositions(RestorePositions),
@@ -495,7 +495,7 @@ pub struct DeleteOffsets {
 /// The description of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
-    /// Kafka's name for the state: `Stable`, `PreparingRebalance`, `CompletingRebalance`, `Empty` or `Dead`.
+    /// Kafka's name for the state, such as `Stable`, `PreparingRebalance`, `CompletingRebalance` or `Empty`.
     pub state: &'static str,
     /// The protocol type, such as `consumer`. Empty for a group that only stores offsets.
     pub protocol_type: Arc<str>,

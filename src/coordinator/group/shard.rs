@@ -83,7 +83,7 @@ pub struct Shard {
     uncommitted: Uncommitted<Contents, (AskId, Held)>,
     /// For each group, the last uncommitted batch with a record about its members.
     last_member_batch: BTreeMap<GroupId, BatchId>,
-    /// The batch that the next slice waits for.
+    /// The last uncommitted batch of the background scan. Ticks do not continue the scan until this batch is committed.
     last_slice: Option<BatchId>,
 }
 
@@ -161,7 +161,7 @@ impl Shard {
         }
     }
 
-    /// Closes the open batch.
+    /// Turns the records collected since the last flush into one batch, and adds the action that appends it.
     pub fn flush(&mut self, actions: &mut Vec<Action>) {
         if self.open.is_empty() {
             return;
@@ -311,7 +311,7 @@ impl Shard {
             }
         }
         self.last_slice.take_if(|last| *last <= reached.last);
-        // The end of a transaction may have freed offsets that had to stay under a deleted topic's name.
+        // Start a requested pass now. A transaction that has just ended may have kept offsets of a deleted topic from being moved.
         if self.last_slice.is_none() && self.groups.wants_pass() {
             self.slice(cx, Groups::sweep_briefly, actions);
         }

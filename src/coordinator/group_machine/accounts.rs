@@ -27,7 +27,7 @@ struct Account {
 #[derive(Debug)]
 struct Members {
     hold: Hold,
-    /// `None` until a client uses the group.
+    /// The client that is charged for the members' memory. `None` until a client uses the group.
     holder: Option<Holder>,
 }
 
@@ -65,7 +65,7 @@ impl Accounts {
         Ok(())
     }
 
-    /// Updates the group's size in the ledger. `None` means that the group no longer exists.
+    /// Updates the memory that is charged for the group and its members. `footprint` is `None` if the group no longer exists.
     pub(super) fn update(&mut self, id: &GroupId, footprint: Option<&Footprint>) {
         let Some(footprint) = footprint else {
             self.all.remove(id);

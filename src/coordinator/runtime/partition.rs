@@ -41,7 +41,7 @@ const APPEND_PAUSE: Duration = Duration::from_millis(500);
 const APPEND_WITHIN: Duration = Duration::from_mins(1);
 /// A shard whose log has fewer records than this is freed on the coordinator's thread instead of a separate thread.
 const SMALL_RECORD_COUNT: u64 = 2000;
-/// The table of waiting requests is not shrunk below this.
+/// The capacity that the table of unanswered requests keeps when it is shrunk.
 const ASKED_CAPACITY: usize = 256;
 
 /// A partition of the coordinator's topic.
@@ -55,9 +55,9 @@ pub(super) struct Partition<M: Machine> {
     waker: Waker,
     state: State<M>,
     load: Load,
-    /// The end of the log when it was last seen, which bounds the number of records that the shard holds.
+    /// The last known log end offset. It serves as an estimate of the shard's size: a large shard is freed on a separate thread.
     log_end: Offset,
-    /// Reports the last failure, until a shard serves again or another broker coordinates.
+    /// Keeps the last failure in the node's list of problems, until the shard serves again or another broker becomes the coordinator.
     reporter: Reporter,
     holdings: Arc<Holdings>,
 }
@@ -338,7 +338,7 @@ impl<M: Machine> Partition<M> {
             State::Serving(serving) => serving.epoch == epoch,
         };
         let high_watermark = led.high_watermark();
-        // The reversal of a mirror can truncate a log without changing its leader epoch.
+        // Reload if the log was truncated. Reversing a mirror's direction can truncate a log without changing its leader epoch.
         let was_cut = M::FOLLOWS_LOG && high_watermark < self.load.next();
         if !is_of_epoch || was_cut {
             self.unload(Unserved::NotCoordinator);
@@ -395,7 +395,7 @@ impl<M: Machine> Partition<M> {
                     "this partition of the internal topic is damaged, so it has no coordinator until it is repaired",
                     &error,
                 );
-                // The load read an earlier view of the log, so the repair may have ended already.
+                // Check again at once. The load read an earlier view of the log, so the repair may have finished already.
                 self.inbox.changed(self.index);
             }
             Err(error) => {

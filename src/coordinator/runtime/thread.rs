@@ -198,7 +198,7 @@ impl<M: Machine> Worker<M> {
     }
 }
 
-/// Yields the first item, and further ones until [`PHASE_BUDGET`] has passed since then.
+/// Yields items from `next` until [`PHASE_BUDGET`] has passed since the first call. The first item is always yielded.
 fn within_budget<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
     let mut began = None;
     std::iter::from_fn(move || {

@@ -56,7 +56,7 @@ impl Acknowledgements {
         is_renewal: bool,
     ) -> Result<(), AckError> {
         let malformed = |reason| Err(AckError::Malformed(reason));
-        // Kafka treats an overlap of one offset as a second acknowledgement of that record, which the window refuses.
+        // Allow an overlap of one offset here. As in Kafka, it counts as a second acknowledgement, which `Window::acknowledge` rejects.
         if first > last || first < self.0.last().map_or(-1, |(range, _)| range.end - 1) {
             return malformed("The acknowledged ranges must ascend and must not overlap.");
         }

@@ -50,11 +50,11 @@ pub struct Tally {
 pub struct Progress {
     /// Every offset below this one is finished.
     pub start: i64,
-    /// The leader epoch whose log the offsets refer to, or -1 if no leader has chosen them.
+    /// The leader epoch of the leader that saved this progress, or -1 if no leader has saved it. The offsets refer to that leader's log.
     pub log_epoch: i32,
     /// How many records were rejected or have reached the delivery limit.
     pub dead: i64,
-    /// The states from `start` on. All later offsets are open.
+    /// The states of the offsets from `start` on. Offsets after the last span still have to be delivered.
     pub spans: Vec<Span>,
     pub tally: Tally,
 }
@@ -120,16 +120,16 @@ impl Progress {
     }
 }
 
-/// Identifies one attempt of a leader to load the progress. Later attempts have higher claims.
+/// A fencing token that a partition's leader sends when it loads the progress. Later loads have higher tokens, and fence earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     pub leader_epoch: i32,
     pub broker_epoch: i64,
-    /// Counts the attempts of the broker's process, from 1.
+    /// The number of this load attempt within the broker's process, starting at 1.
     pub serial: i64,
 }
 
-/// Orders the changes under one claim.
+/// A sequence number for the changes that a leader has made since it loaded the progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision(pub(crate) i64);
 
@@ -143,7 +143,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// The request that loads the progress and fences all lower claims.
+    /// The request that loads the progress. Afterwards the coordinator rejects requests whose fencing token is lower than `claim`.
     pub fn load(claim: Claim) -> Self {
         Self {
             claim,

@@ -9,10 +9,10 @@ use super::progress::{Revision, Span, Stored, Tally};
 /// A supplement is written instead of a new snapshot only if that saves more than this many spans.
 const SAVING_MIN: usize = 16;
 
-/// The tally of a partition, and the changes to its progress since a snapshot.
+/// An incremental record: the changes to a partition's progress since its last snapshot, and its delivery statistics (`Tally`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Supplement {
-    /// The revision of the snapshot that this supplement applies to. Both have the same claim.
+    /// The revision of the snapshot that this supplement applies to. That snapshot's `claim` must also equal `state.claim`.
     pub(crate) base: Revision,
     /// The end offsets of the snapshot's spans that no longer apply, in ascending order.
     pub(crate) removed: Vec<i64>,

@@ -18,9 +18,9 @@ use crate::group::names::MemberId;
 
 /// How many records a fetch may get beyond its limits, so that it ends with a whole batch.
 const OVERSHOOT_MAX: i64 = 10_000;
-/// This many delayed records do not count towards the limit on locks, so that they do not hold up new records.
+/// Up to this many records in a retry delay are exempt from the limit on record locks, so that they do not hold up new records.
 const DELAYED_MAX: i64 = 10_000;
-/// The maximum number of failed records that are lent together, in the last delivery before each is lent alone.
+/// The maximum number of records in a fetch of records that have failed before. After one more failure, each is delivered alone.
 const SMALL_RATION: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,7 +137,8 @@ pub struct DeadLetters {
     pub cause: Cause,
 }
 
-/// The states of the offsets from the first unfinished one to the last one that was touched.
+/// A share group's record states in one partition, kept by the partition's leader. It covers the offsets from the first unfinished
+/// one to the last one that a fetch has reached.
 #[derive(Clone, Debug)]
 pub struct Window {
     claim: Claim,
@@ -150,7 +151,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// Continues from the progress that `claim` has loaded.
+    /// Builds the window from the progress that was loaded from the coordinator. `claim` is the fencing token of that load.
     ///
     /// `valid_end` is the offset up to which this leader's log matches the log that the progress refers to. After an unclean election,
     /// later offsets belong to different records, which must be delivered (C6).
@@ -193,8 +194,8 @@ impl Window {
             .or_else(|| (self.room(rules) > 0).then(|| self.end()))
     }
 
-    /// Finishes the waiting offsets that retention has deleted, and returns their number. Members may still acknowledge the records
-    /// that they hold.
+    /// Marks as finished the records that retention has deleted while they were available for delivery, and returns their number.
+    /// Members may still acknowledge the deleted records that they hold.
     pub fn follow_log_start(&mut self, log_start: i64) -> i64 {
         let mut count = (log_start - self.end()).max(0);
         for run in self.runs.iter().filter(|run| run.state == State::Available) {
@@ -224,7 +225,7 @@ impl Window {
         let mut available = runs.filter(|run| run.state == State::Available).peekable();
         let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
         let (mut room, mut count, mut at) = (self.room(rules), 0, from.max(self.start));
-        // All records of a fetch must have the same `ration` as its first record.
+        // Records that have often failed limit the size of their fetch. All records of a fetch must have the same limit as the first.
         let (mut edits, mut fetch_ration) = (Vec::new(), None);
         'batches: for Extent {
             offsets,
@@ -297,7 +298,8 @@ impl Window {
         })
     }
 
-    /// Lends the reserved records and starts their locks. If the reservation is not saved, nothing is lent.
+    /// Locks the reserved records for the member, and returns them. The lock timeouts start now. If the coordinator has not saved the
+    /// reservation's revision, the reservation is cancelled instead.
     pub fn hand_over(
         &mut self,
         reservation: Revision,
@@ -336,8 +338,8 @@ impl Window {
         self.merge_runs();
     }
 
-    /// Applies all acknowledgements or none, and returns the revision that confirms them. As in Kafka, offsets below the start
-    /// offset are ignored.
+    /// Applies all acknowledgements or none. Returns the revision that must be saved before the member is answered. As in Kafka,
+    /// offsets below the start offset are ignored.
     ///
     /// # Errors
     /// The member does not hold one of the records, or may not renew its lock.
@@ -487,7 +489,7 @@ impl Window {
         (self.revision, dying.collect())
     }
 
-    /// Finishes records of [`Window::dead_letters`] whose letters are written, or which need none.
+    /// Marks records from [`Window::dead_letters`] as finished. Call it once their dead letters are written, or if none are needed.
     pub fn bury(&mut self, letters: &[DeadLetters]) {
         let edits: Vec<_> = letters.iter().map(|it| (it.offsets.clone(), ())).collect();
         let mut count = 0;
@@ -501,7 +503,7 @@ impl Window {
         self.touch();
     }
 
-    /// Counts letters that were written without the copy of their record. The save after [`Window::bury`] stores the count.
+    /// Adds to the number of dead letters that lack a copy of the original record. The save after [`Window::bury`] stores that number.
     pub fn count_incomplete_letters(&mut self, count: i64) {
         self.tally.incomplete_letters = self.tally.incomplete_letters.saturating_add(count);
     }
@@ -524,7 +526,7 @@ impl Window {
                 .all(|run| matches!(run.state, State::Available | State::Finished))
     }
 
-    /// Starts a new revision, which forces a save. That save fails if this leader's claim is fenced.
+    /// Starts a new revision, which forces a save. That save fails if the progress has been reset or loaded again in the meantime.
     pub fn touch(&mut self) -> Revision {
         self.revision.0 += 1;
         self.revision
@@ -587,7 +589,7 @@ impl Window {
         rules.locks_max + exempt - unfinished.map(Run::len).sum::<i64>()
     }
 
-    /// Reserves the available offsets in the ranges that have a revision, and finishes those in the others.
+    /// Changes the available offsets in each range: reserves them if the range has a revision, and otherwise marks them as finished.
     fn take_available(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
         let end = self.end();
         let beyond = edits.last().filter(|(last, _)| last.end > end);
@@ -600,7 +602,7 @@ impl Window {
         });
     }
 
-    /// Splits the runs at the bounds of ascending ranges, and changes the parts inside them, in one pass.
+    /// Applies `change` to the offsets in each range of `edits`, splitting runs at the ranges' bounds. The ranges must ascend.
     fn edit<T: Copy>(&mut self, edits: &[(Range<i64>, T)], mut change: impl FnMut(&mut Run, T)) {
         let mut edits = edits.iter().peekable();
         let capacity = self.runs.len() + 2;

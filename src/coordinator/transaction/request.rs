@@ -147,7 +147,7 @@ pub enum TxnError {
     Concurrent,
     /// The transaction has so many partitions that its record would not fit in one batch.
     TooLarge,
-    /// The client holds too much state to add a transactional id.
+    /// Adding the transactional id would exceed a limit on the memory that clients' state may use.
     NoRoom,
 }
 

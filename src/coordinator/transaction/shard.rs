@@ -93,7 +93,7 @@ pub struct Shard {
     deadlines: Deadlines<TransactionalId>,
     /// The progress of `schedule` while it is unfinished: the time of its last step, and the last id that it has handled.
     scheduling: Option<(MonoMillis, TransactionalId)>,
-    /// The value of the setting for idle ids' expiration from which the deadlines were computed.
+    /// The expiration period of idle ids from which the deadlines were computed. If the setting changes, they are computed again.
     expiration: Duration,
     /// The ids that are in the state `Prepare` during the replay. `start` requests their markers again.
     prepared: BTreeSet<TransactionalId>,
@@ -101,7 +101,7 @@ pub struct Shard {
     open: Vec<Record>,
     open_bytes: usize,
     uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
-    /// The last batch about each id, until it is committed.
+    /// For each id, the newest uncommitted batch with a record of it. Responses about the id wait for that batch.
     last_batch: BTreeMap<TransactionalId, BatchId>,
     /// The requests that wait for each id's markers, in order of arrival.
     waiting: BTreeMap<TransactionalId, Vec<(AskId, Operation)>>,
@@ -205,7 +205,7 @@ impl Shard {
         }
     }
 
-    /// Closes the open batch.
+    /// Turns the records collected since the last flush into one batch, and adds the action that appends it.
     pub fn flush(&mut self, actions: &mut Vec<Action>) {
         if self.open.is_empty() {
             return;
@@ -332,7 +332,7 @@ impl Shard {
         mut value: Option<Transaction>,
         actions: &mut Vec<Action>,
     ) {
-        // Without partitions there are no markers to wait for.
+        // An ending transaction without partitions needs no markers, so it is completed at once.
         let is_markerless = |it: &&Transaction| it.partitions.is_empty();
         if let Some(completed) = value
             .as_ref()

@@ -79,7 +79,7 @@ impl State {
 pub struct Transaction {
     /// The current producer id and epoch. In the state `Prepare`, this is the epoch of the markers.
     pub producer: Producer,
-    /// The producer id before the last change.
+    /// The producer id before the last state change. It differs from the current id only if that change replaced the id.
     pub previous_id: Option<i64>,
     /// The producer id to use once the markers are written. Set only if the current id's epochs are exhausted.
     pub next_id: Option<i64>,
@@ -329,7 +329,8 @@ impl Transaction {
         if told.epoch <= LAST_EPOCH {
             return Ok(Step::Answer(Answer::Producer(told)));
         }
-        // The coordinator aborted the transaction in the last epoch, and had no unused producer id at that time.
+        // The coordinator aborted the transaction in the last usable epoch, and had no unused producer id at that time. Assign a new id
+        // once the markers are written.
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }

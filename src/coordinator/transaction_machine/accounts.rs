@@ -37,7 +37,7 @@ impl Accounts {
         admitted.map_err(|_| TxnError::NoRoom)
     }
 
-    /// Updates the id's size in the ledger. `None` means that the id does not exist or has expired.
+    /// Updates the memory that is charged for the id. `transaction` is `None` if the id does not exist or has expired.
     pub(super) fn update(&mut self, id: &TransactionalId, transaction: Option<&Transaction>) {
         let Some(transaction) = transaction else {
             self.all.remove(id);

@@ -30,7 +30,7 @@ impl ClassicGroup {
     /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`.
     pub fn check_generation(&self, by: &Identity) -> Result<(), GroupError> {
         if self.is_empty() && by.generation < 0 {
-            // The client is a consumer with a manual assignment, or an admin tool. The group has no members that it could disturb.
+            // Allow the commit of an admin tool, or of a consumer with a manual assignment. The group has no members to disturb.
             return Ok(());
         }
         if by.is_anonymous() {

@@ -17,7 +17,7 @@ use crate::group::request::{AskId, Join, Joined, JoinedMember, Response};
 /// connection before it learns its id, it joins again as another member, and this timeout removes the abandoned entry.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The maximum number of pending members. An id that its client never uses stays in memory for a whole session timeout.
+/// The maximum number of member ids that clients have received but not joined with. An unused id stays in memory for a session timeout.
 const PENDING_MAX: usize = 10_000;
 
 impl ClassicGroup {
@@ -139,9 +139,9 @@ impl ClassicGroup {
         let is_as_before = member.details.protocols == join.protocols;
         let is_leader = self.members.is_leader(&join.member);
         let needs_no_generation = match self.state {
-            // The member has missed the response to its previous join.
+            // With unchanged protocols, the member has only missed the response to its previous join, so it gets that response again.
             State::Completing => is_as_before,
-            // The leader rejoins when it has noticed a change that requires a new assignment.
+            // The leader's join always starts a rebalance, because it rejoins when it has noticed that a new assignment is needed.
             State::Stable => is_as_before && !is_leader,
             State::Empty | State::Preparing(_) => false,
         };

@@ -75,7 +75,8 @@ impl Members {
         Some(member)
     }
 
-    /// Replaces a static member that has returned under a new id, keeping its assignment and its role. Returns the replaced member.
+    /// Replaces a static member that has returned under a new id, and returns the replaced member. The new member inherits the
+    /// assignment, and becomes the leader if the old one was.
     pub(super) fn replace(&mut self, old: &MemberId, mut new: ClassicMember) -> Option<Member> {
         let led = self.is_leader(old);
         let was_unsynced = self.unsynced.contains(old);

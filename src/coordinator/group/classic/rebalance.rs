@@ -10,8 +10,8 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::Response;
 
-/// If only static members remain and none has rejoined, the group waits for another rebalance timeout. Clients choose that timeout, so
-/// the wait has this minimum.
+/// The minimum time by which the join phase is extended when only static members remain and none has rejoined. The extension is
+/// normally the rebalance timeout, but clients can set that to zero.
 const JOIN_RETRY_MIN: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {

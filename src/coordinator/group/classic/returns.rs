@@ -20,7 +20,7 @@ use crate::group::request::{AskId, Join, Joined, Response};
 /// Writing this many bytes costs about as much as assigning one partition, which is the unit of work in `pace`.
 const BYTES_PER_WORK: usize = 200;
 
-/// The joins that are held back. Only a stable group has any.
+/// The joins of restarted static members, delayed until `pause_end` so that one record stores them all. Only a stable group has any.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Returns {
     waiting: BTreeMap<InstanceId, (AskId, Join)>,

@@ -49,7 +49,8 @@ impl ClassicGroup {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        // The old assignments do not count, because the new ones replace them. Only the leader's request is stored.
+        // Check the size only for the leader's request, because only that is stored. Its assignments replace the old ones, so the old
+        // ones do not count.
         let settles = self.state == State::Completing && self.members.is_leader(&by.member);
         if settles && self.members.unassigned_bytes() + sync.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
@@ -78,7 +79,7 @@ impl ClassicGroup {
         self.write(fx);
         for (id, ask) in self.members.take_syncs() {
             fx.answer(ask, Response::Sync(self.synced(&id)));
-            // The member's session timer may have fired, and been ignored, while the member was waiting.
+            // Restart the session timer. It may have fired, and been ignored, while the member was waiting.
             self.refresh_session(cx, &id);
         }
     }

@@ -97,9 +97,9 @@ impl ConsumerGroup {
         let said = embedded::subscription(&protocol.metadata, cx.image);
         let said = said.map_err(|_| GroupError::InconsistentGroupProtocol)?;
         let before = self.facts.member(old.as_ref().unwrap_or(id)).cloned();
-        // An unknown member that claims partitions was fenced and has not noticed. Kafka admits it as a new member, so it consumes
-        // other members' partitions until its `SyncGroup`. This error makes it drop its partitions and join without an id. Joins
-        // without an id are exempt, because some static members still repeat their old partitions and would be rejected forever.
+        // Reject an unknown member that reports owned partitions: it was fenced and has not noticed. The error makes it drop its
+        // partitions and join without an id. Kafka admits it instead, so it consumes other members' partitions until its `SyncGroup`.
+        // Joins without an id are exempt, because some static members still report their old partitions and would be rejected forever.
         if before.is_none() && said.claims_any && !join.member.is_empty() {
             return Err(GroupError::UnknownMemberId);
         }
@@ -109,7 +109,7 @@ impl ConsumerGroup {
             self.replace(&old, id, fx);
         }
         let must_begin_epoch = self.update(cx, id, before.as_ref(), wanted, None, fx);
-        // As in `fence`, a group that is about to be downgraded keeps its epoch.
+        // A group that is about to be downgraded keeps its epoch, so that its members' generation stays valid.
         if !self.is_to_be_classic(cx.settings) {
             self.begin_epoch_if_needed(cx, must_begin_epoch, fx);
             self.retarget(cx, fx);

@@ -212,7 +212,7 @@ fn partitions_by_member(
     let claimed: Vec<&Partitions> = said.iter().map(|said| &said.owned).collect();
     let mut taken = BTreeSet::new();
     let mut shares = vec![Partitions::new(); members.len()];
-    // An assigned partition takes precedence over another member's claim to it.
+    // If a partition is assigned to one member and reported as owned by another, the assignment wins.
     for all in [assigned.iter().collect(), claimed] {
         for (share, partitions) in shares.iter_mut().zip(all) {
             for (topic, indexes) in partitions {

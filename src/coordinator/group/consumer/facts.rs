@@ -31,7 +31,7 @@ pub(super) struct Facts {
     currents: BTreeMap<MemberId, ConsumerCurrentValue>,
     /// The owner of each partition, derived from the current assignments.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberId>>,
-    /// The number of members in the state `STABLE`, by their epoch. It has no zeros.
+    /// The number of members in the state `STABLE`, by their epoch. An epoch without such members has no entry.
     stable_counts: BTreeMap<i32, usize>,
     /// The estimated memory use of the patterns and assignments.
     heap_bytes: usize,
@@ -65,7 +65,7 @@ impl Facts {
         self.stable_counts.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Whether every member has reached its target. Each heartbeat asks this, so it must not visit the members.
+    /// Whether every member has reached its target assignment. This runs for each heartbeat, so it must not iterate over the members.
     pub(super) fn are_all_reconciled(&self) -> bool {
         self.stable_count(self.target_epoch()) == self.members().len()
     }

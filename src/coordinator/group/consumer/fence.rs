@@ -64,7 +64,7 @@ impl ConsumerGroup {
         self.timers.cancel(&(id.clone(), Timer::Rebalance));
     }
 
-    /// Removes the first member.
+    /// Removes the member with the lowest id. A read-only cluster calls this repeatedly to empty the group.
     pub(in crate::group) fn remove_first_member(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let first = self.facts.members().keys().next().cloned();
         self.fence(cx, first.as_slice(), fx);

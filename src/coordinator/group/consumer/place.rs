@@ -40,7 +40,7 @@ impl ConsumerGroup {
                 Some(known) if known != id && !is_joining => {
                     return Err(GroupError::FencedInstanceId);
                 }
-                // Taking another member's place would overwrite the sender's own, and leave its partitions without an owner.
+                // An existing member must not replace another one. That would overwrite its assignment, and leave those partitions unowned.
                 Some(known) if known != id && is_member => {
                     return Err(GroupError::UnreleasedInstanceId);
                 }
@@ -99,8 +99,8 @@ impl ConsumerGroup {
     }
 }
 
-/// Checks that the heartbeat joins or has the member's current epoch. The previous epoch is accepted too, if the heartbeat shows that
-/// the member owns only assigned partitions.
+/// Checks that the heartbeat has epoch 0 (a join) or the member's current epoch. The previous epoch is accepted too, if all
+/// partitions that the heartbeat reports as owned are assigned to the member.
 fn check_epoch(
     current: &ConsumerCurrentValue,
     heartbeat: &ConsumerHeartbeat,

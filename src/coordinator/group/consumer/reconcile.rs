@@ -67,7 +67,8 @@ pub(super) fn step<F>(current: &ConsumerCurrentValue, goal: &Goal<'_, F>) -> Con
 where
     F: Fn(TopicId, PartitionIndex) -> bool,
 {
-    // While the next target waits for the assignment interval, the old target may contain topics that the member has unsubscribed from.
+    // A reconciled member needs no step unless it has unsubscribed from an assigned topic. The target can still contain such a topic,
+    // because the next target is computed only after the assignment interval.
     let mut topics = current.assigned.keys();
     if is_reconciled(current, goal.epoch) && topics.all(|topic| goal.subscribed.contains(topic)) {
         return current.clone();

@@ -27,7 +27,8 @@ use crate::group::request::Sight;
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// The number of new patterns that are resolved immediately between two refreshes. Further patterns wait for the next refresh.
 const NEW_PATTERNS_MAX: usize = 4;
-/// How many patterns one heartbeat resolves again. A group has no more patterns than members, so one round of heartbeats is enough.
+/// The maximum number of patterns that one heartbeat resolves during a refresh. Each member has at most one pattern, so the refresh is
+/// complete once every member has sent a heartbeat.
 const PATTERNS_AT_ONCE: usize = 4;
 
 /// The progress of refreshing a group's patterns. It is not durable, so a group resolves all its patterns after a load.
@@ -62,7 +63,7 @@ pub(super) struct NewPattern<'a> {
 }
 
 impl ConsumerGroup {
-    /// The names of all topics that members read, whether they exist or not.
+    /// The names of all topics that members subscribe to, including topics that do not exist.
     pub fn subscribed_topics(&self) -> BTreeSet<&Arc<str>> {
         self.facts.subscribed_topics()
     }

@@ -31,7 +31,7 @@ impl Group {
                 partition: index.get(),
             })
         });
-        // An earlier topic of the same name may have left its offset.
+        // Ignore an offset that belongs to an earlier topic of the same name.
         let own = values.filter(|it| it.topic.is_none_or(|id| id == topic));
         let value = own.rev().max_by_key(|it| it.committed_at)?;
         let offset = Offset::from_wire(value.offset)?;
@@ -64,10 +64,11 @@ impl Groups {
         restore: &RestorePositions,
         fx: &mut Effects,
     ) -> Result<Vec<PartitionIndex>, GroupError> {
-        // This broker's metadata may be behind.
+        // If the topic is unknown, return a retriable error, because this broker's metadata may be behind.
         let topic = cx.image.topics().by_id(restore.topic);
         let topic = topic.ok_or(GroupError::NotAvailable)?;
-        // The caller unfreezes the topic after this response, so the response must not depend on a commit that may still be lost.
+        // Make the caller retry while an offset record for the topic is uncommitted. The caller unfreezes the topic after a successful
+        // response, so that response must not depend on a record that may still be lost.
         if self.is_committing_in(&restore.group, topic.name()) {
             return Err(GroupError::NotAvailable);
         }

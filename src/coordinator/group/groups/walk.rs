@@ -23,21 +23,21 @@ use crate::group::offsets::{Entry, Written};
 use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
-/// The number of offsets that one slice visits. A group without offsets counts as one.
+/// The number of offsets that one slice (one step of the background scan) visits. A group without offsets counts as one offset.
 const SLICE: usize = 256;
 /// The size of the slice right after a load or a metadata change. It is smaller because all partitions run it in the same step.
 const FIRST_SLICE: usize = 32;
 /// The cost of removing a member, measured in visited offsets.
 const DISMISSAL_COST: usize = 8;
 
-/// The progress and the schedule of the passes.
+/// The progress and the schedule of the background passes over all groups, which move and expire offsets.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Walk {
     /// When the next pass that expires offsets is due.
     pub(super) next_sweep: Option<MonoMillis>,
     /// Whether another pass is needed. A running pass finishes first, so that frequent changes cannot starve the last groups.
     pub(super) is_wanted: bool,
-    /// See [`Homes::dropped`].
+    /// The names of deleted topics that the metadata no longer record, and whose offsets must still be removed.
     pub(super) dropped: BTreeSet<Arc<str>>,
     pass: Option<Pass>,
     report: Report,
@@ -72,7 +72,7 @@ struct Subscriptions {
     patterns: Vec<Pattern>,
 }
 
-/// One slice of a pass.
+/// The context for one short step of a background pass over the groups. `budget` is the number of offsets that it may still visit.
 struct Slice<'a> {
     cx: &'a Cx<'a>,
     homes: Homes<'a>,
@@ -151,7 +151,8 @@ impl Groups {
         is_time.then(|| self.walk.report.take())?
     }
 
-    /// Moves the offsets that a request would otherwise overwrite or miss, because no pass has reached them yet.
+    /// Moves those offsets of deleted or restored topics that the request would otherwise overwrite or miss. The background pass may
+    /// not have moved them yet.
     pub(in crate::group) fn relocate_for_request(
         &mut self,
         cx: &Cx<'_>,

@@ -71,7 +71,7 @@ impl Division {
             let Some(topic) = cx.image.topics().by_name(&name) else {
                 continue;
             };
-            // Both maps have the same keys.
+            // `members` and `target` have the same keys, so `zip` pairs each member with its own target.
             let all = members.values().zip(self.target.values_mut());
             let subscribers =
                 all.filter_map(|(member, own)| member.topics.contains(&name).then_some(own));

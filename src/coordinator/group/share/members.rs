@@ -69,7 +69,7 @@ impl ShareGroup {
         }
     }
 
-    /// Removes the first member.
+    /// Removes the member with the lowest id. A read-only cluster calls this repeatedly to empty the group.
     pub(in crate::group) fn remove_first_member(&mut self, fx: &mut Effects) {
         if let Some(id) = self.members.keys().next().cloned() {
             self.remove(&id, fx);

@@ -12,13 +12,13 @@ use crate::share::{Progress, Stored, Supplement};
 /// The size of one span in a record.
 const SPAN_BYTES: usize = 10;
 
-/// Progress is stored by topic id, so it follows a topic that is deleted and restored.
+/// A partition that a share group consumes. It is identified by topic id, so its progress follows a topic that is deleted and restored.
 pub type SharePartition = (TopicId, PartitionIndex);
 
 /// The state of every partition of the group's topics.
 pub type ShareOffsets = BTreeMap<SharePartition, Stored>;
 
-/// A member joins, stays or leaves. A field that is `None` has not changed.
+/// A `ShareGroupHeartbeat` request. A field that is `None` has not changed since the member's last heartbeat.
 #[derive(Clone, Debug)]
 pub struct ShareHeartbeat {
     pub group: GroupId,
@@ -46,7 +46,7 @@ pub struct ShareDescribed {
 #[derive(Clone, Debug)]
 pub struct FetchShareOffsets(pub GroupId);
 
-/// Sets start offsets. With `None`, `share.auto.offset.reset` decides again.
+/// Sets a share group's start offsets. A `None` in `starts` clears the partition's progress, so `share.auto.offset.reset` applies.
 #[derive(Clone, Debug)]
 pub struct AlterShareOffsets {
     pub group: GroupId,
@@ -70,7 +70,7 @@ pub struct StoreShare {
     pub state: Stored,
 }
 
-/// A fact about a share group. `None` is a tombstone.
+/// The new value of one part of a share group's state, as one log record stores it. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareFact {
     Group(Option<ShareGroupValue>),
@@ -113,7 +113,7 @@ impl ShareHeartbeat {
 impl AlterShareOffsets {
     pub(in crate::group) fn bytes(&self) -> usize {
         let spans: usize = self.copies.values().map(|it| it.spans.len()).sum();
-        // Copied progress may need a second record, a supplement, for its tally.
+        // Progress from a mirror may need a second record (a `Supplement`) for its delivery statistics.
         let records = self.starts.len() + self.copies.len();
         records * (RECORD_BYTES + self.group.as_str().len()) + SPAN_BYTES * spans
     }

@@ -85,8 +85,9 @@ impl ShareGroup {
         }
     }
 
-    /// After a downgrade, moves the changes in supplements into snapshots, because an older release reads only those (C5).
-    /// Each partition is an outcome of its own, because all of them together may not fit in a batch.
+    /// After a downgrade of the feature level, rewrites each partition's progress as a full snapshot, because an older release ignores
+    /// the incremental `Supplement` records (C5). Each partition gets its own entry in `outcomes`, because together they may not fit
+    /// in one batch.
     pub(in crate::group) fn follow_level(
         &mut self,
         image: &MetadataImage,

@@ -21,8 +21,8 @@ const GROUP: i16 = 31_000;
 const MEMBER: i16 = 31_001;
 const PARTITION: i16 = 31_002;
 const SUPPLEMENT: i16 = 31_003;
-/// The first format version of the progress that includes the tally. Snapshots in the log keep version 0, which older releases can
-/// read.
+/// The first format version of the progress that includes the delivery statistics (`Tally`). Snapshots in the log are still written
+/// in version 0, so that older releases can read them.
 const WITH_TALLY: i16 = 1;
 const VERSIONS: Versions = Versions { min: 0, max: 0 };
 

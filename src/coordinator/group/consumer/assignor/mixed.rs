@@ -64,7 +64,7 @@ struct Loads {
 
 impl Loads {
     fn new(subscribers: &Subscribers<'_>, kept: Assignment) -> Self {
-        // Both maps have the same keys in the same order.
+        // `kept` and `subscribers.members` have the same keys, so a member has the same position in both.
         let (ids, held): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
         let counts = held.iter().map(count).collect();
         Self {

@@ -45,7 +45,7 @@ fn committed(offset: u32) -> Position {
     Position::Committed(offset.into(), "".into())
 }
 
-/// The job at offset 3 is open, and the two after it are finished.
+/// A share group's position in which offset 3 must still be delivered, and offsets 4 and 5 are finished.
 fn shared() -> Position {
     let span = |end, fate| Span {
         end,

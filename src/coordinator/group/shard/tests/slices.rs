@@ -37,7 +37,7 @@ fn fetch_of(group: &str, of: Option<Vec<TopicPartition>>) -> Request {
 }
 
 impl World {
-    /// The groups "a" and "g" have the offset 7 in the topic "t". Offsets that were imported may have no topic id.
+    /// The groups "a" and "g" have the offset 7 in the topic "t". Without `has_ids`, they lack a topic id, as imported offsets may.
     fn with_many_offsets(has_ids: bool) -> Self {
         let mut world = Self::new();
         if has_ids {
@@ -161,8 +161,8 @@ fn take(world: &mut World, step: Step) {
     }
 }
 
-/// C2 holds whatever the progress of the pass. After each step, the test either finishes the pass or leaves it inside the group "a", in
-/// every combination.
+/// C2: fetches return the right offsets however many of them the background pass has moved. After each step, the test either
+/// finishes the pass or leaves it halfway through the group "a". It tries every combination.
 #[test]
 fn no_answer_depends_on_how_far_the_offsets_have_moved() {
     use Step::{
