@@ -42,7 +42,7 @@ pub struct GroupMachine {
 
 impl GroupMachine {
     /// Updates the memory accounts and the ranking for lag metrics, for the groups that have changed since the last call.
-    fn recount(&mut self) {
+    fn update_accounts_and_ranking(&mut self) {
         for id in self.shard.take_touched() {
             let footprint = self.shard.groups().footprint(&id);
             self.accounts.update(&id, footprint.as_ref());
@@ -99,7 +99,7 @@ impl Machine for GroupMachine {
             }
             _ => batch::replay(batch, &mut |record| shard.replay_at(record, written_at))?,
         }
-        self.recount();
+        self.update_accounts_and_ranking();
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl Machine for GroupMachine {
 
     fn handle(&mut self, cx: &Cx<'_>, event: Event) {
         if let Event::Ask(ask, Request::TakeCensus(_)) = event {
-            self.recount();
+            self.update_accounts_and_ranking();
             let census = Response::TakeCensus(Ok(self.ranking.census()));
             return self.actions.push(Action::Answer(ask, census));
         }
@@ -140,8 +140,8 @@ impl Machine for GroupMachine {
             return self.actions.push(Action::Answer(ask, refused));
         }
         self.handle(cx, Event::Ask(ask, request));
-        self.recount();
-        self.accounts.claim(&id, caller);
+        self.update_accounts_and_ranking();
+        self.accounts.charge_if_unowned(&id, caller);
     }
 
     fn work_done(&mut self, _: &Cx<'_>, work: Infallible) {
@@ -151,7 +151,7 @@ impl Machine for GroupMachine {
     fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
         self.shard.flush(&mut self.actions);
         log_expiries(self.shard.take_expiries(false));
-        self.recount();
+        self.update_accounts_and_ranking();
         let (mut outputs, mut paced) = (Vec::new(), Vec::new());
         for action in self.actions.drain(..) {
             match action {
@@ -195,7 +195,7 @@ impl Machine for GroupMachine {
                 })),
             }
         }
-        let due = self.pacer.pass(cx.now, paced).into_iter();
+        let due = self.pacer.push_and_take_due(cx.now, paced).into_iter();
         outputs.extend(due.map(|(ask, response)| Output::Answer(ask, response)));
         Ok(outputs)
     }
@@ -207,7 +207,7 @@ impl Machine for GroupMachine {
 
     fn end(mut self) -> Vec<(AskId, Response)> {
         log_expiries(self.shard.take_expiries(true));
-        self.pacer.rest().into()
+        self.pacer.into_queued().into()
     }
 }
 

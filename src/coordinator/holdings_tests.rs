@@ -247,7 +247,7 @@ fn groups_are_loaded_beyond_the_limit_and_belong_to_the_client_that_uses_them_ne
 }
 
 #[test]
-fn the_size_of_a_group_follows_its_offsets_and_ends_with_its_coordinator() {
+fn a_groups_memory_charge_tracks_its_offsets_and_is_released_on_unload() {
     let mut world = World::<GroupMachine>::new();
     let mut bytes_with = |metadata: &str| {
         world.ask(Some("c"), commit("g", metadata));

@@ -238,7 +238,7 @@ impl<M: Machine> Coordinators<M> {
         let mut deleted: Vec<_> = deleted.map(|(_, topic)| topic.name().clone()).collect();
         let released = delta.topics_released.keys();
         deleted.extend(released.map(|id| crate::group::kept::name(*id)));
-        self.inbox.news(MetadataUpdate {
+        self.inbox.push_metadata_update(MetadataUpdate {
             image: image.clone(),
             concerns_shards: has_grown || !deleted.is_empty(),
             deleted,
@@ -284,7 +284,7 @@ impl<M: Machine> Coordinators<M> {
             caller,
             to,
         };
-        Answer(self.inbox.ask(asked).map(|()| answered))
+        Answer(self.inbox.push_request(asked).map(|()| answered))
     }
 }
 

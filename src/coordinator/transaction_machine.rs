@@ -89,7 +89,7 @@ impl Machine for TransactionMachine {
         }
         self.handle(cx, Event::Ask(ask, request));
         self.accounts.update(&id, self.shard.find(&id));
-        self.accounts.claim(&id, caller);
+        self.accounts.charge_if_unowned(&id, caller);
     }
 
     fn work_done(&mut self, cx: &Cx<'_>, markers: Markers) {

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_is_due_once_at_its_last_moment() {
+    fn a_key_is_due_once_at_its_most_recently_set_deadline() {
         let mut deadlines = Deadlines::default();
         deadlines.set("a", at(5));
         deadlines.set("b", at(3));

@@ -128,7 +128,7 @@ impl ClassicGroup {
     /// The group rebalances if no member has an assignment, because the leader may never have sent one. It also rebalances if it
     /// exceeds `group.max.size`, and then rejects the members that rejoin last.
     pub fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        for id in self.members.ids_of(|_| true) {
+        for id in self.members.ids_matching(|_| true) {
             self.refresh_session(cx, &id);
         }
         let has_nothing = |member: &Member| member.details.assignment.is_empty();
@@ -157,7 +157,7 @@ impl ClassicGroup {
     /// Whether the group can be dropped from memory: it has no members, no pending members and no record in the log. The caller must
     /// check for offsets separately.
     pub fn is_forgettable(&self) -> bool {
-        self.is_empty() && self.members.pending() == 0 && !self.is_written
+        self.is_empty() && self.members.pending_count() == 0 && !self.is_written
     }
 
     /// Describes the group for `DescribeGroups`.
@@ -198,7 +198,7 @@ impl ClassicGroup {
 
     /// The estimated memory use of the members, including pending members.
     pub(super) fn member_heap_bytes(&self) -> usize {
-        heap::MEMBER * (self.members.len() + self.members.pending()) + self.members.bytes()
+        heap::MEMBER * (self.members.len() + self.members.pending_count()) + self.members.bytes()
     }
 
     /// Whether the group already has this member id, possibly as a pending member, or this instance id.
@@ -233,7 +233,7 @@ impl ClassicGroup {
 
     /// Writes a new generation with empty assignments, so that the next coordinator never reuses the generation id. Kafka omits this
     /// record. In Kafka, an old leader's delayed `SyncGroup` can therefore set the assignment of another generation with the same id.
-    fn write_unassigned(&mut self, fx: &mut Effects) {
+    fn write_without_assignments(&mut self, fx: &mut Effects) {
         let mut value = self.value();
         for member in &mut value.members {
             member.assignment = Bytes::new();
@@ -245,7 +245,7 @@ impl ClassicGroup {
         });
     }
 
-    fn enter(&mut self, cx: &Cx<'_>, state: State) {
+    fn enter_state(&mut self, cx: &Cx<'_>, state: State) {
         self.state = state;
         self.state_since = Some(cx.wall);
     }

@@ -42,7 +42,7 @@ pub use offsets::MayCommit;
 
 use facts::Facts;
 use reconcile::MemberState;
-use subscription::Resolving;
+use subscription::PatternRefresh;
 
 /// The epoch with which a member joins.
 const JOIN: i32 = 0;
@@ -64,7 +64,7 @@ pub struct ConsumerGroup {
     are_topics_stale: bool,
     /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the metadata change.
     known_hash: Option<i64>,
-    resolving: Resolving,
+    resolving: PatternRefresh,
     /// The earliest time for computing the next target assignment. The pause depends on the size of the previous assignment.
     next_target: MonoMillis,
     /// The earliest time at which more timed-out members are removed.
@@ -93,7 +93,7 @@ impl ConsumerGroup {
             timers: Deadlines::default(),
             are_topics_stale: true,
             known_hash: None,
-            resolving: Resolving::default(),
+            resolving: PatternRefresh::default(),
             next_target: MonoMillis::ZERO,
             next_removals: MonoMillis::ZERO,
         }
@@ -236,7 +236,7 @@ impl ConsumerGroup {
         self.timers.put((id.clone(), Timer::Rebalance), at);
     }
 
-    fn forget_timers(&mut self, id: &MemberId) {
+    fn cancel_timers(&mut self, id: &MemberId) {
         for timer in [Timer::Session, Timer::Rebalance, Timer::Join, Timer::Sync] {
             self.timers.cancel(&(id.clone(), timer));
         }

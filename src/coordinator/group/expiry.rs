@@ -39,7 +39,7 @@ pub(super) enum Reason {
 
 impl Facts {
     /// Why the offset expires now; `None` if it stays.
-    pub(super) fn judge(&self, value: &OffsetValue, is_subscribed: bool) -> Option<Reason> {
+    pub(super) fn expiry_reason(&self, value: &OffsetValue, is_subscribed: bool) -> Option<Reason> {
         let has_passed = |since: WallMillis, wait: Duration| since.saturating_add(wait) <= self.now;
         let changed_at = self.members_changed_at;
         let is_settled = changed_at.is_none_or(|at| has_passed(at, self.grace));
@@ -166,7 +166,11 @@ mod tests {
                 expires_at: end.map(at),
                 topic: None,
             };
-            assert_eq!(facts.judge(&value, is_subscribed), verdict, "{row:?}");
+            assert_eq!(
+                facts.expiry_reason(&value, is_subscribed),
+                verdict,
+                "{row:?}"
+            );
         }
     }
 }

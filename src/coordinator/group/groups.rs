@@ -36,7 +36,7 @@ use crate::share::Stored;
 use walk::Walk;
 
 /// A group with more offsets than this is deleted in parts of this size.
-const DELETION_PART: usize = 4096;
+const OFFSETS_PER_DELETION_STEP: usize = 4096;
 
 /// The part of a group's state that depends on its protocol.
 #[derive(Clone, Debug)]
@@ -159,7 +159,7 @@ impl Group {
             Kind::Consumer(group) => group.size_and_epoch(),
             Kind::Share(group) => group.size_and_epoch(),
         };
-        let offsets = self.offsets.all_shown(homes);
+        let offsets = self.offsets.visible_offsets(homes);
         let offsets = offsets.map(|(of, value)| (of, value.offset));
         Surveyed {
             listed: self.kind.listed(),
@@ -359,7 +359,7 @@ impl Groups {
         }
         // Downgrade the groups that have only classic members. The previous coordinator's migration policy may have prevented that.
         for (id, fx) in &mut outcomes {
-            self.downgrade(cx, id, fx);
+            self.downgrade_if_eligible(cx, id, fx);
         }
         self.track_outcomes(outcomes)
     }
@@ -455,7 +455,7 @@ impl Groups {
             Request::DeleteShareOffsets(delete) => {
                 let answer = self.share(&delete.group, false).and_then(|share| {
                     share.check_empty()?;
-                    Ok(share.forget(&|id| delete.topics.contains(&id), &mut fx))
+                    Ok(share.delete_progress(&|id| delete.topics.contains(&id), &mut fx))
                 });
                 fx.answer(ask, Response::DeleteShareOffsets(answer));
                 delete.group
@@ -508,7 +508,7 @@ impl Groups {
             Some(Kind::Share(share)) => share.tick(cx, &mut fx),
             None => {}
         }
-        self.downgrade(cx, &id, &mut fx);
+        self.downgrade_if_eligible(cx, &id, &mut fx);
         self.track_outcomes(vec![(id, fx)]).pop()
     }
 
@@ -643,7 +643,7 @@ impl Groups {
             }
         }
         // The joining member may have replaced the last member that used the new protocol.
-        self.downgrade(cx, id, fx);
+        self.downgrade_if_eligible(cx, id, fx);
     }
 
     fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: Sync, fx: &mut Effects) -> GroupId {
@@ -685,7 +685,7 @@ impl Groups {
                 fx.answer(ask, Response::Leave(Ok(unknown.collect())));
             }
         }
-        self.downgrade(cx, &leave.group, fx);
+        self.downgrade_if_eligible(cx, &leave.group, fx);
         leave.group
     }
 
@@ -700,7 +700,7 @@ impl Groups {
             Ok(consumer) => consumer.heartbeat(cx, ask, &heartbeat, fx),
             Err(error) => fx.answer(ask, Response::ConsumerHeartbeat(Err(error))),
         }
-        self.downgrade(cx, &heartbeat.group, fx);
+        self.downgrade_if_eligible(cx, &heartbeat.group, fx);
         heartbeat.group
     }
 
@@ -722,7 +722,7 @@ impl Groups {
             if heartbeat.epoch != 0 {
                 return Err(GroupError::NotOfKind("consumer"));
             }
-            classic.check_handover(cx)?;
+            classic.check_upgrade_size(cx)?;
             consumer::check_upgrade(&classic.value(), heartbeat, cx)?;
         }
         let upgraded = match std::mem::replace(&mut group.kind, Kind::none(id)) {
@@ -781,7 +781,7 @@ impl Groups {
         // Write the stored state again: the rejection then waits for a commit, which only the current coordinator can achieve.
         if is_save && answer.is_err() {
             if let Ok(share) = self.share(&group, false)
-                && let Some(stored) = share.written(of)
+                && let Some(stored) = share.last_written_state(of)
             {
                 share.write_state(image, of, &stored, fx);
             } else {
@@ -796,7 +796,7 @@ impl Groups {
     }
 
     /// Converts a consumer group to a classic group if only classic members remain and the settings allow it.
-    fn downgrade(&mut self, cx: &Cx<'_>, id: &GroupId, fx: &mut Effects) {
+    fn downgrade_if_eligible(&mut self, cx: &Cx<'_>, id: &GroupId, fx: &mut Effects) {
         let Some(group) = self.all.get_mut(id) else {
             return;
         };
@@ -856,7 +856,7 @@ impl Groups {
             dropped: &self.walk.dropped,
         };
         let noted = commit.offsets.into_iter().map(|new| {
-            if is_longer(&new.metadata, cx.settings.offset_metadata_bytes_max) {
+            if exceeds_utf16_length(&new.metadata, cx.settings.offset_metadata_bytes_max) {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());
@@ -872,7 +872,7 @@ impl Groups {
                 ));
             }
             // Do not overwrite an offset that a member has already committed for the added partition.
-            if starts_added && group.offsets.will_have(&new.of) {
+            if starts_added && group.offsets.may_have_offset(&new.of) {
                 return Ok(());
             }
             let value = OffsetValue {
@@ -929,7 +929,7 @@ impl Groups {
             if subscribed.contains(&of.topic) {
                 return Err(GroupError::GroupSubscribedToTopic);
             }
-            if group.offsets.knows(of) {
+            if group.offsets.contains_partition(of) {
                 forgotten.insert(of.clone());
             }
             Ok(())
@@ -951,11 +951,11 @@ impl Groups {
     /// [`Self::delete`] then handles.
     pub(super) fn delete_part(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
-        if group.kind.has_members() || group.offsets.count() <= DELETION_PART {
+        if group.kind.has_members() || group.offsets.count() <= OFFSETS_PER_DELETION_STEP {
             return None;
         }
         let mut fx = Effects::default();
-        let part = group.offsets.after(None).take(DELETION_PART);
+        let part = group.offsets.after(None).take(OFFSETS_PER_DELETION_STEP);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
         // Reject the group's requests until the deletion finishes, or until it times out waiting for this part to be committed.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
@@ -974,6 +974,6 @@ impl Groups {
 }
 
 /// Whether the text is longer than `max` UTF-16 code units, which is how Kafka measures it.
-fn is_longer(text: &str, max: usize) -> bool {
+fn exceeds_utf16_length(text: &str, max: usize) -> bool {
     text.len() > max && text.encode_utf16().count() > max
 }

@@ -80,7 +80,7 @@ pub(super) struct Offsets {
 
 impl Offsets {
     pub(super) fn is_empty(&self) -> bool {
-        self.committed.is_empty() && self.undecided().next().is_none()
+        self.committed.is_empty() && self.in_flight_or_pending().next().is_none()
     }
 
     /// The number of committed offsets.
@@ -128,16 +128,16 @@ impl Offsets {
     }
 
     /// The partitions that have an in-flight or a pending offset.
-    fn undecided(&self) -> impl Iterator<Item = &TopicPartition> {
+    fn in_flight_or_pending(&self) -> impl Iterator<Item = &TopicPartition> {
         self.in_flight.keys().chain(self.pending.keys())
     }
 
-    pub(super) fn is_undecided(&self, of: &TopicPartition) -> bool {
+    pub(super) fn is_in_flight_or_pending(&self, of: &TopicPartition) -> bool {
         self.in_flight.contains_key(of) || self.pending.contains_key(of)
     }
 
     /// The origins of the partition's transactional offsets that may still take effect.
-    fn in_transactions(&self, of: &TopicPartition) -> Vec<Origin> {
+    fn open_transaction_origins(&self, of: &TopicPartition) -> Vec<Origin> {
         let pending = self.pending.get(of).into_iter().flatten();
         let pending = pending.filter_map(|(_, value)| value.as_ref());
         let mut origins: Vec<_> = pending.map(Origin::of).collect();
@@ -165,7 +165,7 @@ impl Offsets {
     /// A tombstone would also drop an open transaction's offset under the same key. In that case the value is only copied, and a later
     /// call removes the original.
     pub(super) fn relocation(&self, homes: Homes<'_>, of: &TopicPartition) -> Vec<Fact> {
-        let open = self.in_transactions(of);
+        let open = self.open_transaction_origins(of);
         let is_needed = open.iter().any(|it| homes.of(&of.topic, *it).is_some());
         let removal = (!is_needed).then(|| Fact::Offset(of.clone(), None));
         let Some(value) = self.latest(of) else {
@@ -185,7 +185,7 @@ impl Offsets {
 
     /// Whether an offset under this key must be moved or removed after an open transaction has ended.
     pub(super) fn awaits_transaction(&self, homes: Homes<'_>, of: &TopicPartition) -> bool {
-        let open = self.in_transactions(of);
+        let open = self.open_transaction_origins(of);
         let stored = self.latest(of).map(Origin::of);
         let is_misplaced = |it: &Origin| homes.of(&of.topic, *it).as_ref() != Some(&of.topic);
         !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
@@ -300,10 +300,10 @@ impl Offsets {
         match of {
             Some(of) => of
                 .iter()
-                .map(|of| fetched(of.clone(), self.shown(homes, of)))
+                .map(|of| fetched(of.clone(), self.visible_offset(homes, of)))
                 .collect(),
             None => self
-                .all_shown(homes)
+                .visible_offsets(homes)
                 .map(|(of, value)| fetched(of, Some(value)))
                 .collect(),
         }
@@ -311,7 +311,11 @@ impl Offsets {
 
     /// The committed offset that clients see for the partition. For a restored topic, this also searches the topic's former names,
     /// because [`Self::relocation`] may not have moved the offset yet.
-    pub(super) fn shown(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<&OffsetValue> {
+    pub(super) fn visible_offset(
+        &self,
+        homes: Homes<'_>,
+        of: &TopicPartition,
+    ) -> Option<&OffsetValue> {
         if kept::is_name(&of.topic) {
             return None;
         }
@@ -325,7 +329,7 @@ impl Offsets {
     }
 
     /// Every committed offset that clients see, in the order of their partitions.
-    pub(super) fn all_shown(
+    pub(super) fn visible_offsets(
         &self,
         homes: Homes<'_>,
     ) -> std::vec::IntoIter<(TopicPartition, &OffsetValue)> {
@@ -371,7 +375,7 @@ impl Offsets {
     }
 
     /// The keys with an in-flight or a pending offset, from `after` (exclusive) to `last` (inclusive). `None` means unbounded.
-    pub(super) fn undecided_between(
+    pub(super) fn in_flight_or_pending_between(
         &self,
         after: Option<&TopicPartition>,
         last: Option<&TopicPartition>,
@@ -389,22 +393,24 @@ impl Offsets {
     /// The keys of all committed, in-flight and pending offsets.
     pub(super) fn all(&self) -> BTreeSet<TopicPartition> {
         let committed = self.after(None).map(|it| it.key());
-        committed.chain(self.undecided().cloned()).collect()
+        committed
+            .chain(self.in_flight_or_pending().cloned())
+            .collect()
     }
 
     /// Whether the partition has a committed, in-flight or pending offset.
-    pub(super) fn knows(&self, of: &TopicPartition) -> bool {
-        self.find(of).is_some() || self.is_undecided(of)
+    pub(super) fn contains_partition(&self, of: &TopicPartition) -> bool {
+        self.find(of).is_some() || self.is_in_flight_or_pending(of)
     }
 
     /// Whether the partition will have an offset once all in-flight records are committed, or may get one from an open transaction.
-    pub(super) fn will_have(&self, of: &TopicPartition) -> bool {
-        self.latest(of).is_some() || !self.in_transactions(of).is_empty()
+    pub(super) fn may_have_offset(&self, of: &TopicPartition) -> bool {
+        self.latest(of).is_some() || !self.open_transaction_origins(of).is_empty()
     }
 
     /// Whether there are at most `count` committed offsets, and no in-flight or pending offsets.
     pub(super) fn are_at_most(&self, count: usize) -> bool {
-        self.undecided().next().is_none() && self.count <= count
+        self.in_flight_or_pending().next().is_none() && self.count <= count
     }
 }
 

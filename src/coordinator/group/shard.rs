@@ -50,9 +50,9 @@ pub enum Action {
 const BATCH_RECORDS_MAX: usize = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
-const RECORDS_MAX: usize = 20_000;
+const UNCOMMITTED_RECORDS_MAX: usize = 20_000;
 /// The maximum number of groups whose timers one tick handles, so that requests do not wait long.
-const DUE_COUNT_MAX: usize = 64;
+const GROUPS_PER_TICK_MAX: usize = 64;
 
 /// The changes that take effect when a batch is committed.
 #[derive(Clone, Debug)]
@@ -141,7 +141,7 @@ impl Shard {
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         let outcomes = self.groups.start(cx);
         self.apply_outcomes(cx, outcomes, actions);
-        self.slice(cx, Groups::sweep_briefly, actions);
+        self.run_background_slice(cx, Groups::sweep_briefly, actions);
         self.flush(actions);
     }
 
@@ -153,7 +153,7 @@ impl Shard {
             Event::Metadata(deleted) => {
                 let outcomes = self.groups.metadata_changed(cx.image, &deleted);
                 self.apply_outcomes(cx, outcomes, actions);
-                self.slice(cx, Groups::sweep_briefly, actions);
+                self.run_background_slice(cx, Groups::sweep_briefly, actions);
             }
             Event::Appended(id, end) => self.uncommitted.appended(id, end),
             Event::Refused(id, error) => self.refused(id, error),
@@ -192,7 +192,7 @@ impl Shard {
     }
 
     /// Runs one slice of the background work on all groups.
-    fn slice(
+    fn run_background_slice(
         &mut self,
         cx: &Cx<'_>,
         sweep: fn(&mut Groups, &Cx<'_>) -> Outcomes,
@@ -210,7 +210,7 @@ impl Shard {
         if request.joins() && cx.image.read_only().is_some() {
             return actions.push(Action::Answer(ask, request.refused(GroupError::ReadOnly)));
         }
-        let is_full = self.uncommitted.record_count() + self.open.len() >= RECORDS_MAX;
+        let is_full = self.uncommitted.record_count() + self.open.len() >= UNCOMMITTED_RECORDS_MAX;
         if is_full && request.writes() {
             let refused = request.refused(GroupError::NotAvailable);
             return actions.push(Action::Answer(ask, refused));
@@ -227,7 +227,7 @@ impl Shard {
                 if fetch.require_stable && self.groups.is_committing(&fetch.group) =>
             {
                 let last = self.last_batch();
-                self.hold(cx, last, ask, Held::Question(request));
+                self.hold_until_committed(cx, last, ask, Held::Question(request));
             }
             Request::CommitOffsets(commit) if commit.transaction.is_some() => {
                 self.flush(actions);
@@ -240,7 +240,12 @@ impl Shard {
                 self.flush(actions);
                 let id = self.uncommitted.push(Contents::Marker(*marker), 1);
                 actions.push(Action::AppendMarker(id, *marker));
-                self.hold(cx, id, ask, Held::Answer(Response::EndTransaction(Ok(()))));
+                self.hold_until_committed(
+                    cx,
+                    id,
+                    ask,
+                    Held::Answer(Response::EndTransaction(Ok(()))),
+                );
             }
             _ => self.decide(cx, ask, request, actions),
         }
@@ -252,7 +257,7 @@ impl Shard {
         {
             self.apply_outcomes(cx, part, actions);
             let last = self.last_batch();
-            return self.hold(cx, last, ask, Held::Question(request));
+            return self.hold_until_committed(cx, last, ask, Held::Question(request));
         }
         let outcomes = self.groups.ask(cx, ask, request);
         self.apply_outcomes(cx, outcomes, actions);
@@ -266,14 +271,14 @@ impl Shard {
             };
             actions.push(Action::Answer(ask, refused));
         }
-        for _ in 0..DUE_COUNT_MAX {
+        for _ in 0..GROUPS_PER_TICK_MAX {
             let Some(outcome) = self.groups.tick(cx) else {
                 break;
             };
             self.apply_outcomes(cx, vec![outcome], actions);
         }
         if self.last_slice.is_none() {
-            self.slice(cx, Groups::sweep, actions);
+            self.run_background_slice(cx, Groups::sweep, actions);
         }
     }
 
@@ -313,7 +318,7 @@ impl Shard {
         self.last_slice.take_if(|last| *last <= reached.last);
         // Start a requested pass now. A transaction that has just ended may have kept offsets of a deleted topic from being moved.
         if self.last_slice.is_none() && self.groups.wants_pass() {
-            self.slice(cx, Groups::sweep_briefly, actions);
+            self.run_background_slice(cx, Groups::sweep_briefly, actions);
         }
         self.last_member_batch
             .retain(|_, last| *last > reached.last);
@@ -354,7 +359,7 @@ impl Shard {
             let rests_on = own.max(self.last_member_batch.get(&group).copied());
             for (ask, response) in answers {
                 match rests_on {
-                    Some(id) => self.hold(cx, id, ask, Held::Answer(response)),
+                    Some(id) => self.hold_until_committed(cx, id, ask, Held::Answer(response)),
                     None => actions.push(Action::Answer(ask, response)),
                 }
             }
@@ -364,7 +369,7 @@ impl Shard {
         }
     }
 
-    fn hold(&mut self, cx: &Cx<'_>, id: BatchId, ask: AskId, held: Held) {
+    fn hold_until_committed(&mut self, cx: &Cx<'_>, id: BatchId, ask: AskId, held: Held) {
         let until = cx.now.saturating_add(cx.settings.commit_timeout);
         self.uncommitted.wait(id, until, (ask, held));
     }

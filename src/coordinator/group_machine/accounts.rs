@@ -92,7 +92,7 @@ impl Accounts {
     }
 
     /// Charges the group and its members to the caller, unless they are already charged to a client.
-    pub(super) fn claim(&mut self, id: &GroupId, caller: &Caller) {
+    pub(super) fn charge_if_unowned(&mut self, id: &GroupId, caller: &Caller) {
         let Some(account) = self.all.get_mut(id) else {
             return;
         };

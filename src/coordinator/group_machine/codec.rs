@@ -76,7 +76,7 @@ fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         Fact::ConsumerMember(_, value) => value.as_ref().map(encode_member),
         Fact::ConsumerRegex(_, value) => value.as_ref().map(|value| {
             encode_value(&ConsumerGroupRegularExpressionValue {
-                topics: borrowed(&value.topics),
+                topics: borrow_names(&value.topics),
                 version: value.version,
                 timestamp: value.at.as_millis(),
             })
@@ -91,7 +91,7 @@ fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
             let topic =
                 |(id, partitions): (&TopicId, &BTreeSet<PartitionIndex>)| target::TopicPartition {
                     topic_id: id.uuid(),
-                    partitions: numbers(partitions),
+                    partitions: partition_numbers(partitions),
                 };
             encode_value(&ConsumerGroupTargetAssignmentMemberValue {
                 topic_partitions: value.iter().map(topic).collect(),
@@ -192,7 +192,7 @@ fn encode_member(value: &ConsumerMemberValue) -> Result<Bytes, EncodeError> {
         rack_id: value.rack.as_deref().map(Cow::Borrowed),
         client_id: Cow::Borrowed(&value.client.id),
         client_host: Cow::Borrowed(&value.client.host),
-        subscribed_topic_names: borrowed(&value.topics),
+        subscribed_topic_names: borrow_names(&value.topics),
         subscribed_topic_regex: value.topics_regex.as_deref().map(Cow::Borrowed),
         rebalance_timeout_ms: millis(value.rebalance_timeout),
         server_assignor: value.assignor.as_deref().map(Cow::Borrowed),
@@ -205,7 +205,7 @@ fn encode_current(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
         let since = value.assigned_since.get(id);
         current::TopicPartitions {
             topic_id: id.uuid(),
-            partitions: numbers(partitions),
+            partitions: partition_numbers(partitions),
             assignment_epochs: since.and_then(|since| {
                 let epochs = partitions.iter().map(|p| since.get(p).copied());
                 epochs.collect()
@@ -225,39 +225,39 @@ fn encode_current(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
 fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let (group, fact) = match Key::decode(key)? {
         Key::OffsetCommit(key) => {
-            let value = read(value, offset)?;
+            let value = read_value(value, offset)?;
             (
                 key.group,
                 Fact::Offset(partition(&key.topic, key.partition), value),
             )
         }
         Key::LegacyOffsetCommit(key) => {
-            let value = read(value, legacy_offset)?;
+            let value = read_value(value, legacy_offset)?;
             (
                 key.group,
                 Fact::Offset(partition(&key.topic, key.partition), value),
             )
         }
-        Key::GroupMetadata(key) => (key.group, Fact::Classic(read(value, classic)?)),
+        Key::GroupMetadata(key) => (key.group, Fact::Classic(read_value(value, classic)?)),
         Key::ConsumerGroupMetadata(key) => {
             let epoch = |value: &ConsumerGroupMetadataValue| ConsumerEpochValue {
                 epoch: value.epoch,
                 metadata_hash: value.metadata_hash,
             };
-            (key.group_id, Fact::ConsumerEpoch(read(value, epoch)?))
+            (key.group_id, Fact::ConsumerEpoch(read_value(value, epoch)?))
         }
         Key::ConsumerGroupMemberMetadata(key) => {
             let member = MemberId::from(&*key.member_id);
             (
                 key.group_id,
-                Fact::ConsumerMember(member, read(value, consumer_member)?),
+                Fact::ConsumerMember(member, read_value(value, consumer_member)?),
             )
         }
         Key::ConsumerGroupRegularExpression(key) => {
             let regex = Arc::from(&*key.regular_expression);
             (
                 key.group_id,
-                Fact::ConsumerRegex(regex, read(value, resolved)?),
+                Fact::ConsumerRegex(regex, read_value(value, to_regex_value)?),
             )
         }
         Key::ConsumerGroupTargetAssignmentMetadata(key) => {
@@ -268,7 +268,10 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
                     at: at.map(WallMillis::from_millis),
                 }
             };
-            (key.group_id, Fact::ConsumerTargetEpoch(read(value, epoch)?))
+            (
+                key.group_id,
+                Fact::ConsumerTargetEpoch(read_value(value, epoch)?),
+            )
         }
         Key::ConsumerGroupTargetAssignmentMember(key) => {
             let all = |value: &ConsumerGroupTargetAssignmentMemberValue| {
@@ -278,14 +281,14 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
             let member = MemberId::from(&*key.member_id);
             (
                 key.group_id,
-                Fact::ConsumerTarget(member, read(value, all)?),
+                Fact::ConsumerTarget(member, read_value(value, all)?),
             )
         }
         Key::ConsumerGroupCurrentMemberAssignment(key) => {
             let member = MemberId::from(&*key.member_id);
             (
                 key.group_id,
-                Fact::ConsumerCurrent(member, read(value, consumer_current)?),
+                Fact::ConsumerCurrent(member, read_value(value, consumer_current)?),
             )
         }
         // The coordinator takes the topics' metadata from the image, so it does not need this record.
@@ -298,7 +301,7 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
     }))
 }
 
-fn read<'a, V: Versioned<'a>, T>(
+fn read_value<'a, V: Versioned<'a>, T>(
     value: Option<&'a [u8]>,
     into: impl FnOnce(&V) -> T,
 ) -> Result<Option<T>, VersionedError> {
@@ -312,7 +315,7 @@ fn offset(value: &OffsetCommitValue<'_>) -> OffsetValue {
         leader_epoch: value.leader_epoch,
         metadata: Arc::from(&*value.metadata),
         committed_at: WallMillis::from_millis(value.commit_timestamp),
-        expires_at: wall(value.expire_timestamp),
+        expires_at: optional_timestamp(value.expire_timestamp),
         topic: Some(value.topic_id)
             .filter(|id| !id.is_nil())
             .map(TopicId::new),
@@ -348,7 +351,7 @@ fn classic(value: &GroupMetadataValue<'_>) -> ClassicValue {
         generation: value.generation,
         protocol: value.protocol.as_deref().map(Arc::from),
         leader: value.leader.as_deref().map(MemberId::from),
-        state_since: wall(value.current_state_timestamp),
+        state_since: optional_timestamp(value.current_state_timestamp),
         members: value.members.iter().map(member).collect(),
     }
 }
@@ -374,7 +377,7 @@ fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemb
         instance: value.instance_id.as_deref().map(InstanceId::from),
         rack: value.rack_id.as_deref().map(Arc::from),
         client: client(&value.client_id, &value.client_host),
-        topics: arcs(&value.subscribed_topic_names),
+        topics: to_name_set(&value.subscribed_topic_names),
         topics_regex: value.subscribed_topic_regex.as_deref().map(Arc::from),
         rebalance_timeout: duration(value.rebalance_timeout_ms).unwrap_or_default(),
         assignor: value.server_assignor.as_deref().map(Arc::from),
@@ -382,9 +385,9 @@ fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemb
     }
 }
 
-fn resolved(value: &ConsumerGroupRegularExpressionValue<'_>) -> ConsumerRegexValue {
+fn to_regex_value(value: &ConsumerGroupRegularExpressionValue<'_>) -> ConsumerRegexValue {
     ConsumerRegexValue {
-        topics: arcs(&value.topics),
+        topics: to_name_set(&value.topics),
         version: value.version,
         at: WallMillis::from_millis(value.timestamp),
     }
@@ -438,7 +441,7 @@ fn partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> Partitions
         .collect()
 }
 
-fn numbers(partitions: &BTreeSet<PartitionIndex>) -> Vec<i32> {
+fn partition_numbers(partitions: &BTreeSet<PartitionIndex>) -> Vec<i32> {
     partitions.iter().map(|partition| partition.get()).collect()
 }
 
@@ -453,15 +456,15 @@ fn owned(text: &str) -> Cow<'static, str> {
     Cow::Owned(text.to_owned())
 }
 
-fn borrowed(names: &BTreeSet<Arc<str>>) -> Vec<Cow<'_, str>> {
+fn borrow_names(names: &BTreeSet<Arc<str>>) -> Vec<Cow<'_, str>> {
     names.iter().map(|name| Cow::Borrowed(&**name)).collect()
 }
 
-fn arcs(names: &[Cow<'_, str>]) -> BTreeSet<Arc<str>> {
+fn to_name_set(names: &[Cow<'_, str>]) -> BTreeSet<Arc<str>> {
     names.iter().map(|name| Arc::from(&**name)).collect()
 }
 
-fn wall(millis: i64) -> Option<WallMillis> {
+fn optional_timestamp(millis: i64) -> Option<WallMillis> {
     (millis >= 0).then(|| WallMillis::from_millis(millis))
 }
 

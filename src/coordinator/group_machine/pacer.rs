@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_storage::time::MonoMillis;
 
 /// The number of responses in a chunk. A burst of at most this size is never delayed.
-const AT_ONCE: usize = 25;
+const RESPONSES_PER_CHUNK: usize = 25;
 /// The pause between chunks. It is longer than the data cores need for the requests that one chunk triggers.
 const PAUSE: Duration = Duration::from_millis(4);
 
@@ -31,12 +31,12 @@ impl<T> Default for Pacer<T> {
 
 impl<T> Pacer<T> {
     /// Accepts a burst of responses, and returns the responses to send now.
-    pub(super) fn pass(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
-        if together.len() > AT_ONCE {
+    pub(super) fn push_and_take_due(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
+        if together.len() > RESPONSES_PER_CHUNK {
             self.waiting.extend(together.drain(..));
         }
         if now >= self.next && !self.waiting.is_empty() {
-            let count = self.waiting.len().min(AT_ONCE);
+            let count = self.waiting.len().min(RESPONSES_PER_CHUNK);
             together.extend(self.waiting.drain(..count));
             self.next = now.saturating_add(PAUSE);
         }
@@ -49,7 +49,7 @@ impl<T> Pacer<T> {
     }
 
     /// Returns all responses that are still queued.
-    pub(super) fn rest(self) -> VecDeque<T> {
+    pub(super) fn into_queued(self) -> VecDeque<T> {
         self.waiting
     }
 }
@@ -62,15 +62,21 @@ mod tests {
     fn a_large_burst_is_sent_in_chunks_and_does_not_delay_a_small_one() {
         let mut pacer = Pacer::default();
         let at = |millis| MonoMillis::ZERO.saturating_add(Duration::from_millis(millis));
-        assert_eq!(pacer.pass(at(10), (0..120).collect()).len(), AT_ONCE);
+        assert_eq!(
+            pacer.push_and_take_due(at(10), (0..120).collect()).len(),
+            RESPONSES_PER_CHUNK
+        );
         assert_eq!(pacer.next(), Some(at(14)));
         // A small group's responses do not wait behind the large burst.
-        assert_eq!(pacer.pass(at(11), vec![500, 501, 502]), [500, 501, 502]);
-        let second = pacer.pass(at(14), Vec::new());
+        assert_eq!(
+            pacer.push_and_take_due(at(11), vec![500, 501, 502]),
+            [500, 501, 502]
+        );
+        let second = pacer.push_and_take_due(at(14), Vec::new());
         assert_eq!(second, (25..50).collect::<Vec<_>>());
         let left = (18..=30)
             .step_by(4)
-            .map(|time| pacer.pass(at(time), Vec::new()).len());
+            .map(|time| pacer.push_and_take_due(at(time), Vec::new()).len());
         assert_eq!(left.collect::<Vec<_>>(), [25, 25, 20, 0]);
         assert_eq!(pacer.next(), None);
     }

@@ -19,7 +19,7 @@ use crate::caller::Caller;
 use crate::core::{BatchId, Unserved};
 
 /// The maximum number of requests that wait for the thread.
-const ASKS_MAX: usize = 10_000;
+const QUEUED_REQUESTS_MAX: usize = 10_000;
 
 /// The channel for the response to a request.
 pub(super) type ReplyTo<M> = oneshot::Sender<Result<<M as Machine>::Response, Unserved>>;
@@ -71,7 +71,7 @@ pub(super) struct Inputs<M: Machine> {
     pub(super) changed: BTreeSet<PartitionIndex>,
     pub(super) news: Option<MetadataUpdate<M>>,
     pub(super) is_stopping: bool,
-    /// The number of requests that the thread has taken but did not handle in its last turn. They count towards `ASKS_MAX`.
+    /// The number of requests that the thread has taken but not handled yet. They count towards `QUEUED_REQUESTS_MAX`.
     taken_count: usize,
 }
 
@@ -111,12 +111,12 @@ impl<M: Machine> Inbox<M> {
 
     /// # Errors
     /// The inbox is full, or the thread is stopping.
-    pub(super) fn ask(&self, asked: QueuedRequest<M>) -> Result<(), Unserved> {
+    pub(super) fn push_request(&self, asked: QueuedRequest<M>) -> Result<(), Unserved> {
         let mut mail = self.mail.lock();
         if mail.is_stopping {
             return Err(Unserved::NotCoordinator);
         }
-        if mail.asked.len() + mail.taken_count >= ASKS_MAX {
+        if mail.asked.len() + mail.taken_count >= QUEUED_REQUESTS_MAX {
             return Err(Unserved::NotAvailable);
         }
         mail.asked.push_back(asked);
@@ -125,7 +125,7 @@ impl<M: Machine> Inbox<M> {
         Ok(())
     }
 
-    pub(super) fn appended(&self, appended: Appended) {
+    pub(super) fn push_append_result(&self, appended: Appended) {
         self.put(|mail| mail.appended.push(appended));
     }
 
@@ -134,13 +134,13 @@ impl<M: Machine> Inbox<M> {
         self.put(|mail| mail.done.extend((!mail.is_stopping).then_some(job)));
     }
 
-    pub(super) fn changed(&self, partition: PartitionIndex) {
+    pub(super) fn mark_changed(&self, partition: PartitionIndex) {
         self.put(|mail| {
             mail.changed.insert(partition);
         });
     }
 
-    pub(super) fn news(&self, news: MetadataUpdate<M>) {
+    pub(super) fn push_metadata_update(&self, news: MetadataUpdate<M>) {
         self.put(|mail| match &mut mail.news {
             Some(waiting) => {
                 waiting.image = news.image;
@@ -156,7 +156,7 @@ impl<M: Machine> Inbox<M> {
         self.put(|mail| mail.is_stopping = true);
     }
 
-    pub(super) fn has_mail(&self) -> bool {
+    pub(super) fn has_input(&self) -> bool {
         !self.mail.lock().is_empty()
     }
 

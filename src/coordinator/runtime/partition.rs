@@ -34,15 +34,15 @@ use crate::core::{AskId, BatchId, Cx, Event, Unserved};
 use crate::may_serve;
 
 /// The delay before retrying a load that failed for a reason other than damage, such as a lack of file descriptors.
-const LOAD_PAUSE: Duration = Duration::from_secs(10);
+const LOAD_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The delay before retrying an append when the disk is full or the log is busy.
-const APPEND_PAUSE: Duration = Duration::from_millis(500);
+const APPEND_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The timeout of an append. It is never reached in practice, because an open log accepts a batch immediately.
-const APPEND_WITHIN: Duration = Duration::from_mins(1);
+const APPEND_TIMEOUT: Duration = Duration::from_mins(1);
 /// A shard whose log has fewer records than this is freed on the coordinator's thread instead of a separate thread.
-const SMALL_RECORD_COUNT: u64 = 2000;
+const LARGE_SHARD_RECORDS_MIN: u64 = 2000;
 /// The capacity that the table of unanswered requests keeps when it is shrunk.
-const ASKED_CAPACITY: usize = 256;
+const REQUEST_TABLE_CAPACITY: usize = 256;
 
 /// A partition of the coordinator's topic.
 #[derive(Debug)]
@@ -115,13 +115,13 @@ struct Watcher<M: Machine> {
 
 impl<M: Machine> Watch for Watcher<M> {
     fn changed(&self, _: Change) {
-        self.inbox.changed(self.index);
+        self.inbox.mark_changed(self.index);
     }
 }
 
 impl<M: Machine> Wake for Watcher<M> {
     fn wake(self: Arc<Self>) {
-        self.inbox.changed(self.index);
+        self.inbox.mark_changed(self.index);
     }
 }
 
@@ -138,7 +138,7 @@ struct Appending<M: Machine> {
 impl<M: Machine> Asker for Appending<M> {
     fn decided(&self, _: usize, result: Result<Done, RequestError>) {
         let end_of = |done: Done| done.base_offset.saturating_add(self.record_count);
-        self.inbox.appended(Appended {
+        self.inbox.push_append_result(Appended {
             partition: self.index,
             life: self.life.clone(),
             batch: self.batch,
@@ -173,11 +173,11 @@ impl<M: Machine> Partition<M> {
     }
 
     /// Whether this partition uses exactly this replica object.
-    pub(super) fn is_of(&self, replica: &Arc<Replica>) -> bool {
+    pub(super) fn uses_replica(&self, replica: &Arc<Replica>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
     }
 
-    pub(super) fn ask(&mut self, cx: &Cx<'_, M::Settings>, asked: QueuedRequest<M>) {
+    pub(super) fn handle_request(&mut self, cx: &Cx<'_, M::Settings>, asked: QueuedRequest<M>) {
         let why = match &mut self.state {
             State::Serving(serving) => {
                 let ask = AskId(serving.next_ask);
@@ -216,7 +216,11 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    pub(super) fn news(&mut self, cx: &Cx<'_, M::Settings>, news: &MetadataUpdate<M>) {
+    pub(super) fn apply_metadata_update(
+        &mut self,
+        cx: &Cx<'_, M::Settings>,
+        news: &MetadataUpdate<M>,
+    ) {
         if let State::Serving(serving) = &mut self.state
             && news.concerns_shards
         {
@@ -225,7 +229,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    pub(super) fn appended(&mut self, cx: &Cx<'_, M::Settings>, appended: Appended) {
+    pub(super) fn handle_append_result(&mut self, cx: &Cx<'_, M::Settings>, appended: Appended) {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
@@ -239,7 +243,7 @@ impl<M: Machine> Partition<M> {
             }
             // Keep the shard's state and retry the batch. The shard itself times out the requests that wait too long.
             Err(error) if is_transient(&error) => {
-                serving.sending = Sending::Again(cx.now.saturating_add(APPEND_PAUSE));
+                serving.sending = Sending::Again(cx.now.saturating_add(APPEND_RETRY_DELAY));
                 return;
             }
             Err(error) => return self.schedule_reload(cx.now, &error),
@@ -257,8 +261,8 @@ impl<M: Machine> Partition<M> {
             (State::Serving(serving), View::Led(led))
                 if serving.epoch == led.state.leader_epoch =>
             {
-                self.led(cx, led);
-                self.act(cx);
+                self.advance_as_leader(cx, led);
+                self.flush_shard(cx);
                 return self.next_deadline();
             }
             // The leadership has changed. Unload now instead of in `work`, because the outdated shard would keep answering until then.
@@ -271,10 +275,10 @@ impl<M: Machine> Partition<M> {
     /// Does the background work: follows the replica's state, loads a chunk of the log, handles due timers and appends batches. Returns
     /// the time at which the next call is due.
     pub(super) fn work(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
-        self.follow(cx);
+        self.follow_replica_state(cx);
         if let State::Serving(serving) = &mut self.state {
             serving.shard.handle(cx, Event::Tick);
-            self.act(cx);
+            self.flush_shard(cx);
         }
         self.next_deadline()
     }
@@ -303,11 +307,11 @@ impl<M: Machine> Partition<M> {
     }
 
     /// Opens, loads or unloads the shard according to the replica's current state.
-    fn follow(&mut self, cx: &Cx<'_, M::Settings>) {
+    fn follow_replica_state(&mut self, cx: &Cx<'_, M::Settings>) {
         let view = self.replica.view_owned();
         match &*view {
-            View::Led(led) => self.led(cx, led),
-            View::Closed => self.opening(cx.now),
+            View::Led(led) => self.advance_as_leader(cx, led),
+            View::Closed => self.request_log_open(cx.now),
             View::Refused(_) | View::Followed(_) => {
                 self.reporter.clear();
                 if !matches!(self.state, State::Unloaded) {
@@ -317,7 +321,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    fn opening(&mut self, now: MonoMillis) {
+    fn request_log_open(&mut self, now: MonoMillis) {
         match &self.state {
             State::Opening(at) if *at > now => {}
             State::Opening(_) | State::Unloaded => {
@@ -328,7 +332,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    fn led(&mut self, cx: &Cx<'_, M::Settings>, led: &Led) {
+    fn advance_as_leader(&mut self, cx: &Cx<'_, M::Settings>, led: &Led) {
         let epoch = led.state.leader_epoch;
         let is_of_epoch = match &self.state {
             State::Unloaded | State::Opening(_) => false,
@@ -387,7 +391,7 @@ impl<M: Machine> Partition<M> {
                 }
                 return true;
             }
-            Ok(false) => self.inbox.changed(self.index),
+            Ok(false) => self.inbox.mark_changed(self.index),
             Err(error) if self.has_met_damage(led) => {
                 self.unload(Unserved::NotAvailable);
                 self.state = State::Damaged(epoch);
@@ -396,11 +400,11 @@ impl<M: Machine> Partition<M> {
                     &error,
                 );
                 // Check again at once. The load read an earlier view of the log, so the repair may have finished already.
-                self.inbox.changed(self.index);
+                self.inbox.mark_changed(self.index);
             }
             Err(error) => {
                 self.unload(Unserved::NotAvailable);
-                self.state = State::Broken(epoch, now.saturating_add(LOAD_PAUSE));
+                self.state = State::Broken(epoch, now.saturating_add(LOAD_RETRY_DELAY));
                 self.warn(
                     "cannot load this partition of the internal topic, so it has no coordinator until a retry succeeds",
                     &error,
@@ -419,22 +423,22 @@ impl<M: Machine> Partition<M> {
     /// Discards the shard, and rejects its waiting requests with `why`.
     fn unload(&mut self, why: Unserved) {
         let state = std::mem::replace(&mut self.state, State::Unloaded);
-        let is_large = self.log_end >= Offset::ZERO.saturating_add(SMALL_RECORD_COUNT);
+        let is_large = self.log_end >= Offset::ZERO.saturating_add(LARGE_SHARD_RECORDS_MIN);
         match state {
             State::Serving(mut serving) => {
                 // Invalidate the shard's appends and jobs now, because another thread may drop the shard only later.
                 serving.life = Arc::default();
-                free(is_large, move || serving.refuse_all(why));
+                free_shard(is_large, move || serving.refuse_all(why));
             }
             State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) => {
-                free(is_large, move || drop(shard));
+                free_shard(is_large, move || drop(shard));
             }
             State::Unloaded | State::Opening(_) | State::Damaged(_) | State::Broken(..) => {}
         }
     }
 
     /// Flushes the shard and carries out its outputs.
-    fn act(&mut self, cx: &Cx<'_, M::Settings>) {
+    fn flush_shard(&mut self, cx: &Cx<'_, M::Settings>) {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
@@ -464,13 +468,13 @@ impl<M: Machine> Partition<M> {
             }
         }
         if serving.asked.is_empty() {
-            serving.asked.shrink_to(ASKED_CAPACITY);
+            serving.asked.shrink_to(REQUEST_TABLE_CAPACITY);
         }
-        self.send(cx.now);
+        self.submit_next_batch(cx.now);
     }
 
     /// Submits the next batch, unless an append is in progress or a retry is not due yet.
-    fn send(&mut self, now: MonoMillis) {
+    fn submit_next_batch(&mut self, now: MonoMillis) {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
@@ -487,7 +491,7 @@ impl<M: Machine> Partition<M> {
                 batch: next.id,
                 record_count: next.record_count as u64,
             });
-            let request = produce(next, serving.epoch, now, asker);
+            let request = produce_request(next, serving.epoch, now, asker);
             serving.sending = Sending::Queueing(Submission::from(request));
         }
         if let Sending::Queueing(submission) = &mut serving.sending
@@ -545,7 +549,7 @@ impl<M: Machine> Serving<M> {
 }
 
 /// Runs `end`, which drops a shard. Freeing a large shard is slow, so a separate thread does that if one can be started.
-fn free<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
+fn free_shard<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
     if !is_large {
         return end();
     }
@@ -574,7 +578,12 @@ fn is_transient(error: &RequestError) -> bool {
     }
 }
 
-fn produce(batch: &Encoded, epoch: LeaderEpoch, now: MonoMillis, asker: Arc<dyn Asker>) -> Request {
+fn produce_request(
+    batch: &Encoded,
+    epoch: LeaderEpoch,
+    now: MonoMillis,
+    asker: Arc<dyn Asker>,
+) -> Request {
     Request::Produce(Produce {
         batch: Batch {
             writer: Writer::Coordinator(epoch, batch.txn),
@@ -586,7 +595,7 @@ fn produce(batch: &Encoded, epoch: LeaderEpoch, now: MonoMillis, asker: Arc<dyn 
         },
         // The shard learns of the commit from the high watermark.
         acks: Acks::None,
-        deadline: now.saturating_add(APPEND_WITHIN),
+        deadline: now.saturating_add(APPEND_TIMEOUT),
         by: AskedBy { asker, part: 0 },
     })
 }

@@ -25,7 +25,7 @@ const SLEEP_MAX: Duration = Duration::from_mins(1);
 const PHASE_BUDGET: Duration = Duration::from_millis(1);
 /// How long background work may be postponed while the thread has input. An offset commit takes several turns, and background work in
 /// each of them would add to its latency.
-const WORK_WAITS_MAX: Duration = Duration::from_millis(5);
+const BACKGROUND_DELAY_MAX: Duration = Duration::from_millis(5);
 
 pub(super) struct Worker<M: Machine> {
     me: BrokerId,
@@ -89,7 +89,7 @@ impl<M: Machine> Worker<M> {
             news.concerns_shards |= news.image.feature_level() < self.image.feature_level();
             news.concerns_shards |= news.image.read_only() != self.image.read_only();
             steps::time(&"a change of the metadata", || {
-                self.news(&news, &mut touched);
+                self.apply_metadata_update(&news, &mut touched);
             });
         }
         let image = self.image.clone();
@@ -104,7 +104,7 @@ impl<M: Machine> Worker<M> {
         for appended in mail.appended {
             touched.insert(appended.partition);
             if let Some(partition) = self.partitions.get_mut(&appended.partition) {
-                partition.appended(&cx, appended);
+                partition.handle_append_result(&cx, appended);
             }
         }
         for job in mail.done {
@@ -120,7 +120,7 @@ impl<M: Machine> Worker<M> {
             match self.partitions.get_mut(&asked.partition) {
                 Some(partition) => {
                     touched.insert(asked.partition);
-                    partition.ask(&cx, asked);
+                    partition.handle_request(&cx, asked);
                 }
                 None => asked.refuse(Unserved::NotCoordinator),
             }
@@ -137,8 +137,8 @@ impl<M: Machine> Worker<M> {
                 self.due.push_back(index);
             }
         }
-        let is_needed = self.asked.count() > 0 || self.inbox.has_mail();
-        if is_needed && clock::uptime() < self.worked_at + WORK_WAITS_MAX {
+        let is_needed = self.asked.count() > 0 || self.inbox.has_input();
+        if is_needed && clock::uptime() < self.worked_at + BACKGROUND_DELAY_MAX {
             return;
         }
         for index in within_budget(|| self.due.pop_front()) {
@@ -152,7 +152,11 @@ impl<M: Machine> Worker<M> {
     }
 
     /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all others.
-    fn news(&mut self, news: &MetadataUpdate<M>, touched: &mut BTreeSet<PartitionIndex>) {
+    fn apply_metadata_update(
+        &mut self,
+        news: &MetadataUpdate<M>,
+        touched: &mut BTreeSet<PartitionIndex>,
+    ) {
         self.image = news.image.clone();
         self.settings = news.settings.clone();
         let topic = self.image.topics().by_name(M::TOPIC);
@@ -166,7 +170,7 @@ impl<M: Machine> Worker<M> {
         self.partitions.retain(|index, partition| {
             let stays = led
                 .get(index)
-                .is_some_and(|replica| partition.is_of(replica));
+                .is_some_and(|replica| partition.uses_replica(replica));
             if !stays {
                 partition.end();
                 self.deadlines.cancel(index);
@@ -185,7 +189,7 @@ impl<M: Machine> Worker<M> {
             let partition = self.partitions.entry(index);
             let partition =
                 partition.or_insert_with(|| Partition::new(index, replica, &self.inbox, counters));
-            partition.news(&cx, news);
+            partition.apply_metadata_update(&cx, news);
             touched.insert(index);
         }
     }

@@ -7,7 +7,7 @@
 use super::progress::{Revision, Span, Stored, Tally};
 
 /// A supplement is written instead of a new snapshot only if that saves more than this many spans.
-const SAVING_MIN: usize = 16;
+const SPANS_SAVED_MIN: usize = 16;
 
 /// An incremental record: the changes to a partition's progress since its last snapshot, and its delivery statistics (`Tally`).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +107,9 @@ impl Logged {
         next: &Stored,
         may_supplement: bool,
     ) -> (Option<Stored>, Option<Supplement>) {
-        let budget = spans_of(next).len().saturating_sub(self.spent + SAVING_MIN);
+        let budget = spans_of(next)
+            .len()
+            .saturating_sub(self.spent + SPANS_SAVED_MIN);
         if may_supplement && budget > 0 && next.claim == self.snapshot.claim {
             let supplement = Supplement::between(&self.snapshot, next);
             if supplement.span_count() < budget {
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lower_level_writes_only_snapshots_and_they_void_a_supplement() {
+    fn a_lower_feature_level_writes_a_snapshot_that_invalidates_the_supplement() {
         let mut logged = Logged::default();
         save(&mut logged, &state(1, &[1; 100]));
         let (Some(snapshot), None) = logged.plan(&state(2, &[1; 99]), false) else {

@@ -83,7 +83,7 @@ fn limits_end_at_a_batch_unless_they_are_strict_and_a_slow_record_stalls_nothing
 
 /// Regression: with a delivery limit of 2, one bad record made all records of its batch reach the limit.
 #[test]
-fn c6_a_record_that_crashes_its_consumer_takes_no_neighbour_along() {
+fn c6_only_the_poison_record_reaches_the_delivery_limit() {
     for limit in 2..=25 {
         let mut queue = queue();
         queue.1.delivery_limit = limit;
@@ -190,7 +190,7 @@ fn retention_counts_the_waiting_offsets_once_and_spares_the_lent_ones() {
 }
 
 #[test]
-fn a_copy_says_nothing_about_offsets_beyond_its_log() {
+fn copied_progress_is_truncated_at_the_log_end() {
     let span = |end, fate, failures| Span {
         end,
         fate,

@@ -21,7 +21,7 @@ const OVERSHOOT_MAX: i64 = 10_000;
 /// Up to this many records in a retry delay are exempt from the limit on record locks, so that they do not hold up new records.
 const DELAYED_MAX: i64 = 10_000;
 /// The maximum number of records in a fetch of records that have failed before. After one more failure, each is delivered alone.
-const SMALL_RATION: i64 = 16;
+const RETRY_FETCH_RECORDS_MAX: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -107,7 +107,7 @@ pub struct Appetite {
     pub records: i64,
     /// Whether the fetch must stop at `records` even in the middle of a batch.
     pub is_strict: bool,
-    /// Whether the fetch already has records of another partition. If so, it gets no records that must be isolated (see `ration`).
+    /// Whether the fetch already has records of another partition. If so, it gets none to which a `retry_fetch_limit` applies.
     pub has_records: bool,
 }
 
@@ -191,7 +191,7 @@ impl Window {
         let available = self.runs.iter().find(|run| run.state == State::Available);
         available
             .map(|run| run.offsets.start)
-            .or_else(|| (self.room(rules) > 0).then(|| self.end()))
+            .or_else(|| (self.free_lock_count(rules) > 0).then(|| self.end()))
     }
 
     /// Marks as finished the records that retention has deleted while they were available for delivery, and returns their number.
@@ -205,7 +205,7 @@ impl Window {
             self.tally.expired = self.tally.expired.saturating_add(count);
             self.touch();
             let deleted = self.start..log_start;
-            self.take_available(&[(deleted, None)]);
+            self.reserve_or_finish(&[(deleted, None)]);
         }
         count
     }
@@ -224,7 +224,7 @@ impl Window {
         let runs = self.runs.iter().chain(std::iter::once(&untouched));
         let mut available = runs.filter(|run| run.state == State::Available).peekable();
         let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
-        let (mut room, mut count, mut at) = (self.room(rules), 0, from.max(self.start));
+        let (mut room, mut count, mut at) = (self.free_lock_count(rules), 0, from.max(self.start));
         // Records that have often failed limit the size of their fetch. All records of a fetch must have the same limit as the first.
         let (mut edits, mut fetch_ration) = (Vec::new(), None);
         'batches: for Extent {
@@ -264,7 +264,7 @@ impl Window {
                     };
                     room -= taken;
                 }
-                let ration = ration(run.failures, rules);
+                let ration = retry_fetch_limit(run.failures, rules);
                 if count == 0 && !appetite.has_records {
                     fetch_ration = ration;
                 }
@@ -285,7 +285,7 @@ impl Window {
             return None;
         }
         self.revision = revision;
-        self.take_available(&edits);
+        self.reserve_or_finish(&edits);
         let reserved = edits
             .into_iter()
             .filter_map(|(offsets, by)| by.map(|_| offsets));
@@ -373,7 +373,7 @@ impl Window {
             }
             checked = offsets.end;
         }
-        self.edit(&acks.0, |run, verdict| match verdict {
+        self.edit_ranges(&acks.0, |run, verdict| match verdict {
             Verdict::Accept => run.finish(),
             Verdict::Release => run.fail(rules),
             Verdict::Reject => {
@@ -436,13 +436,13 @@ impl Window {
     /// Whether the record at [`Window::next_offset`] has failed so often that it must be lent alone.
     pub fn is_next_alone(&self, rules: &ShareRules) -> bool {
         let next = self.runs.iter().find(|run| run.state == State::Available);
-        next.is_some_and(|run| ration(run.failures, rules) == Some(1))
+        next.is_some_and(|run| retry_fetch_limit(run.failures, rules) == Some(1))
     }
 
     /// Whether the record at [`Window::next_offset`] has failed so often that it is lent alone or with few others.
     pub fn is_next_rationed(&self, rules: &ShareRules) -> bool {
         let next = self.runs.iter().find(|run| run.state == State::Available);
-        next.is_some_and(|run| ration(run.failures, rules).is_some())
+        next.is_some_and(|run| retry_fetch_limit(run.failures, rules).is_some())
     }
 
     /// Whether the reservation contains a record on its last permitted delivery.
@@ -456,7 +456,7 @@ impl Window {
     pub fn isolates(&self, member: &MemberId, rules: &ShareRules) -> bool {
         self.runs
             .iter()
-            .any(|run| run.is_held_by(member) && ration(run.failures, rules) == Some(1))
+            .any(|run| run.is_held_by(member) && retry_fetch_limit(run.failures, rules) == Some(1))
     }
 
     /// When the next retry delay ends.
@@ -493,7 +493,7 @@ impl Window {
     pub fn bury(&mut self, letters: &[DeadLetters]) {
         let edits: Vec<_> = letters.iter().map(|it| (it.offsets.clone(), ())).collect();
         let mut count = 0;
-        self.edit(&edits, |run, ()| {
+        self.edit_ranges(&edits, |run, ()| {
             if matches!(run.state, State::Dying(_)) {
                 count += run.len();
                 run.finish();
@@ -579,7 +579,7 @@ impl Window {
         self.runs.last().map_or(self.start, |run| run.offsets.end)
     }
 
-    fn room(&self, rules: &ShareRules) -> i64 {
+    fn free_lock_count(&self, rules: &ShareRules) -> i64 {
         let unfinished = self.runs.iter().filter(|run| run.state != State::Finished);
         let delayed = self
             .runs
@@ -590,12 +590,12 @@ impl Window {
     }
 
     /// Changes the available offsets in each range: reserves them if the range has a revision, and otherwise marks them as finished.
-    fn take_available(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
+    fn reserve_or_finish(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
         let end = self.end();
         let beyond = edits.last().filter(|(last, _)| last.end > end);
         self.runs
             .extend(beyond.map(|(last, _)| Run::untouched(end..last.end)));
-        self.edit(edits, |run, reservation| match reservation {
+        self.edit_ranges(edits, |run, reservation| match reservation {
             _ if run.state != State::Available => {}
             Some(revision) => run.state = State::Reserved(revision),
             None => run.finish(),
@@ -603,7 +603,11 @@ impl Window {
     }
 
     /// Applies `change` to the offsets in each range of `edits`, splitting runs at the ranges' bounds. The ranges must ascend.
-    fn edit<T: Copy>(&mut self, edits: &[(Range<i64>, T)], mut change: impl FnMut(&mut Run, T)) {
+    fn edit_ranges<T: Copy>(
+        &mut self,
+        edits: &[(Range<i64>, T)],
+        mut change: impl FnMut(&mut Run, T),
+    ) {
         let mut edits = edits.iter().peekable();
         let capacity = self.runs.len() + 2;
         for run in std::mem::replace(&mut self.runs, Vec::with_capacity(capacity)) {
@@ -653,12 +657,12 @@ impl Window {
 ///
 /// If the delivery limit allows it, a record is lent alone twice, because a client may merge the responses of two brokers into one
 /// poll.
-fn ration(failures: i8, rules: &ShareRules) -> Option<i64> {
+fn retry_fetch_limit(failures: i8, rules: &ShareRules) -> Option<i64> {
     let limit = rules.delivery_limit;
     let alone_from = if limit > 3 { limit - 2 } else { limit - 1 };
     if failures >= alone_from {
         Some(1)
     } else {
-        (failures > 0 && failures == alone_from - 1).then_some(SMALL_RATION)
+        (failures > 0 && failures == alone_from - 1).then_some(RETRY_FETCH_RECORDS_MAX)
     }
 }

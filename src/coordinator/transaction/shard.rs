@@ -30,23 +30,23 @@ pub type Cx<'a> = core::Cx<'a, TransactionConfig>;
 pub type Event = core::Event<Request>;
 
 /// How long an answer waits for its record to be committed.
-const COMMIT_WITHIN: Duration = Duration::from_secs(5);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for markers. The wait is short, because it delays later responses on the same connection.
-const MARKERS_WITHIN: Duration = Duration::from_millis(100);
+const MARKER_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The maximum number of requests for one id that wait for markers.
 const WAITING_MAX: usize = 64;
 /// The approximate limit on the size of one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
-const RECORDS_MAX: usize = 20_000;
+const UNCOMMITTED_RECORDS_MAX: usize = 20_000;
 /// The maximum number of timeouts and expiries that one tick handles, so that requests do not wait long.
-const DUE_COUNT_MAX: usize = 64;
+const DEADLINES_PER_TICK_MAX: usize = 64;
 /// Timeouts and expiries are postponed while this many records are uncommitted, to leave room for requests.
-const DUE_RECORDS_MAX: usize = RECORDS_MAX / 4;
+const EXPIRY_BACKLOG_RECORDS_MAX: usize = UNCOMMITTED_RECORDS_MAX / 4;
 /// The maximum number of ids whose deadlines are set in one step.
 const SCHEDULE_COUNT_MAX: usize = 256;
 /// The number of ids that one page of a listing scans.
-const PAGE_COUNT_MAX: usize = 1024;
+const IDS_PER_PAGE_MAX: usize = 1024;
 
 /// A record of `__transaction_state`, which holds the new state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,8 +160,8 @@ impl Shard {
         self.uncommitted.record_count() + self.open.len()
     }
 
-    fn has_room_for_due(&self) -> bool {
-        self.uncommitted_record_count() < DUE_RECORDS_MAX
+    fn has_room_for_expiries(&self) -> bool {
+        self.uncommitted_record_count() < EXPIRY_BACKLOG_RECORDS_MAX
     }
 
     /// Handles one event. Its records normally wait for [`Shard::flush`], so that several events share a batch.
@@ -222,7 +222,9 @@ impl Shard {
     /// When [`Event::Tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         let all = [
-            self.deadlines.next().filter(|_| self.has_room_for_due()),
+            self.deadlines
+                .next()
+                .filter(|_| self.has_room_for_expiries()),
             self.scheduling.as_ref().map(|(since, _)| *since),
             self.waiting_until.next(),
             self.uncommitted.next_deadline(),
@@ -249,12 +251,12 @@ impl Shard {
                 self.write(cx, &id, Some(next), actions);
                 return self.ask(cx, ask, id, operation, actions);
             }
-            Ok(Step::Wait(None)) => return self.wait(cx, ask, id, operation, actions),
+            Ok(Step::Wait(None)) => return self.wait_for_markers(cx, ask, id, operation, actions),
             Err(error) => Err(error),
         };
         match self.last_batch.get(&id) {
             Some(batch) => {
-                let until = cx.now.saturating_add(COMMIT_WITHIN);
+                let until = cx.now.saturating_add(COMMIT_TIMEOUT);
                 self.uncommitted.wait(*batch, until, (ask, response));
             }
             None => actions.push(Action::Answer(ask, response)),
@@ -295,7 +297,7 @@ impl Shard {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
         };
-        if self.uncommitted_record_count() >= RECORDS_MAX {
+        if self.uncommitted_record_count() >= UNCOMMITTED_RECORDS_MAX {
             return Err(Unserved::NotAvailable.into());
         }
         if next.state == State::Ongoing
@@ -306,7 +308,7 @@ impl Shard {
         Ok(step)
     }
 
-    fn wait(
+    fn wait_for_markers(
         &mut self,
         cx: &Cx<'_>,
         ask: AskId,
@@ -320,7 +322,7 @@ impl Shard {
         }
         if waiting.is_empty() {
             self.waiting_until
-                .set(id, cx.now.saturating_add(MARKERS_WITHIN));
+                .set(id, cx.now.saturating_add(MARKER_WAIT_MAX));
         }
         waiting.push((ask, operation));
     }
@@ -375,10 +377,10 @@ impl Shard {
         if let Some((_, last)) = self.scheduling.take() {
             self.schedule(cx, Some(&last));
         }
-        if !self.has_room_for_due() {
+        if !self.has_room_for_expiries() {
             return;
         }
-        for _ in 0..DUE_COUNT_MAX {
+        for _ in 0..DEADLINES_PER_TICK_MAX {
             let Some(id) = self.deadlines.pop_due(cx.now) else {
                 break;
             };
@@ -407,7 +409,7 @@ impl Shard {
 
     /// The ids that pass the filter, whether or not the shard has started.
     pub(crate) fn list(&self, filter: &ListFilter, now: WallMillis) -> Answer {
-        Answer::Listed(passing(self.all.iter(), filter, now))
+        Answer::Listed(list_matching(self.all.iter(), filter, now))
     }
 
     /// Like `list`, but scans only one page of the ids that follow `after`.
@@ -417,9 +419,12 @@ impl Shard {
         after: Option<&str>,
         now: WallMillis,
     ) -> Answer {
-        let page = ids_after(&self.all, after).take(PAGE_COUNT_MAX);
-        let last = page.clone().nth(PAGE_COUNT_MAX - 1);
-        Answer::Page(passing(page, filter, now), last.map(|(id, _)| id.clone()))
+        let page = ids_after(&self.all, after).take(IDS_PER_PAGE_MAX);
+        let last = page.clone().nth(IDS_PER_PAGE_MAX - 1);
+        Answer::Page(
+            list_matching(page, filter, now),
+            last.map(|(id, _)| id.clone()),
+        )
     }
 }
 
@@ -431,7 +436,7 @@ fn ids_after<'a>(
     all.range::<str, _>((from, Bound::Unbounded))
 }
 
-fn passing<'a>(
+fn list_matching<'a>(
     ids: impl Iterator<Item = (&'a TransactionalId, &'a Transaction)>,
     filter: &ListFilter,
     now: WallMillis,

@@ -165,7 +165,7 @@ impl Transaction {
         self.producer.epoch == 0 && self.previous_id.is_some_and(|id| id != self.producer.id)
     }
 
-    fn changed(&self, state: State, now: WallMillis) -> Self {
+    fn with_state(&self, state: State, now: WallMillis) -> Self {
         Self {
             state,
             previous_id: Some(self.producer.id),
@@ -197,7 +197,7 @@ impl Transaction {
         let producer = if is_current {
             self.producer.next(init.spare_id)?
         } else if init.continues.is_some_and(is_behind) {
-            self.producer.usable(init.spare_id)?
+            self.producer.or_new_id_if_exhausted(init.spare_id)?
         } else {
             return Err(TxnError::Fenced);
         };
@@ -208,12 +208,12 @@ impl Transaction {
             last_epoch: init.continues.map(|it| it.epoch),
             timeout_ms: init.timeout_ms,
             started_at: WallMillis::NONE,
-            ..self.changed(State::Empty, now)
+            ..self.with_state(State::Empty, now)
         };
         Ok(Step::Write(next, Answer::Producer(producer)))
     }
 
-    fn check(&self, producer: Producer) -> Result<(), TxnError> {
+    fn check_producer(&self, producer: Producer) -> Result<(), TxnError> {
         if producer.id != self.producer.id {
             Err(TxnError::WrongProducerId)
         } else if producer.epoch != self.producer.epoch || producer.epoch > LAST_EPOCH {
@@ -237,14 +237,14 @@ impl Transaction {
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
-        self.check(add.producer)?;
+        self.check_producer(add.producer)?;
         let is_open = self.state == State::Ongoing;
         // Only version 2 can skip the write. In version 1, consecutive transactions have the same epoch, so a deposed coordinator could
         // answer from an earlier transaction's state. A committed write proves that this coordinator is current.
         if is_open && version == TxnVersion::V2 && add.partitions.is_subset(&self.partitions) {
             return Ok(Step::Answer(Answer::Done));
         }
-        let mut next = self.changed(State::Ongoing, now);
+        let mut next = self.with_state(State::Ongoing, now);
         next.partitions.extend(add.partitions.iter().cloned());
         next.version = version;
         if !is_open {
@@ -258,7 +258,7 @@ impl Transaction {
     /// # Errors
     /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`].
     pub fn verify(&self, verify: &Partitions) -> Result<Step, TxnError> {
-        self.check(verify.producer)?;
+        self.check_producer(verify.producer)?;
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
@@ -279,7 +279,7 @@ impl Transaction {
     }
 
     fn end_in_same_epoch(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
-        self.check(end.producer)?;
+        self.check_producer(end.producer)?;
         let (is_commit, answer) = (end.is_commit, Answer::Producer(self.producer));
         let state = match self.state {
             State::Ongoing => State::Prepare { is_commit },
@@ -291,7 +291,7 @@ impl Transaction {
         };
         let next = Self {
             version: TxnVersion::V1,
-            ..self.changed(state, now)
+            ..self.with_state(state, now)
         };
         Ok(Step::Write(next, answer))
     }
@@ -301,12 +301,12 @@ impl Transaction {
             if outcome != end.is_commit {
                 return Err(TxnError::InvalidState);
             }
-            return self.end_again(end, now);
+            return self.answer_repeated_end(end, now);
         }
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
-        self.check(end.producer)?;
+        self.check_producer(end.producer)?;
         // An abort needs no open transaction: the producer can't know whether a partition was added for it.
         let is_open = self.state == State::Ongoing;
         if end.is_commit && !is_open {
@@ -322,7 +322,7 @@ impl Transaction {
     }
 
     /// Answers an `EndTxn` request for a transaction that has already ended with the same outcome.
-    fn end_again(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
+    fn answer_repeated_end(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         let told = self
             .next_id
             .map_or(self.producer, |id| Producer { id, epoch: 0 });
@@ -337,7 +337,7 @@ impl Transaction {
         let producer = Producer::first(end.spare_id)?;
         let next = Self {
             producer,
-            ..self.changed(self.state, now)
+            ..self.with_state(self.state, now)
         };
         Ok(Step::Write(next, Answer::Producer(producer)))
     }
@@ -364,7 +364,7 @@ impl Transaction {
     }
 
     fn prepared_with_next_epoch(&self, is_commit: bool, now: WallMillis) -> Self {
-        let mut next = self.changed(State::Prepare { is_commit }, now);
+        let mut next = self.with_state(State::Prepare { is_commit }, now);
         next.producer.epoch = self.producer.epoch.saturating_add(1);
         next.last_epoch = Some(self.producer.epoch);
         next.version = TxnVersion::V2;
@@ -388,7 +388,7 @@ impl Transaction {
                 .map_or(self.producer, |id| Producer { id, epoch: 0 }),
             next_id: None,
             partitions: BTreeSet::new(),
-            ..self.changed(State::Complete { is_commit }, now)
+            ..self.with_state(State::Complete { is_commit }, now)
         })
     }
 }
@@ -400,7 +400,7 @@ impl Producer {
     }
 
     /// Returns `self` if its epoch can be given to a producer, and otherwise `spare_id` with epoch 0.
-    fn usable(self, spare_id: Option<i64>) -> Result<Self, TxnError> {
+    fn or_new_id_if_exhausted(self, spare_id: Option<i64>) -> Result<Self, TxnError> {
         if self.epoch <= LAST_EPOCH {
             Ok(self)
         } else {
@@ -410,6 +410,6 @@ impl Producer {
 
     fn next(self, spare_id: Option<i64>) -> Result<Self, TxnError> {
         let epoch = self.epoch.saturating_add(1);
-        Self { epoch, ..self }.usable(spare_id)
+        Self { epoch, ..self }.or_new_id_if_exhausted(spare_id)
     }
 }

@@ -42,7 +42,7 @@ impl World {
         let mut world = Self::default();
         world.ask(init(None, Some(PID))).unwrap();
         world.log[0].value.as_mut().unwrap().producer.epoch = epoch;
-        world.move_on();
+        world.fail_over();
         world
     }
 
@@ -73,7 +73,7 @@ impl World {
         self.with(|shard, cx, actions| shard.handle(cx, event, actions));
     }
 
-    fn begin(&mut self, id: &str, operation: Operation) -> AskId {
+    fn send_request(&mut self, id: &str, operation: Operation) -> AskId {
         self.asked += 1;
         self.event(Event::Ask(
             AskId(self.asked),
@@ -99,7 +99,7 @@ impl World {
         self.commit();
     }
 
-    fn pass(&mut self, millis: u64) {
+    fn advance_millis(&mut self, millis: u64) {
         self.now += millis;
         self.event(Event::Tick);
         self.commit();
@@ -107,16 +107,16 @@ impl World {
 
     /// Sends a request and returns its response. This writes no markers, so a request that waits for them times out.
     fn ask(&mut self, operation: Operation) -> Response {
-        let ask = self.begin(ID, operation);
+        let ask = self.send_request(ID, operation);
         self.commit();
         if !self.answers.contains_key(&ask) {
-            self.pass(100);
+            self.advance_millis(100);
         }
         self.answers.remove(&ask).unwrap()
     }
 
     /// Simulates a failover by rebuilding the shard from the log.
-    fn move_on(&mut self) {
+    fn fail_over(&mut self) {
         self.shard = Shard::default();
         self.unwritten.clear();
         self.markers.clear();
@@ -194,7 +194,7 @@ impl Start {
             Self::Prepared(is_commit, version) | Self::Completed(is_commit, version) => {
                 world.ask(end(producer(5), is_commit, version)).unwrap();
             }
-            Self::TimedOut => world.pass(10_000),
+            Self::TimedOut => world.advance_millis(10_000),
             Self::Unknown | Self::Empty | Self::Ongoing => {}
         }
         if matches!(self, Self::Completed(..) | Self::TimedOut) {
@@ -205,7 +205,7 @@ impl Start {
 }
 
 #[test]
-fn c4_every_request_in_every_state() {
+fn c4_each_request_gets_the_expected_response_in_each_state() {
     use Start::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
     let (p, other) = (producer, Producer { id: 99, epoch: 5 });
     let told = |epoch| Ok(Answer::Producer(p(epoch)));
@@ -313,7 +313,7 @@ fn c4_every_request_in_every_state() {
         for (from, operation, expected, state) in table.clone() {
             let mut world = from.world();
             if has_moved {
-                world.move_on();
+                world.fail_over();
             }
             let (case, before) = (
                 format!("{from:?} {operation:?}, moved: {has_moved}"),
@@ -329,8 +329,8 @@ fn c4_every_request_in_every_state() {
 #[test]
 fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
     let mut world = Start::Ongoing.world();
-    let commit = world.begin(ID, end(producer(5), true, V2));
-    let again = world.begin(ID, end(producer(5), true, V2));
+    let commit = world.send_request(ID, end(producer(5), true, V2));
+    let again = world.send_request(ID, end(producer(5), true, V2));
     assert!(world.answers.is_empty() && world.markers.is_empty());
     world.commit();
     assert_eq!(world.answers[&commit], world.answers[&again]);
@@ -340,14 +340,14 @@ fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
     assert_eq!((markers.producer, markers.is_commit), (producer(6), true));
     // The next coordinator cannot know whether the markers were written, so it requests them again.
     let expected = world.markers.clone();
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.markers, expected);
 }
 
 #[test]
 fn a_waiting_request_continues_once_the_markers_are_written() {
     let mut world = Start::Ongoing.world();
-    let second = world.begin(ID, init(None, None));
+    let second = world.send_request(ID, init(None, None));
     world.commit();
     assert_eq!(
         world.markers[0].producer,
@@ -361,9 +361,9 @@ fn a_waiting_request_continues_once_the_markers_are_written() {
 }
 
 #[test]
-fn an_answer_that_is_not_committed_in_time_is_not_given() {
+fn a_request_fails_if_its_record_is_not_committed_in_time() {
     let mut world = Start::Ongoing.world();
-    let commit = world.begin(ID, end(producer(5), true, V2));
+    let commit = world.send_request(ID, end(producer(5), true, V2));
     world.now += 5000;
     world.event(Event::Tick);
     assert_eq!(
@@ -373,17 +373,17 @@ fn an_answer_that_is_not_committed_in_time_is_not_given() {
 }
 
 #[test]
-fn a_timeout_counts_from_the_first_partition_also_over_a_move() {
+fn a_timeout_runs_from_the_transactions_start_even_after_a_failover() {
     let mut world = Start::Ongoing.world();
-    world.pass(6000);
+    world.advance_millis(6000);
     world
         .ask(Operation::Add(partitions(producer(5), 1), V1))
         .unwrap();
-    world.pass(2000);
-    world.move_on();
-    world.pass(1999);
+    world.advance_millis(2000);
+    world.fail_over();
+    world.advance_millis(1999);
     assert!(world.markers.is_empty());
-    world.pass(1);
+    world.advance_millis(1);
     assert_eq!(
         world.last().unwrap().state,
         State::Prepare { is_commit: false }
@@ -395,11 +395,11 @@ fn a_timeout_counts_from_the_first_partition_also_over_a_move() {
 fn an_idle_id_expires_and_one_that_waits_for_markers_does_not() {
     let week = u64::try_from(Duration::from_hours(7 * 24).as_millis()).unwrap();
     let mut world = Start::Prepared(true, V1).world();
-    world.pass(2 * week);
+    world.advance_millis(2 * week);
     world.write_markers();
-    world.pass(week - 1);
+    world.advance_millis(week - 1);
     assert_eq!(world.shard.id_count(), 1);
-    world.pass(1);
+    world.advance_millis(1);
     assert_eq!((world.shard.id_count(), world.last()), (0, None));
 }
 
@@ -423,10 +423,10 @@ fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
     world.ask(add(last)).unwrap();
     assert_eq!(world.ask(end(last, true, V2)), told);
     assert_eq!(world.markers[0].producer, producer(i16::MAX));
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.ask(end(last, true, V2)), told, "asked again");
     world.write_markers();
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.ask(end(last, true, V2)), told, "and again");
     assert_eq!(world.ask(add(last)), Err(WrongProducerId));
     assert_eq!(world.ask(add(next)), Ok(Answer::Done));
@@ -438,7 +438,7 @@ fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
     ] {
         let mut world = World::at_epoch(LAST_EPOCH);
         world.ask(add(last)).unwrap();
-        world.pass(10_000);
+        world.advance_millis(10_000);
         world.write_markers();
         assert_eq!(world.ask(add(producer(i16::MAX))), Err(Fenced));
         assert_eq!(world.ask(recovery), told);
@@ -448,7 +448,7 @@ fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
 #[test]
 fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
     let mut world = Start::Empty.world();
-    let ask = world.begin("", init(None, Some(PID)));
+    let ask = world.send_request("", init(None, Some(PID)));
     assert_eq!(world.answers[&ask], Err(EmptyId));
     world.settings.topic.segment_bytes = 400;
     assert_eq!(world.ask(add(producer(5))), Err(TooLarge));
@@ -464,7 +464,7 @@ fn with_idle_ids(count: usize) -> World {
         value: value.clone(),
     });
     world.log = records.collect();
-    world.move_on();
+    world.fail_over();
     world
 }
 
@@ -479,14 +479,14 @@ fn loaded_ids_get_their_deadlines_in_several_steps() {
     let mut world = with_idle_ids(2_000);
     let mut step_count = 0;
     while is_due(&world) {
-        world.pass(0);
+        world.advance_millis(0);
         step_count += 1;
     }
     assert!(step_count >= 4, "{step_count} steps");
     assert_eq!(world.shard.id_count(), 2_000);
     world.now += u64::try_from(world.settings.id_expiration.as_millis()).unwrap();
     while is_due(&world) {
-        world.pass(0);
+        world.advance_millis(0);
     }
     assert_eq!(world.shard.id_count(), 0);
 }
@@ -499,16 +499,16 @@ fn idle_ids_follow_a_changed_expiration() {
     for (expiration, passed, expected) in [(day, day, 0), (day * 30, day * 8, 2_000)] {
         let mut world = with_idle_ids(2_000);
         while is_due(&world) {
-            world.pass(0);
+            world.advance_millis(0);
         }
         world.settings.id_expiration = expiration;
-        world.pass(0);
+        world.advance_millis(0);
         while is_due(&world) {
-            world.pass(0);
+            world.advance_millis(0);
         }
         world.now += u64::try_from(passed.as_millis()).unwrap();
         while is_due(&world) {
-            world.pass(0);
+            world.advance_millis(0);
         }
         assert_eq!(world.shard.id_count(), expected, "{expiration:?}");
     }
@@ -526,7 +526,7 @@ fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
     let answer = world.ask(init(None, Some(PID)));
     assert_eq!(answer, Ok(Answer::Producer(producer(0))));
     while is_due(&world) {
-        world.pass(0);
+        world.advance_millis(0);
     }
     assert_eq!(world.shard.id_count(), 1);
 }

@@ -52,7 +52,7 @@ impl Accounts {
     }
 
     /// Charges the id to the caller, unless it is already charged to a client.
-    pub(super) fn claim(&mut self, id: &str, caller: &Caller) {
+    pub(super) fn charge_if_unowned(&mut self, id: &str, caller: &Caller) {
         if let Some(hold) = self.all.get_mut(id).filter(|it| it.is_unknown()) {
             hold.move_to(&caller.holder(&self.holdings));
         }

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_kafkas_bytes() {
+    fn a_record_is_encoded_as_in_kafka() {
         let transaction = Transaction {
             producer: Producer {
                 id: 7,

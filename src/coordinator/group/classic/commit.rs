@@ -36,7 +36,8 @@ impl ClassicGroup {
         if by.is_anonymous() {
             return Err(GroupError::UnknownMemberId);
         }
-        self.members.check(&by.member, by.instance.as_ref())?;
+        self.members
+            .check_identity(&by.member, by.instance.as_ref())?;
         if by.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }

@@ -16,7 +16,7 @@ impl ClassicGroup {
     /// Returns the members for the consumer group that replaces this group and continues from its [generation](Self::generation).
     /// Waiting requests fail with `RebalanceInProgress`, so their members rejoin with the new group.
     pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
-        self.refuse_returns(fx);
+        self.reject_static_rejoins(fx);
         let members = self.members.iter();
         members
             .map(|member| {
@@ -28,7 +28,7 @@ impl ClassicGroup {
 
     /// Checks that the members fit in one batch after an upgrade. Unlike a classic group, a consumer group stores every protocol that a
     /// member offers.
-    pub(in crate::group) fn check_handover(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
+    pub(in crate::group) fn check_upgrade_size(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.members.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
         }
@@ -68,7 +68,7 @@ impl ClassicGroup {
         } else {
             State::Stable
         };
-        group.enter(cx, state);
+        group.enter_state(cx, state);
         group.write(fx);
         group
     }

@@ -14,7 +14,8 @@ impl ClassicGroup {
     }
 
     fn apply_heartbeat(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
-        self.members.check(&by.member, by.instance.as_ref())?;
+        self.members
+            .check_identity(&by.member, by.instance.as_ref())?;
         if by.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }

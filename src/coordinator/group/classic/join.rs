@@ -18,12 +18,12 @@ use crate::group::request::{AskId, Join, Joined, JoinedMember, Response};
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The maximum number of member ids that clients have received but not joined with. An unused id stays in memory for a session timeout.
-const PENDING_MAX: usize = 10_000;
+const PENDING_MEMBERS_MAX: usize = 10_000;
 
 impl ClassicGroup {
     /// Handles a `JoinGroup` request. The member is answered immediately, or when the next generation starts.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
-        let outcome = if let Err(error) = self.check_room(cx, join) {
+        let outcome = if let Err(error) = self.check_size_limits(cx, join) {
             self.reject_for_size(cx, join, &error, fx);
             Err(error)
         } else if !self.is_protocol_compatible(join) {
@@ -42,7 +42,7 @@ impl ClassicGroup {
     ///
     /// Outside a rebalance, the limit on members applies only to new members. During a rebalance, members are admitted in the order of
     /// their joins, so an oversized group shrinks. Unlike in Kafka, a static member that returns without its id does not count as new.
-    pub(super) fn check_room(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
+    pub(super) fn check_size_limits(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
             Some(instance) if join.member.is_empty() => self.members.of_instance(instance),
             _ => Some(&join.member),
@@ -63,7 +63,7 @@ impl ClassicGroup {
             State::Empty => true,
             State::Preparing(_) => {
                 own.is_some_and(|member| member.joining.is_some())
-                    || self.members.joining() < size_max
+                    || self.members.joining_count() < size_max
             }
             State::Completing | State::Stable => own.is_some() || self.members.len() < size_max,
         };
@@ -77,11 +77,14 @@ impl ClassicGroup {
     fn reject_for_size(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
         fx.note(format_args!("a member was refused: {error}"));
         let id = &join.member;
-        let is_own = self.members.check(id, join.instance.as_ref()).is_ok();
+        let is_own = self
+            .members
+            .check_identity(id, join.instance.as_ref())
+            .is_ok();
         let is_late = is_own && matches!(self.state, State::Preparing(_));
         if is_late || self.members.is_pending(id) {
             self.remove(id, fx);
-            self.complete_join_if_all_are_there(cx, fx);
+            self.complete_join_if_all_joined(cx, fx);
         }
     }
 
@@ -104,15 +107,15 @@ impl ClassicGroup {
         let id = join.new_member.clone();
         if let Some(instance) = &join.instance {
             if self.members.of_instance(instance).is_none() {
-                return self.add(cx, ask, &id, join, fx);
+                return self.add_member(cx, ask, &id, join, fx);
             }
             self.rejoin_static(cx, ask, instance, join, fx);
             return Ok(());
         }
         if !join.must_know_id {
-            return self.add(cx, ask, &id, join, fx);
+            return self.add_member(cx, ask, &id, join, fx);
         }
-        if self.members.pending() >= PENDING_MAX {
+        if self.members.pending_count() >= PENDING_MEMBERS_MAX {
             // Clients retry after this error, and there is room again as soon as pending members have joined.
             return Err(GroupError::NotAvailable);
         }
@@ -131,9 +134,10 @@ impl ClassicGroup {
         fx: &mut Effects,
     ) -> Result<(), GroupError> {
         if join.instance.is_none() && self.members.is_pending(&join.member) {
-            return self.add(cx, ask, &join.member, join, fx);
+            return self.add_member(cx, ask, &join.member, join, fx);
         }
-        self.members.check(&join.member, join.instance.as_ref())?;
+        self.members
+            .check_identity(&join.member, join.instance.as_ref())?;
         let member = self.members.get(&join.member);
         let member = member.ok_or(GroupError::UnknownMemberId)?;
         let is_as_before = member.details.protocols == join.protocols;
@@ -146,7 +150,7 @@ impl ClassicGroup {
             State::Empty | State::Preparing(_) => false,
         };
         if needs_no_generation {
-            let answer = self.joined(&join.member, is_leader);
+            let answer = self.join_response(&join.member, is_leader);
             fx.answer(ask, Response::Join(Ok(answer)));
             return Ok(());
         }
@@ -159,7 +163,7 @@ impl ClassicGroup {
     }
 
     /// Adds a new member, and starts a rebalance unless one is being prepared.
-    fn add(
+    fn add_member(
         &mut self,
         cx: &Cx<'_>,
         ask: AskId,
@@ -192,7 +196,7 @@ impl ClassicGroup {
     }
 
     /// Builds a member's `JoinGroup` response for the current generation.
-    pub(super) fn joined(&self, id: &MemberId, with_members: bool) -> Joined {
+    pub(super) fn join_response(&self, id: &MemberId, with_members: bool) -> Joined {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.members.iter().map(|member| JoinedMember {
             member: member.details.member.clone(),

@@ -17,7 +17,7 @@ impl ClassicGroup {
         if have_members_left && !self.is_empty() {
             self.start_or_advance_rebalance(cx, format_args!("members left"), fx);
         } else if have_pending_left {
-            self.complete_join_if_all_are_there(cx, fx);
+            self.complete_join_if_all_joined(cx, fx);
         }
     }
 
@@ -31,7 +31,7 @@ impl ClassicGroup {
             self.remove(&leaving.member, fx);
             return Ok(Left::Pending);
         } else {
-            self.members.check(&leaving.member, instance)?;
+            self.members.check_identity(&leaving.member, instance)?;
             leaving.member.clone()
         };
         self.remove(&id, fx);

@@ -164,7 +164,7 @@ impl Members {
     }
 
     /// Keeps the leader if it has rejoined, and otherwise elects a member that has. Returns `false` if no member has rejoined.
-    pub(super) fn elect_joined(&mut self) -> bool {
+    pub(super) fn elect_rejoined_leader(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         if self.leader().is_some_and(has_joined) {
             return true;
@@ -195,7 +195,7 @@ impl Members {
     ///
     /// # Errors
     /// `UnknownMemberId`, or `FencedInstanceId` if the instance id is another member's.
-    pub(super) fn check(
+    pub(super) fn check_identity(
         &self,
         id: &MemberId,
         instance: Option<&InstanceId>,
@@ -219,7 +219,7 @@ impl Members {
     }
 
     /// The ids of the members for which `matches` is true.
-    pub(super) fn ids_of(&self, matches: impl Fn(&Member) -> bool) -> Vec<MemberId> {
+    pub(super) fn ids_matching(&self, matches: impl Fn(&Member) -> bool) -> Vec<MemberId> {
         let matching = self.iter().filter(|member| matches(member));
         matching
             .map(|member| member.details.member.clone())
@@ -236,7 +236,7 @@ impl Members {
     }
 
     /// The number of pending members.
-    pub(super) fn pending(&self) -> usize {
+    pub(super) fn pending_count(&self) -> usize {
         self.pending.len()
     }
 
@@ -276,7 +276,7 @@ impl Members {
     }
 
     /// The number of members with a waiting `JoinGroup` request.
-    pub(super) fn joining(&self) -> usize {
+    pub(super) fn joining_count(&self) -> usize {
         self.joining
     }
 

@@ -19,10 +19,10 @@ impl ClassicGroup {
     pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         while let Some(timer) = self.timers.pop_due(cx.now) {
             match timer {
-                Timer::Join => self.join_time_is_over(cx, fx),
-                Timer::Sync => self.sync_time_is_over(cx, fx),
-                Timer::Returns => self.admit_returns(cx, fx),
-                Timer::Session(id) => self.session_is_over(cx, &id, fx),
+                Timer::Join => self.handle_join_timeout(cx, fx),
+                Timer::Sync => self.handle_sync_timeout(cx, fx),
+                Timer::Returns => self.admit_static_rejoins(cx, fx),
+                Timer::Session(id) => self.handle_session_timeout(cx, &id, fx),
             }
         }
     }
@@ -33,7 +33,7 @@ impl ClassicGroup {
         fx.note(format_args!(
             "rebalance after generation {generation}: {why}"
         ));
-        self.refuse_returns(fx);
+        self.reject_static_rejoins(fx);
         if self.state == State::Completing {
             self.refuse_syncs(cx, fx);
         }
@@ -46,10 +46,10 @@ impl ClassicGroup {
             self.wait_for_first_members(cx, delay);
             return;
         }
-        self.enter(cx, State::Preparing(Preparing::Again));
+        self.enter_state(cx, State::Preparing(Preparing::Again));
         let end = cx.now.saturating_add(rebalance_timeout);
         self.timers.set(Timer::Join, end);
-        self.complete_join_if_all_are_there(cx, fx);
+        self.complete_join_if_all_joined(cx, fx);
     }
 
     /// Reacts to a change of the members. Starts a rebalance, or completes the current join phase if all members have now joined.
@@ -61,14 +61,14 @@ impl ClassicGroup {
     ) {
         match self.state {
             State::Empty | State::Completing | State::Stable => self.rebalance(cx, why, fx),
-            State::Preparing(_) => self.complete_join_if_all_are_there(cx, fx),
+            State::Preparing(_) => self.complete_join_if_all_joined(cx, fx),
         }
     }
 
     /// Removes every member, and leaves the group empty at once.
     pub(in crate::group) fn remove_all_members(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        self.refuse_returns(fx);
-        for id in self.members.ids_of(|_| true) {
+        self.reject_static_rejoins(fx);
+        for id in self.members.ids_matching(|_| true) {
             self.remove(&id, fx);
         }
         self.members.end_generation();
@@ -78,7 +78,7 @@ impl ClassicGroup {
 
     /// Starts the next generation early if all members have rejoined. The initial rebalance delay is never cut short, because more
     /// members may still arrive.
-    pub(super) fn complete_join_if_all_are_there(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(super) fn complete_join_if_all_joined(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let is_rebalance = self.state == State::Preparing(Preparing::Again);
         if is_rebalance && self.members.have_all_joined() {
             self.complete_join(cx, fx);
@@ -88,10 +88,10 @@ impl ClassicGroup {
     fn wait_for_first_members(&mut self, cx: &Cx<'_>, delay: InitialDelay) {
         let end = cx.now.saturating_add(delay.delay);
         self.timers.set(Timer::Join, end);
-        self.enter(cx, State::Preparing(Preparing::Initial(delay)));
+        self.enter_state(cx, State::Preparing(Preparing::Initial(delay)));
     }
 
-    fn join_time_is_over(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    fn handle_join_timeout(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let delay = cx.settings.initial_rebalance_delay;
         match self.state {
             State::Preparing(Preparing::Initial(initial)) => match initial.extended(delay) {
@@ -109,11 +109,11 @@ impl ClassicGroup {
         self.timers.cancel(&Timer::Join);
         let is_late =
             |member: &super::Member| member.joining.is_none() && member.details.instance.is_none();
-        for id in self.members.ids_of(is_late) {
+        for id in self.members.ids_matching(is_late) {
             self.remove(&id, fx);
             fx.note(format_args!("member {id} was removed: it did not rejoin within the rebalance timeout (max.poll.interval.ms)"));
         }
-        if !self.members.elect_joined() && !self.members.is_empty() {
+        if !self.members.elect_rejoined_leader() && !self.members.is_empty() {
             let wait = self.members.rebalance_timeout().max(JOIN_RETRY_MIN);
             self.timers.set(Timer::Join, cx.now.saturating_add(wait));
             return;
@@ -125,23 +125,23 @@ impl ClassicGroup {
             "generation {generation} starts with {count} member(s)"
         ));
         if self.members.is_empty() {
-            self.enter(cx, State::Empty);
+            self.enter_state(cx, State::Empty);
             self.write(fx);
         } else {
-            self.enter(cx, State::Completing);
-            self.write_unassigned(fx);
+            self.enter_state(cx, State::Completing);
+            self.write_without_assignments(fx);
             self.announce_generation(cx, fx);
         }
     }
 
     fn announce_generation(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.members.begin_generation();
-        let mut ids = self.members.ids_of(|_| true);
+        let mut ids = self.members.ids_matching(|_| true);
         // Answer the leader first, because all other members wait for its assignment.
         ids.sort_by_key(|id| !self.members.is_leader(id));
         for id in ids {
             if let Some(ask) = self.members.take_join(&id) {
-                let answer = self.joined(&id, self.members.is_leader(&id));
+                let answer = self.join_response(&id, self.members.is_leader(&id));
                 fx.answer(ask, Response::Join(Ok(answer)));
             }
             self.refresh_session(cx, &id);
@@ -159,7 +159,7 @@ impl ClassicGroup {
     }
 
     /// Removes the members that have not sent `SyncGroup` in time. They are dead, or would never consume their partitions.
-    fn sync_time_is_over(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    fn handle_sync_timeout(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let late = self.members.unsynced().clone();
         if late.is_empty() {
             return;
@@ -172,10 +172,10 @@ impl ClassicGroup {
         self.rebalance(cx, format_args!("members timed out"), fx);
     }
 
-    fn session_is_over(&mut self, cx: &Cx<'_>, id: &MemberId, fx: &mut Effects) {
+    fn handle_session_timeout(&mut self, cx: &Cx<'_>, id: &MemberId, fx: &mut Effects) {
         if self.members.is_pending(id) {
             self.remove(id, fx);
-            self.complete_join_if_all_are_there(cx, fx);
+            self.complete_join_if_all_joined(cx, fx);
         } else if self.members.get(id).is_some_and(super::Member::can_expire) {
             self.remove(id, fx);
             fx.note(format_args!("member {id} was removed: its session timed out without a heartbeat (session.timeout.ms)"));

@@ -18,7 +18,7 @@ use crate::group::pace;
 use crate::group::request::{AskId, Join, Joined, Response};
 
 /// Writing this many bytes costs about as much as assigning one partition, which is the unit of work in `pace`.
-const BYTES_PER_WORK: usize = 200;
+const BYTES_PER_WORK_UNIT: usize = 200;
 
 /// The joins of restarted static members, delayed until `pause_end` so that one record stores them all. Only a stable group has any.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Returns {
 }
 
 /// A returning member that has replaced the member `old` and has not been answered yet.
-struct Returned {
+struct RejoinedStaticMember {
     ask: AskId,
     join: Join,
     old: MemberId,
@@ -54,19 +54,19 @@ impl ClassicGroup {
         if self.state == State::Stable && cx.now < self.returns.pause_end {
             self.timers.set(Timer::Returns, self.returns.pause_end);
         } else {
-            self.admit_returns(cx, fx);
+            self.admit_static_rejoins(cx, fx);
         }
     }
 
     /// Admits all joins that were held back. The current generation continues if the group is stable and its chosen protocol stays the
     /// same. Otherwise the members take part in a rebalance.
-    pub(super) fn admit_returns(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(super) fn admit_static_rejoins(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Returns);
         let led_before = self.members.leader_id().cloned();
         let mut returned = Vec::new();
         for (instance, (ask, join)) in std::mem::take(&mut self.returns.waiting) {
             match self.replace_static_member(cx, &instance, &join, fx) {
-                Ok(old) => returned.push(Returned { ask, join, old }),
+                Ok(old) => returned.push(RejoinedStaticMember { ask, join, old }),
                 Err(error) => fx.answer(ask, Response::Join(Err(error))),
             }
         }
@@ -86,16 +86,17 @@ impl ClassicGroup {
             return self.start_or_advance_rebalance(cx, why, fx);
         }
         self.write(fx);
-        let work = pace::MEMBER_WORK * self.members.len() + self.members.bytes() / BYTES_PER_WORK;
+        let work =
+            pace::MEMBER_WORK * self.members.len() + self.members.bytes() / BYTES_PER_WORK_UNIT;
         self.returns.pause_end = cx.now.saturating_add(pace::pause_after(work, cx.settings));
         for one in returned {
-            let answer = self.joined_again(&one.join, led_before.as_ref());
+            let answer = self.static_rejoin_response(&one.join, led_before.as_ref());
             fx.answer(one.ask, Response::Join(Ok(answer)));
         }
     }
 
     /// Rejects the joins that were held back, because the generation is ending. Their clients must join again.
-    pub(super) fn refuse_returns(&mut self, fx: &mut Effects) {
+    pub(super) fn reject_static_rejoins(&mut self, fx: &mut Effects) {
         self.timers.cancel(&Timer::Returns);
         for (ask, _) in std::mem::take(&mut self.returns.waiting).into_values() {
             fx.answer(ask, Response::Join(Err(GroupError::RebalanceInProgress)));
@@ -111,7 +112,7 @@ impl ClassicGroup {
         fx: &mut Effects,
     ) -> Result<MemberId, GroupError> {
         // Check again, because other members may have returned while this request was held back.
-        self.check_room(cx, join)?;
+        self.check_size_limits(cx, join)?;
         if !self.is_protocol_compatible(join) {
             return Err(GroupError::InconsistentGroupProtocol);
         }
@@ -133,10 +134,10 @@ impl ClassicGroup {
     }
 
     /// Builds the `JoinGroup` response for a static member that has returned without a rebalance.
-    fn joined_again(&self, join: &Join, led_before: Option<&MemberId>) -> Joined {
+    fn static_rejoin_response(&self, join: &Join, led_before: Option<&MemberId>) -> Joined {
         let skip_assignment =
             self.members.is_leader(&join.new_member) && join.knows_skipped_assignment;
-        let mut answer = self.joined(&join.new_member, skip_assignment);
+        let mut answer = self.join_response(&join.new_member, skip_assignment);
         answer.skip_assignment = skip_assignment;
         // If an older client learned that it is the leader, it would compute an assignment that no member fetches, because there is no
         // rebalance. Such a client gets the leader's old member id instead.

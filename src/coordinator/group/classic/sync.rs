@@ -24,7 +24,7 @@ impl ClassicGroup {
             self.timers.cancel(&Timer::Sync);
         }
         if self.state == State::Stable {
-            let answer = self.synced(id);
+            let answer = self.sync_response(id);
             return fx.answer(ask, Response::Sync(answer));
         }
         if let Some(before) = self.members.park_sync(id, ask) {
@@ -37,7 +37,8 @@ impl ClassicGroup {
 
     fn check_sync(&self, cx: &Cx<'_>, sync: &Sync) -> Result<(), GroupError> {
         let by = &sync.by;
-        self.members.check(&by.member, by.instance.as_ref())?;
+        self.members
+            .check_identity(&by.member, by.instance.as_ref())?;
         if by.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }
@@ -75,16 +76,16 @@ impl ClassicGroup {
         let part = |member: &MemberId| parts.get(member).map(|part| Bytes::clone(part));
         self.members
             .assign(|it| part(&it.member).unwrap_or_default());
-        self.enter(cx, State::Stable);
+        self.enter_state(cx, State::Stable);
         self.write(fx);
         for (id, ask) in self.members.take_syncs() {
-            fx.answer(ask, Response::Sync(self.synced(&id)));
+            fx.answer(ask, Response::Sync(self.sync_response(&id)));
             // Restart the session timer. It may have fired, and been ignored, while the member was waiting.
             self.refresh_session(cx, &id);
         }
     }
 
-    fn synced(&self, id: &MemberId) -> Result<Synced, GroupError> {
+    fn sync_response(&self, id: &MemberId) -> Result<Synced, GroupError> {
         let member = self.members.get(id).ok_or(GroupError::UnknownMemberId)?;
         Ok(Synced {
             protocol_type: Arc::clone(&self.protocol_type),

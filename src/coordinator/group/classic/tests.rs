@@ -71,15 +71,15 @@ impl World {
     fn stable_of(joins: Vec<Join>) -> Self {
         let mut world = Self::new();
         let joined: Vec<_> = joins.into_iter().map(|join| world.join(join)).collect();
-        world.after(INITIAL_DELAY * 2);
+        world.advance_millis(INITIAL_DELAY * 2);
         let members: Vec<_> = joined.iter().map(|ask| world.joined(*ask).member).collect();
-        world.settle(&members);
+        world.sync_all(&members);
         assert_eq!(world.state(), "Stable");
         world
     }
 
     /// Sends `SyncGroup` for all members, the leader last.
-    fn settle(&mut self, members: &[MemberId]) {
+    fn sync_all(&mut self, members: &[MemberId]) {
         let leader = self.group.members.leader_id().unwrap().clone();
         for member in members.iter().filter(|member| **member != leader) {
             self.sync(sync_as(member.as_str(), self.group.generation));
@@ -170,7 +170,7 @@ impl World {
     }
 
     /// Advances the clock, and fires each timer at its deadline.
-    fn after(&mut self, millis: u64) {
+    fn advance_millis(&mut self, millis: u64) {
         let end = self.now + millis;
         while let Some(next) = self.group.next_deadline() {
             if next.as_millis() > end {
@@ -189,15 +189,15 @@ impl World {
     }
 
     /// Advances the clock while the members in `alive` send heartbeats.
-    fn after_with(&mut self, millis: u64, alive: &[&str]) {
+    fn advance_with_heartbeats(&mut self, millis: u64, alive: &[&str]) {
         let step = SESSION / 2;
         for _ in 0..millis / step {
-            self.after(step);
+            self.advance_millis(step);
             for member in alive {
                 let _ = self.heartbeat(identity(member, self.group.generation));
             }
         }
-        self.after(millis % step);
+        self.advance_millis(millis % step);
     }
 
     fn is_waiting(&self, ask: AskId) -> bool {

@@ -50,14 +50,14 @@ pub(super) fn assign(assignor: Assignor, subscribers: &Subscribers<'_>) -> Assig
 impl Subscribers<'_> {
     /// Whether all members read the same topics.
     fn have_same_topics(&self) -> bool {
-        let classes = classes(self.members.values());
+        let classes = group_by_subscription(self.members.values());
         classes
             .windows(2)
             .all(|pair| pair[0].topics == pair[1].topics)
     }
 
     /// Returns the part of its previous target that each member may keep, and the sorted list of all other partitions.
-    fn kept_and_free(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
+    fn split_kept_and_unassigned(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
         let counts = self.partition_counts.iter();
         let mut are_free: BTreeMap<TopicId, Vec<bool>> = counts
             .map(|(topic, count)| (*topic, vec![true; *count]))
@@ -95,19 +95,21 @@ impl Subscribers<'_> {
 }
 
 /// Members that share one set of topics.
-struct Class<'a> {
+struct SubscriptionClass<'a> {
     topics: &'a BTreeSet<TopicId>,
     positions: Vec<usize>,
 }
 
 /// Groups the members by their set of topics, in no particular order. Sets are compared by pointer, so equal sets in different
 /// allocations form different classes.
-fn classes<'a>(members: impl Iterator<Item = &'a Subscriber<'a>>) -> Vec<Class<'a>> {
+fn group_by_subscription<'a>(
+    members: impl Iterator<Item = &'a Subscriber<'a>>,
+) -> Vec<SubscriptionClass<'a>> {
     let mut classes = BTreeMap::new();
     for (position, member) in members.enumerate() {
         let class = classes
             .entry(Arc::as_ptr(&member.topics))
-            .or_insert_with(|| Class {
+            .or_insert_with(|| SubscriptionClass {
                 topics: &member.topics,
                 positions: Vec::new(),
             });
@@ -117,9 +119,11 @@ fn classes<'a>(members: impl Iterator<Item = &'a Subscriber<'a>>) -> Vec<Class<'
 }
 
 /// The positions among `members` of each topic's subscribers, in ascending order.
-fn readers<'a>(members: impl Iterator<Item = &'a Subscriber<'a>>) -> BTreeMap<TopicId, Vec<usize>> {
+fn subscribers_by_topic<'a>(
+    members: impl Iterator<Item = &'a Subscriber<'a>>,
+) -> BTreeMap<TopicId, Vec<usize>> {
     let mut readers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
-    for class in classes(members) {
+    for class in group_by_subscription(members) {
         for topic in class.topics {
             readers.entry(*topic).or_default().extend(&class.positions);
         }
@@ -141,7 +145,7 @@ fn count(partitions: &Partitions) -> usize {
 }
 
 /// Removes and returns the last partition.
-fn pop(partitions: &mut Partitions) -> Option<(TopicId, PartitionIndex)> {
+fn pop_last_partition(partitions: &mut Partitions) -> Option<(TopicId, PartitionIndex)> {
     let mut last = partitions.last_entry()?;
     let topic = *last.key();
     let index = last.get_mut().pop_last();

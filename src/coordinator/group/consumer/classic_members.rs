@@ -86,15 +86,15 @@ impl ConsumerGroup {
         } else {
             &join.member
         };
-        let old = self.find_joining(join)?;
+        let old = self.find_instance_owner(join)?;
         if self.facts.member(old.as_ref().unwrap_or(id)).is_none() {
             self.check_size(cx)?;
         }
-        let protocol = self.protocol_of(join)?;
+        let protocol = self.validated_protocol(join)?;
         if join.member.is_empty() && join.instance.is_none() && join.must_know_id {
             return Err(GroupError::MemberIdRequired);
         }
-        let said = embedded::subscription(&protocol.metadata, cx.image);
+        let said = embedded::decode_subscription(&protocol.metadata, cx.image);
         let said = said.map_err(|_| GroupError::InconsistentGroupProtocol)?;
         let before = self.facts.member(old.as_ref().unwrap_or(id)).cloned();
         // Reject an unknown member that reports owned partitions: it was fenced and has not noticed. The error makes it drop its
@@ -106,13 +106,13 @@ impl ConsumerGroup {
         // All checks have passed, so the state may change from here on.
         let wanted = updated_member(before.as_ref(), join, &said);
         if let Some(old) = old.filter(|old| old != id) {
-            self.replace(&old, id, fx);
+            self.replace_static_member(&old, id, fx);
         }
-        let must_begin_epoch = self.update(cx, id, before.as_ref(), wanted, None, fx);
+        let must_begin_epoch = self.update_member(cx, id, before.as_ref(), wanted, None, fx);
         // A group that is about to be downgraded keeps its epoch, so that its members' generation stays valid.
         if !self.is_to_be_classic(cx.settings) {
             self.begin_epoch_if_needed(cx, must_begin_epoch, fx);
-            self.retarget(cx, fx);
+            self.update_target_assignment(cx, fx);
         }
         self.reconcile(cx, id, Some(&said.owned), fx);
         self.restart_session_timer(cx, id);
@@ -131,7 +131,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the member id that currently holds the joining member's instance id. `None` for a dynamic member or a new instance.
-    fn find_joining(&self, join: &Join) -> Result<Option<MemberId>, GroupError> {
+    fn find_instance_owner(&self, join: &Join) -> Result<Option<MemberId>, GroupError> {
         let Some(instance) = &join.instance else {
             return Ok(None);
         };
@@ -144,9 +144,10 @@ impl ConsumerGroup {
 
     /// Returns the joining member's first protocol. Fails unless the member is a consumer and offers a protocol that all classic
     /// members support.
-    fn protocol_of<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
+    fn validated_protocol<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
         let mut own = join.protocols.iter();
-        let has_common = own.any(|protocol| self.facts.member_index().is_common(protocol));
+        let has_common =
+            own.any(|protocol| self.facts.member_index().is_supported_by_all(protocol));
         let first = join.protocols.first();
         first
             .filter(|_| has_common && &*join.protocol_type == CONSUMER)
@@ -171,11 +172,15 @@ impl ConsumerGroup {
         let synced = Synced {
             protocol_type: CONSUMER.into(),
             protocol: protocol.name.clone(),
-            assignment: embedded::assignment(&current.assigned, &protocol.metadata, cx.image),
+            assignment: embedded::encode_assignment(
+                &current.assigned,
+                &protocol.metadata,
+                cx.image,
+            ),
         };
         // A member with partitions to revoke may sync even if it is behind. It must learn which partitions those are before it rejoins.
         if is_behind && MemberState::of(current) != MemberState::UnrevokedPartitions {
-            self.must_join_by(&sync.by.member, join_by);
+            self.set_rejoin_deadline(&sync.by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
         }
         self.timers.cancel(&(sync.by.member.clone(), Timer::Sync));
@@ -198,7 +203,7 @@ impl ConsumerGroup {
             };
         self.restart_session_timer(cx, &by.member);
         if must_join {
-            self.must_join_by(&by.member, join_by);
+            self.set_rejoin_deadline(&by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
         }
         Ok(())
@@ -216,7 +221,7 @@ impl ConsumerGroup {
     }
 
     /// Sets the member's deadline for rejoining. An existing deadline is not extended.
-    fn must_join_by(&mut self, id: &MemberId, at: MonoMillis) {
+    fn set_rejoin_deadline(&mut self, id: &MemberId, at: MonoMillis) {
         let key = (id.clone(), Timer::Join);
         if self.timers.get(&key).is_none() {
             self.timers.set(key, at);

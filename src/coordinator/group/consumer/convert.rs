@@ -74,8 +74,8 @@ fn check_members(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> 
         return Err(GroupError::NotAvailable);
     }
     for member in &classic.members {
-        let subscription = embedded::subscription(&member.subscription, cx.image);
-        let assigned = embedded::assigned(&member.assignment, cx.image);
+        let subscription = embedded::decode_subscription(&member.subscription, cx.image);
+        let assigned = embedded::decode_assignment(&member.assignment, cx.image);
         let (Ok(_), Ok(assigned)) = (subscription, assigned) else {
             return refused("the subscription or assignment of a member is malformed");
         };
@@ -99,13 +99,13 @@ impl ConsumerGroup {
         group.write(Fact::Classic(None), fx);
         let members = classic.into_members(fx);
         let said = members.iter().map(|member| {
-            let said = embedded::subscription(&member.metadata(&protocol), cx.image);
+            let said = embedded::decode_subscription(&member.metadata(&protocol), cx.image);
             said.unwrap_or_default()
         });
         let said: Vec<embedded::Subscription> = said.collect();
         let shares = partitions_by_member(&members, &said, cx.image);
         for (member, said) in members.iter().zip(said) {
-            let wanted = Some(of_member(member, said));
+            let wanted = Some(to_consumer_member(member, said));
             group.write(Fact::ConsumerMember(member.member.clone(), wanted), fx);
         }
         // The classic leader's assignment may be based on outdated metadata. The hash 0 differs from the hash of the topics, which
@@ -186,7 +186,7 @@ impl ConsumerGroup {
         }
         let epoch = self.facts.epoch();
         let has = |id: &_, subscription: &Bytes| {
-            embedded::assignment(&self.facts.current(id).assigned, subscription, cx.image)
+            embedded::encode_assignment(&self.facts.current(id).assigned, subscription, cx.image)
         };
         let mut classic = ClassicGroup::of_members(cx, self.id.clone(), epoch, members, has, fx);
         classic.start(cx, fx);
@@ -205,7 +205,7 @@ fn partitions_by_member(
     image: &MetadataImage,
 ) -> Vec<Partitions> {
     let assigned = members.iter().map(|member| {
-        let assigned = embedded::assigned(&member.assignment, image);
+        let assigned = embedded::decode_assignment(&member.assignment, image);
         assigned.unwrap_or_default().partitions
     });
     let assigned: Vec<Partitions> = assigned.collect();
@@ -228,7 +228,7 @@ fn partitions_by_member(
     shares
 }
 
-fn of_member(member: &ClassicMember, said: embedded::Subscription) -> ConsumerMemberValue {
+fn to_consumer_member(member: &ClassicMember, said: embedded::Subscription) -> ConsumerMemberValue {
     ConsumerMemberValue {
         instance: member.instance.clone(),
         rack: said.rack,

@@ -39,7 +39,7 @@ pub(super) struct Assigned {
 ///
 /// # Errors
 /// The bytes are not a valid subscription.
-pub(super) fn subscription(
+pub(super) fn decode_subscription(
     bytes: &[u8],
     image: &MetadataImage,
 ) -> Result<Subscription, VersionedError> {
@@ -61,7 +61,10 @@ pub(super) fn subscription(
 ///
 /// # Errors
 /// The bytes are not a valid assignment.
-pub(super) fn assigned(bytes: &[u8], image: &MetadataImage) -> Result<Assigned, VersionedError> {
+pub(super) fn decode_assignment(
+    bytes: &[u8],
+    image: &MetadataImage,
+) -> Result<Assigned, VersionedError> {
     if bytes.is_empty() {
         return Ok(Assigned::default());
     }
@@ -77,7 +80,7 @@ pub(super) fn assigned(bytes: &[u8], image: &MetadataImage) -> Result<Assigned, 
 }
 
 /// Encodes an assignment in the same version as the consumer's `subscription`, or in the nearest known version.
-pub(super) fn assignment(
+pub(super) fn encode_assignment(
     partitions: &Partitions,
     subscription: &[u8],
     image: &MetadataImage,

@@ -46,7 +46,7 @@ impl Facts {
         };
         if let Some(epoch) = self.stable_epoch(&id) {
             let left = self.stable_count(epoch) - 1;
-            put(&mut self.stable_counts, epoch, (left > 0).then_some(left));
+            insert_or_remove(&mut self.stable_counts, epoch, (left > 0).then_some(left));
         }
         let may_change_topics = self.store(fact);
         if let Some(epoch) = self.stable_epoch(&id) {
@@ -79,10 +79,10 @@ impl Facts {
             Fact::ConsumerTargetEpoch(value) => self.target_epoch = value,
             Fact::ConsumerMember(id, value) => return self.members.put(id, value.map(Member::of)),
             Fact::ConsumerRegex(pattern, value) => {
-                put(&mut self.patterns, pattern, value);
+                insert_or_remove(&mut self.patterns, pattern, value);
                 return true;
             }
-            Fact::ConsumerTarget(id, value) => put(&mut self.targets, id, value),
+            Fact::ConsumerTarget(id, value) => insert_or_remove(&mut self.targets, id, value),
             Fact::ConsumerCurrent(id, value) => self.apply_current(id, value),
         }
         false
@@ -90,7 +90,7 @@ impl Facts {
 
     fn apply_current(&mut self, id: MemberId, value: Option<ConsumerCurrentValue>) {
         if let Some(old) = self.currents.get(&id) {
-            for (topic, indexes) in held(old) {
+            for (topic, indexes) in owned_partitions(old) {
                 let Some(owners) = self.owners.get_mut(topic) else {
                     continue;
                 };
@@ -104,11 +104,11 @@ impl Facts {
                 }
             }
         }
-        for (topic, indexes) in value.iter().flat_map(held) {
+        for (topic, indexes) in value.iter().flat_map(owned_partitions) {
             let owners = self.owners.entry(*topic).or_default();
             owners.extend(indexes.iter().map(|index| (*index, id.clone())));
         }
-        put(&mut self.currents, id, value);
+        insert_or_remove(&mut self.currents, id, value);
     }
 
     /// The memory use of the value that the fact replaces, and that of the new value.
@@ -238,13 +238,13 @@ impl Facts {
 }
 
 /// The partitions that a member owns, including those that it is revoking.
-fn held(
+fn owned_partitions(
     value: &ConsumerCurrentValue,
 ) -> impl Iterator<Item = (&TopicId, &BTreeSet<PartitionIndex>)> {
     value.assigned.iter().chain(&value.revoking)
 }
 
-fn put<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+fn insert_or_remove<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
     match value {
         Some(value) => {
             map.insert(key, value);

@@ -79,7 +79,7 @@ impl ConsumerGroup {
         }
         for id in &ids {
             self.remove(id, fx);
-            self.forget_timers(id);
+            self.cancel_timers(id);
         }
         // A group that is about to be downgraded keeps its epoch. Otherwise its members would have an outdated generation, and would
         // lose their partitions instead of being asked to rejoin.

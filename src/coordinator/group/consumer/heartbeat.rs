@@ -99,9 +99,9 @@ impl ConsumerGroup {
         let is_news = !matches!(place, Sender::Known)
             || known.is_none_or(|known| changes_member(known, heartbeat));
         let must_begin_epoch = is_news && self.apply_member_changes(cx, heartbeat, &place, fx)?;
-        let have_patterns_changed = self.resolve_again(cx, heartbeat.sight.as_ref(), fx);
+        let have_patterns_changed = self.refresh_patterns(cx, heartbeat.sight.as_ref(), fx);
         self.begin_epoch_if_needed(cx, must_begin_epoch || have_patterns_changed, fx);
-        self.retarget(cx, fx);
+        self.update_target_assignment(cx, fx);
         let epoch = self.facts.current(id).epoch;
         let is_new = self.reconcile(cx, id, heartbeat.owned.as_ref(), fx);
         self.restart_session_timer(cx, id);
@@ -147,7 +147,7 @@ impl ConsumerGroup {
         // All checks have passed, so the state may change from here on.
         let assignor = self.preferred_assignor(&cx.settings.consumer);
         if let Sender::Replaces(old) = place {
-            self.replace(old, id, fx);
+            self.replace_static_member(old, id, fx);
         }
         for timer in [Timer::Join, Timer::Sync] {
             self.timers.cancel(&(id.clone(), timer));
@@ -156,7 +156,8 @@ impl ConsumerGroup {
         let pattern = pattern
             .as_ref()
             .map(|pattern| NewPattern { pattern, sight });
-        let has_subscription_changed = self.update(cx, id, before.as_ref(), wanted, pattern, fx);
+        let has_subscription_changed =
+            self.update_member(cx, id, before.as_ref(), wanted, pattern, fx);
         Ok(has_subscription_changed || assignor != self.preferred_assignor(&cx.settings.consumer))
     }
 
@@ -170,7 +171,7 @@ impl ConsumerGroup {
 
     /// Stores the member's new metadata, and returns whether the group needs a new epoch. `pattern` is set if the member subscribes to
     /// a pattern that the group has not resolved yet.
-    pub(super) fn update(
+    pub(super) fn update_member(
         &mut self,
         cx: &Cx<'_>,
         id: &MemberId,
@@ -218,7 +219,7 @@ impl ConsumerGroup {
         let target = self.facts.target(id).unwrap_or(&nothing);
         // Check only the topics in the member's current and target assignments, because it may subscribe to many more.
         let concerned = current.assigned.keys().chain(target.keys()).copied();
-        let subscribed = concerned.filter(|topic| self.reads(member, *topic, cx.image));
+        let subscribed = concerned.filter(|topic| self.is_subscribed_to(member, *topic, cx.image));
         let next = step(
             current,
             &Goal {

@@ -88,9 +88,11 @@ impl Members {
     /// Adds, replaces or removes a member. Returns whether the group's combined set of topics or patterns has changed.
     pub(super) fn put(&mut self, id: MemberId, mut member: Option<Member>) -> bool {
         // Count the new value first, so that a topic in both the old and the new subscription never drops to zero.
-        let has_more = member.as_mut().is_some_and(|member| self.count(member));
+        let has_more = member
+            .as_mut()
+            .is_some_and(|member| self.add_to_counts(member));
         let old = self.by_id.remove(&id);
-        let has_fewer = old.as_ref().is_some_and(|old| self.discount(old));
+        let has_fewer = old.as_ref().is_some_and(|old| self.remove_from_counts(old));
         if let Some(instance) = old.and_then(|old| old.instance)
             && self.instances.get(&instance) == Some(&id)
         {
@@ -106,7 +108,7 @@ impl Members {
     }
 
     /// Adds the member to the counts. Returns whether it has a topic or a pattern that is new to the group.
-    fn count(&mut self, member: &mut Member) -> bool {
+    fn add_to_counts(&mut self, member: &mut Member) -> bool {
         if let Some(shared) = self.topic_sets.find(&member.topics) {
             member.topics = Arc::clone(shared);
         }
@@ -133,7 +135,7 @@ impl Members {
     }
 
     /// Removes the member from the counts. Returns whether it was the last subscriber of a topic or a pattern.
-    fn discount(&mut self, member: &Member) -> bool {
+    fn remove_from_counts(&mut self, member: &Member) -> bool {
         let mut has_fewer = false;
         self.heap_bytes -= member.heap_bytes();
         if self.topic_sets.remove(&member.topics) {
@@ -197,7 +199,7 @@ impl Members {
     }
 
     /// Whether every classic member supports `protocol`.
-    pub(super) fn is_common(&self, protocol: &Protocol) -> bool {
+    pub(super) fn is_supported_by_all(&self, protocol: &Protocol) -> bool {
         self.classic_votes
             .is_supported_by_all(&protocol.name, self.classic_count)
     }

@@ -73,7 +73,12 @@ impl ConsumerGroup {
     }
 
     /// Transfers a static member's metadata, target and current assignment to its new member id.
-    pub(super) fn replace(&mut self, old: &MemberId, new: &MemberId, fx: &mut Effects) {
+    pub(super) fn replace_static_member(
+        &mut self,
+        old: &MemberId,
+        new: &MemberId,
+        fx: &mut Effects,
+    ) {
         let member = self.facts.member(old).cloned().map(Member::into_value);
         let target = self.facts.target(old).cloned();
         let current = ConsumerCurrentValue {
@@ -90,7 +95,7 @@ impl ConsumerGroup {
                 self.write(fact, fx);
             }
         }
-        self.forget_timers(old);
+        self.cancel_timers(old);
         self.write(Fact::ConsumerMember(new.clone(), member), fx);
         if let Some(target) = target {
             self.write(Fact::ConsumerTarget(new.clone(), Some(target)), fx);

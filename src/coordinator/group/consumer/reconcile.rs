@@ -75,10 +75,10 @@ where
     }
     let is_revoking = MemberState::of(current) == MemberState::UnrevokedPartitions;
     if is_revoking && owns_any(goal.owned, &current.revoking) {
-        return without_unsubscribed(current, goal.subscribed);
+        return revoke_unsubscribed(current, goal.subscribed);
     }
     let (kept, revoking) = split(&current.assigned, |topic, index| {
-        has(goal.target, topic, index) && goal.subscribed.contains(&topic)
+        contains_partition(goal.target, topic, index) && goal.subscribed.contains(&topic)
     });
     if owns_any(goal.owned, &revoking) {
         return ConsumerCurrentValue {
@@ -105,13 +105,13 @@ where
     let mut target = goal.target.clone();
     target.retain(|topic, _| goal.subscribed.contains(topic));
     let (assigned, unreleased) = split(&target, |topic, index| {
-        has(kept, topic, index) || (goal.is_free)(topic, index)
+        contains_partition(kept, topic, index) || (goal.is_free)(topic, index)
     });
     let assigned_since = assigned.iter().map(|(topic, indexes)| {
         let before = current.assigned_since.get(topic);
         let since = indexes.iter().map(|index| {
             let before = before.and_then(|before| before.get(index)).copied();
-            let before = before.filter(|_| has(kept, *topic, *index));
+            let before = before.filter(|_| contains_partition(kept, *topic, *index));
             (*index, before.unwrap_or(goal.epoch))
         });
         (*topic, since.collect())
@@ -135,7 +135,7 @@ where
 }
 
 /// Adds the partitions of unsubscribed topics to the pending revocation, so that the member needs no second round to revoke them.
-fn without_unsubscribed(
+fn revoke_unsubscribed(
     current: &ConsumerCurrentValue,
     subscribed: &BTreeSet<TopicId>,
 ) -> ConsumerCurrentValue {
@@ -174,7 +174,11 @@ pub(super) fn owns_only(owned: Option<&Partitions>, assigned: &Partitions) -> bo
 }
 
 /// Whether `partitions` contains the partition.
-pub(super) fn has(partitions: &Partitions, topic: TopicId, index: PartitionIndex) -> bool {
+pub(super) fn contains_partition(
+    partitions: &Partitions,
+    topic: TopicId,
+    index: PartitionIndex,
+) -> bool {
     let indexes = partitions.get(&topic);
     indexes.is_some_and(|indexes| indexes.contains(&index))
 }

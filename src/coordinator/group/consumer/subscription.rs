@@ -29,11 +29,11 @@ const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const NEW_PATTERNS_MAX: usize = 4;
 /// The maximum number of patterns that one heartbeat resolves during a refresh. Each member has at most one pattern, so the refresh is
 /// complete once every member has sent a heartbeat.
-const PATTERNS_AT_ONCE: usize = 4;
+const PATTERNS_PER_HEARTBEAT: usize = 4;
 
 /// The progress of refreshing a group's patterns. It is not durable, so a group resolves all its patterns after a load.
 #[derive(Clone, Debug)]
-pub(super) struct Resolving {
+pub(super) struct PatternRefresh {
     /// Whether topics have changed since the last refresh, or a new pattern is waiting to be resolved.
     pub(super) is_due: bool,
     /// When the last refresh started.
@@ -44,7 +44,7 @@ pub(super) struct Resolving {
     waiting: Vec<Arc<str>>,
 }
 
-impl Default for Resolving {
+impl Default for PatternRefresh {
     fn default() -> Self {
         Self {
             is_due: true,
@@ -81,7 +81,12 @@ impl ConsumerGroup {
     }
 
     /// Whether the topic exists and the member subscribes to it.
-    pub(super) fn reads(&self, member: &Member, topic: TopicId, image: &MetadataImage) -> bool {
+    pub(super) fn is_subscribed_to(
+        &self,
+        member: &Member,
+        topic: TopicId,
+        image: &MetadataImage,
+    ) -> bool {
         let Some(name) = image.topics().by_id(topic).map(|topic| topic.name()) else {
             return false;
         };
@@ -106,7 +111,7 @@ impl ConsumerGroup {
             return;
         };
         if self.resolving.new_count < NEW_PATTERNS_MAX {
-            self.resolve(cx, text, topics_matching(pattern, cx.image, sight), fx);
+            self.store_matching_topics(cx, text, topics_matching(pattern, cx.image, sight), fx);
             self.resolving.new_count += 1;
             self.resolving.last.get_or_insert(cx.now);
         } else {
@@ -149,14 +154,14 @@ impl ConsumerGroup {
     }
 
     /// Resolves the next few patterns if a refresh is due or in progress. Returns whether any of them now matches different topics.
-    pub(super) fn resolve_again(
+    pub(super) fn refresh_patterns(
         &mut self,
         cx: &Cx<'_>,
         sight: Option<&Sight>,
         fx: &mut Effects,
     ) -> bool {
-        if self.resolving.waiting.is_empty() && self.must_resolve_again(cx) {
-            self.resolving = Resolving {
+        if self.resolving.waiting.is_empty() && self.is_pattern_refresh_due(cx) {
+            self.resolving = PatternRefresh {
                 is_due: false,
                 last: Some(cx.now),
                 new_count: 0,
@@ -167,21 +172,25 @@ impl ConsumerGroup {
             .resolving
             .waiting
             .len()
-            .saturating_sub(PATTERNS_AT_ONCE);
+            .saturating_sub(PATTERNS_PER_HEARTBEAT);
         let mut texts = self.resolving.waiting.split_off(rest);
         texts.retain(|text| self.facts.member_index().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
             // A pattern that does not compile was written by a version that supports more syntax. It keeps its stored topics.
             if let Ok(pattern) = Pattern::new(&text) {
-                has_changed |=
-                    self.resolve(cx, &text, topics_matching(&pattern, cx.image, sight), fx);
+                has_changed |= self.store_matching_topics(
+                    cx,
+                    &text,
+                    topics_matching(&pattern, cx.image, sight),
+                    fx,
+                );
             }
         }
         has_changed
     }
 
-    fn must_resolve_again(&self, cx: &Cx<'_>) -> bool {
+    fn is_pattern_refresh_due(&self, cx: &Cx<'_>) -> bool {
         let Some(last) = self.resolving.last else {
             return true;
         };
@@ -191,7 +200,7 @@ impl ConsumerGroup {
     }
 
     /// Stores the topics that a pattern matches, and returns whether they have changed.
-    fn resolve(
+    fn store_matching_topics(
         &mut self,
         cx: &Cx<'_>,
         text: &Arc<str>,

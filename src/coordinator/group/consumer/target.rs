@@ -19,7 +19,7 @@ use crate::group::record::{ConsumerTargetEpochValue, Fact};
 
 impl ConsumerGroup {
     /// Computes the target for the current group epoch, unless it already exists or the assignment interval has not passed.
-    pub(super) fn retarget(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(super) fn update_target_assignment(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         if self.facts.epoch() <= self.facts.target_epoch() || self.must_target_wait(cx) {
             return;
         }

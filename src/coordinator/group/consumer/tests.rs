@@ -168,11 +168,11 @@ impl World {
         }
     }
 
-    fn heard(&mut self, heartbeat: &ConsumerHeartbeat) -> ConsumerHeard {
+    fn heartbeat_ok(&mut self, heartbeat: &ConsumerHeartbeat) -> ConsumerHeard {
         self.ask(heartbeat).unwrap()
     }
 
-    fn refused(&mut self, heartbeat: &ConsumerHeartbeat) -> GroupError {
+    fn heartbeat_err(&mut self, heartbeat: &ConsumerHeartbeat) -> GroupError {
         self.ask(heartbeat).unwrap_err()
     }
 
@@ -204,7 +204,7 @@ impl World {
             self.event_with_answers(|group, cx, fx| group.sync(cx, AskId(7), &sync, fx));
         match answers.as_slice() {
             [(AskId(7), Response::Sync(Ok(synced)))] => {
-                let assigned = embedded::assigned(&synced.assignment, &self.image);
+                let assigned = embedded::decode_assignment(&synced.assignment, &self.image);
                 Ok(assigned.unwrap().partitions)
             }
             [(AskId(7), Response::Sync(Err(error)))] => Err(error.clone()),
@@ -279,7 +279,7 @@ impl World {
     }
 
     /// Advances the clock, and fires each timer at its deadline.
-    fn pass(&mut self, seconds: u64) {
+    fn advance_seconds(&mut self, seconds: u64) {
         let end = self.now + seconds * 1000;
         while let Some(at) = self
             .group
@@ -293,7 +293,7 @@ impl World {
     }
 
     /// Simulates a failover by rebuilding the group from its compacted log.
-    fn move_coordinator(&mut self) {
+    fn fail_over(&mut self) {
         let mut group = ConsumerGroup::new("g".into());
         for record in compacted(&self.log) {
             group.replay(record.fact);
@@ -367,7 +367,7 @@ fn is_tombstone(fact: &Fact) -> bool {
 }
 
 /// The identity of a client without an instance id.
-fn by(member: &str, generation: i32) -> Identity {
+fn identity(member: &str, generation: i32) -> Identity {
     Identity {
         member: member.into(),
         instance: None,
@@ -415,7 +415,7 @@ fn owning(member: &str, epoch: i32, owned: &Partitions) -> ConsumerHeartbeat {
 }
 
 /// Adds an instance id to a heartbeat.
-fn of_instance(instance: &str, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeat {
+fn with_instance(instance: &str, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         instance: Some(instance.into()),
         ..heartbeat

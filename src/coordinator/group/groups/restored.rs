@@ -124,7 +124,7 @@ impl Groups {
         };
         let dropped = &self.walk.dropped;
         let homes = Homes { image, dropped };
-        if let Some(own) = group.offsets.shown(homes, &of) {
+        if let Some(own) = group.offsets.visible_offset(homes, &of) {
             return Ok(Some(own.offset));
         }
         write_all(id, vec![Fact::Offset(of, Some(value))], fx);

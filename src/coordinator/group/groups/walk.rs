@@ -24,11 +24,11 @@ use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
 /// The number of offsets that one slice (one step of the background scan) visits. A group without offsets counts as one offset.
-const SLICE: usize = 256;
+const OFFSETS_PER_SLICE: usize = 256;
 /// The size of the slice right after a load or a metadata change. It is smaller because all partitions run it in the same step.
-const FIRST_SLICE: usize = 32;
+const OFFSETS_PER_SHORT_SLICE: usize = 32;
 /// The cost of removing a member, measured in visited offsets.
-const DISMISSAL_COST: usize = 8;
+const MEMBER_REMOVAL_COST: usize = 8;
 
 /// The progress and the schedule of the background passes over all groups, which move and expire offsets.
 #[derive(Clone, Debug, Default)]
@@ -132,12 +132,12 @@ impl Subscriptions {
 impl Groups {
     /// Runs the next slice of the background work on all groups, if there is any.
     pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
-        self.advance(cx, SLICE)
+        self.run_slice(cx, OFFSETS_PER_SLICE)
     }
 
     /// Like `sweep`, but runs a short slice. That is enough for a whole pass over a small partition.
     pub(in crate::group) fn sweep_briefly(&mut self, cx: &Cx<'_>) -> Outcomes {
-        self.advance(cx, FIRST_SLICE)
+        self.run_slice(cx, OFFSETS_PER_SHORT_SLICE)
     }
 
     /// Whether a pass has been requested and has not started yet.
@@ -187,7 +187,7 @@ impl Groups {
         outcomes
     }
 
-    fn advance(&mut self, cx: &Cx<'_>, mut budget: usize) -> Outcomes {
+    fn run_slice(&mut self, cx: &Cx<'_>, mut budget: usize) -> Outcomes {
         let mut outcomes = Outcomes::new();
         while budget > 0
             && let Some(mut pass) = self.walk.take_pass(cx.now)
@@ -274,7 +274,7 @@ impl Slice<'_> {
             // The shard sets this time only after the slice, but the expiry check in this slice already needs it.
             group.members_changed_at = Some(self.cx.wall);
             self.outcomes.push((id.clone(), fx));
-            self.spend(DISMISSAL_COST);
+            self.spend(MEMBER_REMOVAL_COST);
         }
         *self.budget > 0
     }
@@ -284,7 +284,7 @@ impl Slice<'_> {
         let id = visit.id.clone();
         if let Kind::Share(share) = &mut group.kind {
             let outcome_count = self.outcomes.len();
-            share.follow_level(self.cx.image, self.outcomes);
+            share.snapshot_after_downgrade(self.cx.image, self.outcomes);
             let mut fx = Effects::default();
             if self.is_sweep {
                 share.sweep(self.cx.image, &mut fx);
@@ -302,24 +302,26 @@ impl Slice<'_> {
         part.truncate(*self.budget);
         visit.after = part.last().filter(|_| !is_done).map(Entry::key);
         let last = visit.after.as_ref();
-        let mut to_move = group.offsets.undecided_between(after.as_ref(), last);
+        let mut to_move = group
+            .offsets
+            .in_flight_or_pending_between(after.as_ref(), last);
         self.spend(part.len() + to_move.len());
         let mut in_place = Vec::new();
         for run in part.chunk_by(Entry::has_same_origin) {
             let Some(first) = run.first() else {
                 continue;
             };
-            if !self.is_home(first) {
+            if !self.is_under_correct_name(first) {
                 to_move.extend(run.iter().map(Entry::key));
             } else if self.is_sweep && !kept::is_name(first.topic) {
                 in_place.extend_from_slice(run);
             }
         }
-        let mut expired = self.expired(group, &in_place, &mut visit.reading);
+        let mut expired = self.find_expired_offsets(group, &in_place, &mut visit.reading);
         for of in &to_move {
             group.relocate(&id, self.homes, of, self.outcomes);
         }
-        expired.retain(|(of, _)| !group.offsets.is_undecided(of));
+        expired.retain(|(of, _)| !group.offsets.is_in_flight_or_pending(of));
         let is_unused = self.is_sweep && is_done && !group.kind.has_members();
         let is_spent = is_unused && group.offsets.are_at_most(expired.len());
         self.expire(&id, group, expired);
@@ -332,12 +334,12 @@ impl Slice<'_> {
         is_done
     }
 
-    fn is_home(&self, entry: &Entry<'_>) -> bool {
+    fn is_under_correct_name(&self, entry: &Entry<'_>) -> bool {
         self.homes.of(entry.topic, entry.origin()).as_ref() == Some(entry.topic)
     }
 
     /// Returns the entries of `offsets` that expire now, each with the reason.
-    fn expired(
+    fn find_expired_offsets(
         &self,
         group: &Group,
         offsets: &[Entry<'_>],
@@ -354,7 +356,7 @@ impl Slice<'_> {
         let judged = |reading: Option<&Subscriptions>| -> Vec<_> {
             let verdicts = offsets.iter().filter_map(|entry| {
                 let is_subscribed = reading.is_some_and(|it| it.contains(entry.topic));
-                let reason = facts.judge(entry.value, is_subscribed)?;
+                let reason = facts.expiry_reason(entry.value, is_subscribed)?;
                 Some((entry.key(), reason))
             });
             verdicts.collect()

@@ -126,7 +126,7 @@ impl World {
     }
 
     /// Lets the shard work until it has nothing more to do now.
-    fn finish(&mut self) {
+    fn run_until_idle(&mut self) {
         loop {
             self.append();
             self.commit();
@@ -144,7 +144,7 @@ impl World {
     }
 
     /// Simulates a failover by rebuilding the shard from the log.
-    fn move_on(&mut self) {
+    fn fail_over(&mut self) {
         self.shard = Shard::default();
         for record in self.log.clone() {
             self.shard.replay(record);
@@ -165,14 +165,14 @@ impl World {
     }
 }
 
-fn of() -> TopicPartition {
+fn test_partition() -> TopicPartition {
     TopicPartition {
         topic: "t".into(),
         partition: 0,
     }
 }
 
-fn nobody() -> Identity {
+fn anonymous() -> Identity {
     Identity {
         member: "".into(),
         instance: None,
@@ -184,11 +184,11 @@ fn commit(group: &str, offset: i64) -> Request {
     Request::CommitOffsets(CommitOffsets {
         transaction: None,
         group: group.into(),
-        by: nobody(),
+        by: anonymous(),
         knows_unknown_group: true,
         retention: None,
         offsets: vec![NewOffset {
-            of: of(),
+            of: test_partition(),
             offset,
             leader_epoch: -1,
             metadata: "".into(),
@@ -200,7 +200,7 @@ fn fetch(group: &str, require_stable: bool) -> Request {
     Request::FetchOffsets(FetchOffsets {
         group: group.into(),
         by: None,
-        of: Some(vec![of()]),
+        of: Some(vec![test_partition()]),
         require_stable,
     })
 }
@@ -317,7 +317,7 @@ fn acknowledged_offsets_survive_a_failover() {
     world.ask(commit("g", 7));
     world.append();
     world.commit();
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.committed("g", false), Some(7));
     let ask = world.ask(Request::DeleteGroup("g".into()));
     world.append();
@@ -327,7 +327,7 @@ fn acknowledged_offsets_survive_a_failover() {
         Some(Response::DeleteGroup(Ok(())))
     ));
     assert_eq!(world.shard.group_count(), 0);
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.committed("g", false), None);
 }
 
@@ -340,7 +340,7 @@ fn deleting_a_group_deletes_its_in_flight_offsets() {
     world.append();
     world.commit();
     assert_eq!(world.committed("g", false), None);
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.committed("g", false), None);
     assert_eq!(world.shard.group_count(), 0);
 }
@@ -378,7 +378,7 @@ fn the_age_of_offsets_survives_a_failover() {
     world.ask(commit("new", 8));
     world.append();
     world.commit();
-    world.move_on();
+    world.fail_over();
     world.tick_after(half);
     world.append();
     world.commit();
@@ -387,7 +387,7 @@ fn the_age_of_offsets_survives_a_failover() {
 }
 
 #[test]
-fn the_offsets_of_a_deleted_topic_go() {
+fn deleting_a_topic_deletes_its_offsets() {
     let mut world = World::new();
     world.ask(commit("g", 7));
     world.append();
@@ -404,7 +404,7 @@ fn the_offsets_of_a_deleted_topic_go() {
 fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     let mut world = World::new();
     let mut last = AskId(0);
-    for offset in 0..=i64::try_from(RECORDS_MAX).unwrap() {
+    for offset in 0..=i64::try_from(UNCOMMITTED_RECORDS_MAX).unwrap() {
         last = world.ask(commit("g", offset));
     }
     assert!(matches!(
@@ -415,7 +415,7 @@ fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     world.commit();
     assert_eq!(
         world.committed("g", false),
-        Some(i64::try_from(RECORDS_MAX).unwrap() - 1)
+        Some(i64::try_from(UNCOMMITTED_RECORDS_MAX).unwrap() - 1)
     );
     let ask = world.ask(commit("g", 5));
     world.append();
@@ -435,7 +435,7 @@ fn heartbeats_are_accepted_while_writes_are_rejected() {
         world.answers.get(&joined),
         Some(Response::Join(Ok(_)))
     ));
-    for offset in 0..=i64::try_from(RECORDS_MAX).unwrap() {
+    for offset in 0..=i64::try_from(UNCOMMITTED_RECORDS_MAX).unwrap() {
         world.ask(commit("g", offset));
     }
     let ask = world.ask(Request::Heartbeat(Heartbeat {
@@ -486,7 +486,7 @@ fn an_oversized_request_is_rejected_without_affecting_others() {
     ));
     let too_large = world.ask(Request::DeleteOffsets(DeleteOffsets {
         group: long.as_str().into(),
-        of: vec![of(); times],
+        of: vec![test_partition(); times],
     }));
     assert!(matches!(
         world.answers.get(&too_large),
@@ -527,7 +527,7 @@ fn an_offset_that_is_named_twice_is_deleted_once() {
     world.commit();
     let ask = world.ask(Request::DeleteOffsets(DeleteOffsets {
         group: "g".into(),
-        of: vec![of(); 3],
+        of: vec![test_partition(); 3],
     }));
     world.flush();
     assert_eq!(world.wanted[0].1.len(), 1);
@@ -540,7 +540,7 @@ fn an_offset_that_is_named_twice_is_deleted_once() {
 
 /// Kafka measures the length in UTF-16 code units.
 #[test]
-fn the_metadata_of_an_offset_are_as_long_as_in_kafka() {
+fn the_offset_metadata_limit_counts_utf16_units() {
     let mut world = World::new();
     let max = world.settings.offset_metadata_bytes_max;
     for (text, is_short) in [("\u{4e2d}", true), ("\u{1f600}", false)] {
@@ -620,7 +620,7 @@ fn a_group_outlives_its_last_offset_until_it_is_deleted_or_swept() {
     let delete_offsets = || {
         Request::DeleteOffsets(DeleteOffsets {
             group: "g".into(),
-            of: vec![of()],
+            of: vec![test_partition()],
         })
     };
     let mut world = World::new();

@@ -69,7 +69,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_spread_is_even_and_another_item_moves_none(before in prop::collection::vec(prop::option::of(0..5_usize), 5..30)) {
+        fn bins_are_balanced_and_adding_an_item_moves_no_other(before in prop::collection::vec(prop::option::of(0..5_usize), 5..30)) {
             let bins = spread(before, 5);
             for bin in 0..5 {
                 let load = bins.iter().filter(|it| **it == bin).count();

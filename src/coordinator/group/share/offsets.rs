@@ -45,7 +45,7 @@ impl ShareGroup {
             progress: is_added.then(|| Progress::at(0)),
             ..Stored::default()
         };
-        Some(self.written(of).unwrap_or_else(initial))
+        Some(self.last_written_state(of).unwrap_or_else(initial))
     }
 
     pub(in crate::group) fn store(
@@ -63,7 +63,7 @@ impl ShareGroup {
     }
 
     /// The state that was last written for the partition, if any.
-    pub(in crate::group) fn written(&self, of: SharePartition) -> Option<Stored> {
+    pub(in crate::group) fn last_written_state(&self, of: SharePartition) -> Option<Stored> {
         self.partitions.get(&of).map(Logged::current)
     }
 
@@ -88,7 +88,7 @@ impl ShareGroup {
     /// After a downgrade of the feature level, rewrites each partition's progress as a full snapshot, because an older release ignores
     /// the incremental `Supplement` records (C5). Each partition gets its own entry in `outcomes`, because together they may not fit
     /// in one batch.
-    pub(in crate::group) fn follow_level(
+    pub(in crate::group) fn snapshot_after_downgrade(
         &mut self,
         image: &MetadataImage,
         outcomes: &mut Vec<(GroupId, Effects)>,
@@ -164,7 +164,10 @@ impl ShareGroup {
         for (of, start) in alter.starts {
             self.add_topic(image, of.0);
             let progress = alter.copies.remove(&of).or_else(|| start.map(Progress::at));
-            let reset = self.written(of).unwrap_or_default().reset(progress);
+            let reset = self
+                .last_written_state(of)
+                .unwrap_or_default()
+                .reset(progress);
             self.write_state(image, of, &reset, fx);
         }
         self.write_value(fx);
@@ -180,7 +183,7 @@ impl ShareGroup {
         progress: &Progress,
         fx: &mut Effects,
     ) -> Option<i64> {
-        let written = self.written(of).unwrap_or_default();
+        let written = self.last_written_state(of).unwrap_or_default();
         if let Some(own) = &written.progress {
             return Some(own.start);
         }
@@ -192,7 +195,7 @@ impl ShareGroup {
     }
 
     /// Deletes the progress in the topics that `is_doomed` selects, and returns those topics.
-    pub(in crate::group) fn forget(
+    pub(in crate::group) fn delete_progress(
         &mut self,
         is_doomed: &dyn Fn(TopicId) -> bool,
         fx: &mut Effects,
@@ -216,6 +219,6 @@ impl ShareGroup {
 
     /// Deletes the progress in topics that cannot be restored any more. Nothing else of a share group expires.
     pub(in crate::group) fn sweep(&mut self, image: &MetadataImage, fx: &mut Effects) {
-        self.forget(&|id| kept::home(image, id).is_none(), fx);
+        self.delete_progress(&|id| kept::home(image, id).is_none(), fx);
     }
 }

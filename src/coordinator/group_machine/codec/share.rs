@@ -10,7 +10,7 @@ use ottla_wire::reader::{DecodeError, Reader};
 use ottla_wire::versioned::{self, Versioned, written};
 use ottla_wire::writer::{EncodeError, Writer};
 
-use super::{arcs, borrowed, client, numbers, partitions};
+use super::{borrow_names, client, partition_numbers, partitions, to_name_set};
 use crate::batch::CodecError;
 use crate::group::names::GroupId;
 use crate::group::record::{Fact, Record};
@@ -124,7 +124,7 @@ impl Versioned<'_> for ShareMember {
             previous_epoch: r.i32()?,
             rack: Some(Arc::<str>::from(r.string()?)).filter(|rack| !rack.is_empty()),
             client: client(&r.string()?, &r.string()?),
-            topics: arcs(&r.array(Reader::string)?),
+            topics: to_name_set(&r.array(Reader::string)?),
             assigned: {
                 let topics = r.array(|r| Ok((r.uuid()?, r.array(Reader::i32)?)))?;
                 partitions(topics.iter().map(|(id, indexes)| (*id, indexes.as_slice())))
@@ -138,10 +138,10 @@ impl Versioned<'_> for ShareMember {
         w.string(self.rack.as_deref().unwrap_or_default());
         w.string(&self.client.id);
         w.string(&self.client.host);
-        w.array(&borrowed(&self.topics), |w, name| w.string(name));
+        w.array(&borrow_names(&self.topics), |w, name| w.string(name));
         w.array(&Vec::from_iter(&self.assigned), |w, (id, indexes)| {
             w.uuid(id.uuid());
-            w.array(&numbers(indexes), |w, index| w.i32(*index));
+            w.array(&partition_numbers(indexes), |w, index| w.i32(*index));
         });
     }
 }

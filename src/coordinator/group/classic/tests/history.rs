@@ -112,7 +112,7 @@ impl History {
 
     fn step(&mut self, step: Step) {
         if let Step::Everybody = step {
-            return self.everybody();
+            return self.step_all_members();
         }
         let before = format!("{:?}", self.world.group);
         let refused = match step {
@@ -140,7 +140,7 @@ impl History {
                 left.remove(0).err()
             }
             Step::Pass(millis) => {
-                self.world.after(millis);
+                self.world.advance_millis(millis);
                 None
             }
             Step::Move => {
@@ -152,12 +152,12 @@ impl History {
         if let Some(error) = refused {
             self.check_that_nothing_changed(&error, &before);
         }
-        self.hear();
+        self.deliver_responses();
         self.check_group();
     }
 
     /// Each member without a waiting request sends a heartbeat, and then joins or syncs according to the response.
-    fn everybody(&mut self) {
+    fn step_all_members(&mut self) {
         for client in 0..INSTANCES.len() {
             let is_free = !self.waiting.values().any(|waits| *waits == client);
             if self.clients[client].member.is_empty() || !is_free {
@@ -266,7 +266,7 @@ impl History {
     }
 
     /// Delivers the available responses to their clients.
-    fn hear(&mut self) {
+    fn deliver_responses(&mut self) {
         let (answered, waiting) = std::mem::take(&mut self.waiting)
             .into_iter()
             .partition(|(ask, _)| self.world.answers.contains_key(ask));
@@ -292,14 +292,16 @@ impl History {
                 Response::Join(Err(GroupError::UnknownMemberId | GroupError::FencedInstanceId)) => {
                     self.clients[client].member.clear();
                 }
-                Response::Sync(Ok(synced)) => self.told(client, &synced.assignment),
+                Response::Sync(Ok(synced)) => {
+                    self.check_delivered_assignment(client, &synced.assignment)
+                }
                 _ => {}
             }
         }
     }
 
     /// C1: checks that all parts delivered in a generation come from one assignment, and that each part goes to only one member.
-    fn told(&mut self, client: usize, part: &Bytes) {
+    fn check_delivered_assignment(&mut self, client: usize, part: &Bytes) {
         self.count("synced");
         if part.is_empty() {
             return;
@@ -333,8 +335,8 @@ impl History {
         assert_eq!(parked, waiting, "who waits is known to the group");
         let leader = group.members.leader();
         assert_eq!(leader.is_some(), !group.members.is_empty());
-        let joining = group.members.ids_of(|it| it.joining.is_some()).len();
-        assert_eq!(group.members.joining(), joining);
+        let joining = group.members.ids_matching(|it| it.joining.is_some()).len();
+        assert_eq!(group.members.joining_count(), joining);
         assert_eq!(group.members.choose_protocol().is_some(), leader.is_some());
         assert!(!group.is_empty() || leader.is_none());
         let generations: Vec<_> = self.world.written.iter().map(|it| it.generation).collect();
@@ -356,8 +358,8 @@ fn any_history_answers_each_request_once_and_tells_one_assignment_per_generation
             history.step(step);
         }
         // All clients stop sending requests.
-        history.world.after(3_600_000);
-        history.hear();
+        history.world.advance_millis(3_600_000);
+        history.deliver_responses();
         history.check_group();
         assert_eq!(history.waiting, BTreeMap::new());
         assert_eq!(history.world.state(), "Empty");

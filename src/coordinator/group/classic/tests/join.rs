@@ -6,16 +6,16 @@ use super::*;
 fn an_empty_group_waits_for_more_members_before_its_first_generation() {
     let mut world = World::new();
     let first = world.join(join_as("a"));
-    world.after(INITIAL_DELAY - 1);
+    world.advance_millis(INITIAL_DELAY - 1);
     let second = world.join(join_as("b"));
-    world.after(1);
+    world.advance_millis(1);
     assert!(
         world.is_waiting(first),
         "one more came: the delay is extended"
     );
-    world.after(INITIAL_DELAY - 1);
+    world.advance_millis(INITIAL_DELAY - 1);
     assert!(world.is_waiting(second));
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.joined(first).generation, 1);
     assert_eq!(world.joined(second).generation, 1);
     assert_eq!(world.state(), "CompletingRebalance");
@@ -30,12 +30,12 @@ fn the_initial_delay_is_not_extended_past_the_rebalance_timeout() {
     };
     let first = world.join(join("a"));
     for name in ["b", "c", "d", "e"] {
-        world.after(1_500);
+        world.advance_millis(1_500);
         world.join(join(name));
     }
-    world.after(999);
+    world.advance_millis(999);
     assert!(world.is_waiting(first));
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.joined(first).members.len(), 5);
     assert_eq!(world.state(), "CompletingRebalance");
 }
@@ -58,16 +58,16 @@ fn a_leaving_member_does_not_shorten_the_initial_delay() {
     assert!(world.is_waiting(first));
     assert_eq!(world.leave(vec![leaving("a")]), [Ok(())]);
     assert_eq!(world.join_outcome(first), Err(GroupError::UnknownMemberId));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     assert_eq!(world.state(), "Empty");
 }
 
 #[test]
-fn only_the_leader_is_told_who_is_in_the_generation() {
+fn only_the_leader_receives_the_member_list() {
     let mut world = World::new();
     let leader = world.join(join_as("b"));
     let follower = world.join(join_as("a"));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     let leader = world.joined(leader);
     assert_eq!(leader.leader, "b".into());
     assert_eq!(leader.protocol_type, "consumer".into());
@@ -81,7 +81,7 @@ fn only_the_leader_is_told_who_is_in_the_generation() {
 
 /// The whole group is one record, so a member that would make the record too large for a batch is rejected.
 #[test]
-fn a_group_is_no_larger_than_a_batch() {
+fn a_join_is_refused_if_the_group_record_would_exceed_a_batch() {
     let mut world = World::stable(&["a"]);
     let half = Bytes::from(vec![0; world.settings.event_bytes_max / 2]);
     let large = |name| {
@@ -111,7 +111,7 @@ fn the_limit_of_a_group_counts_only_what_is_stored() {
     let mut joins = [join_as("a"), join_as("b")];
     for generation in 1..=2 {
         let asks = joins.map(|join| world.join(large(join)));
-        world.after(INITIAL_DELAY * 2);
+        world.advance_millis(INITIAL_DELAY * 2);
         assert_eq!(
             asks.map(|ask| world.joined(ask).generation),
             [generation; 2]
@@ -123,7 +123,7 @@ fn the_limit_of_a_group_counts_only_what_is_stored() {
         assert_eq!(world.assigned(ask), part);
         joins = [rejoin_as("a"), rejoin_as("b")];
     }
-    let handover = world.with(|group, cx, _| group.check_handover(cx));
+    let handover = world.with(|group, cx, _| group.check_upgrade_size(cx));
     assert_eq!(handover, Err(GroupError::TooLarge));
 }
 
@@ -141,7 +141,7 @@ fn the_number_of_pending_members_is_limited() {
     }
     let ask = world.join(nth(10_000));
     assert_eq!(world.join_outcome(ask), Err(GroupError::NotAvailable));
-    world.after(SESSION * 2);
+    world.advance_millis(SESSION * 2);
     let ask = world.join(nth(10_001));
     assert_eq!(world.join_outcome(ask), Err(GroupError::MemberIdRequired));
 }
@@ -171,11 +171,11 @@ fn a_pending_member_expires_after_its_session_timeout() {
         session_timeout: Duration::from_secs(20),
         ..join_as("b")
     });
-    world.after_with(15_000, &["a"]);
+    world.advance_with_heartbeats(15_000, &["a"]);
     let leader = world.join(rejoin_as("a"));
-    world.after(4_999);
+    world.advance_millis(4_999);
     assert!(world.is_waiting(leader));
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.joined(leader).generation, 2);
     let late = world.join(rejoin_as("b"));
     assert_eq!(world.join_outcome(late), Err(GroupError::UnknownMemberId));
@@ -196,16 +196,16 @@ fn an_unknown_member_id_is_rejected_in_every_state() {
     world.join(join_as("a"));
     assert_eq!(world.state(), "PreparingRebalance");
     refused(&mut world);
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.state(), "CompletingRebalance");
     refused(&mut world);
-    world.settle(&["a".into()]);
+    world.sync_all(&["a".into()]);
     assert_eq!(world.state(), "Stable");
     refused(&mut world);
 }
 
 #[test]
-fn members_are_of_one_protocol_type_and_have_a_protocol_in_common() {
+fn a_join_with_an_incompatible_protocol_is_refused() {
     let other_type = Join {
         protocol_type: "connect".into(),
         ..join_as("b")
@@ -228,7 +228,7 @@ fn members_are_of_one_protocol_type_and_have_a_protocol_in_common() {
 }
 
 #[test]
-fn the_first_member_has_a_protocol_type_and_a_protocol() {
+fn a_first_join_without_a_protocol_type_or_protocols_is_refused() {
     let no_type = Join {
         protocol_type: "".into(),
         ..join_as("a")
@@ -254,7 +254,7 @@ fn an_empty_group_takes_members_of_another_protocol_type() {
         protocol_type: "connect".into(),
         ..join_as("b")
     });
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.joined(ask).protocol_type, "connect".into());
 }
 
@@ -268,13 +268,13 @@ fn the_common_protocol_with_the_most_votes_is_chosen() {
     let ask = world.join(join("a", &["only-a", "range", "sticky"]));
     world.join(join("b", &["sticky", "range"]));
     world.join(join("c", &["sticky", "range", "only-c"]));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     assert_eq!(world.joined(ask).protocol, "sticky".into());
 
     let mut tied = World::new();
     let ask = tied.join(join("a", &["sticky", "range"]));
     tied.join(join("b", &["range", "sticky"]));
-    tied.after(INITIAL_DELAY * 2);
+    tied.advance_millis(INITIAL_DELAY * 2);
     assert_eq!(tied.joined(ask).protocol, "range".into());
 }
 
@@ -287,12 +287,12 @@ fn a_protocol_listed_twice_counts_once() {
         ..join_as("a")
     });
     let ask = world.join(join_as("b"));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     assert_eq!(world.joined(ask).protocol, "range".into());
 }
 
 #[test]
-fn a_follower_that_joins_as_before_is_told_of_the_generation_again() {
+fn an_unchanged_follower_rejoins_without_a_rebalance() {
     let mut world = World::stable(&["a", "b"]);
     let ask = world.join(rejoin_as("b"));
     assert_eq!(world.joined(ask).generation, 1);
@@ -312,7 +312,7 @@ fn a_leader_that_joins_begins_a_rebalance() {
 }
 
 #[test]
-fn a_follower_that_says_something_new_begins_a_rebalance() {
+fn a_follower_with_changed_metadata_starts_a_rebalance() {
     let mut world = World::stable(&["a", "b"]);
     world.join(Join {
         protocols: vec![protocol("range", b"new")],
@@ -330,7 +330,7 @@ fn a_repeated_join_is_answered_again_while_the_leader_assigns() {
     let mut world = World::new();
     world.join(join_as("a"));
     world.join(join_as("b"));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     let leader = world.join(rejoin_as("a"));
     assert_eq!(world.joined(leader).members.len(), 2);
     let follower = world.join(rejoin_as("b"));
@@ -345,7 +345,7 @@ fn a_repeated_join_is_answered_again_while_the_leader_assigns() {
 }
 
 #[test]
-fn a_second_request_of_a_member_that_joins_takes_the_place_of_the_first() {
+fn a_second_join_replaces_the_waiting_one() {
     let mut world = World::stable(&["a", "b"]);
     let first = world.join(rejoin_as("a"));
     let second = world.join(rejoin_as("a"));
@@ -364,14 +364,14 @@ fn a_full_group_has_no_room_for_a_new_member() {
         world.join_outcome(second),
         Err(GroupError::GroupMaxSizeReached)
     );
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.joined(first).generation, 1);
     let third = world.join(join_as("c"));
     assert_eq!(
         world.join_outcome(third),
         Err(GroupError::GroupMaxSizeReached)
     );
-    world.settle(&["a".into()]);
+    world.sync_all(&["a".into()]);
     let fourth = world.join(join_as("d"));
     assert_eq!(
         world.join_outcome(fourth),
@@ -385,8 +385,8 @@ fn an_existing_member_can_rejoin_a_full_group() {
     let mut world = World::with_size_max(2);
     world.join(join_as("a"));
     world.join(static_join_as("i", "b"));
-    world.after(INITIAL_DELAY * 2);
-    world.settle(&["a".into(), "b".into()]);
+    world.advance_millis(INITIAL_DELAY * 2);
+    world.sync_all(&["a".into(), "b".into()]);
     let again = world.join(static_join_as("i", "b2"));
     assert_eq!(world.joined(again).member, "b2".into());
     let follower = world.join(rejoin_as("a"));
@@ -402,7 +402,7 @@ fn an_existing_member_can_rejoin_a_full_group() {
 }
 
 #[test]
-fn a_group_that_is_too_large_goes_on_with_those_that_join_first() {
+fn an_oversized_group_keeps_the_members_that_rejoin_first() {
     let mut world = World::stable(&["a", "b", "c"]);
     world.settings.size_max = 2;
     let a = world.join(rejoin_as("a"));
@@ -420,7 +420,7 @@ fn generations_are_positive() {
         let mut world = World::new();
         world.group.generation = before;
         let ask = world.join(join_as("a"));
-        world.after(INITIAL_DELAY);
+        world.advance_millis(INITIAL_DELAY);
         assert_eq!(world.joined(ask).generation, after);
     }
 }

@@ -64,13 +64,13 @@ fn commits_are_accepted_while_preparing_but_not_while_completing_a_rebalance() {
 }
 
 #[test]
-fn a_commit_shows_that_the_member_is_there() {
+fn a_commit_refreshes_the_members_session() {
     let mut world = World::stable(&["a"]);
-    world.after(SESSION - 1);
+    world.advance_millis(SESSION - 1);
     assert_eq!(world.commit(&identity("a", 1)), Ok(()));
-    world.after(SESSION - 1);
+    world.advance_millis(SESSION - 1);
     assert_eq!(world.state(), "Stable");
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -98,7 +98,7 @@ fn the_expiry_rule_depends_on_the_state_and_the_protocol_type() {
 }
 
 #[test]
-fn a_group_is_subscribed_to_what_its_members_say() {
+fn a_group_subscribes_to_the_topics_of_all_its_members() {
     for version in 0..=3 {
         let world = stable_with(subscription(&["u", "v"], version));
         for (topic, expected) in [("t", true), ("u", true), ("v", true), ("w", false)] {

@@ -5,10 +5,10 @@ use super::*;
 #[test]
 fn a_member_whose_session_ends_is_removed_and_the_others_rebalance() {
     let mut world = World::stable(&["a", "b"]);
-    world.after(SESSION - 1);
+    world.advance_millis(SESSION - 1);
     assert_eq!(world.heartbeat(identity("a", 1)), Ok(()));
     assert_eq!(world.state(), "Stable");
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.state(), "PreparingRebalance");
     assert_eq!(world.member_ids(), ["a"]);
     let ask = world.join(rejoin_as("a"));
@@ -16,9 +16,9 @@ fn a_member_whose_session_ends_is_removed_and_the_others_rebalance() {
 }
 
 #[test]
-fn the_session_of_the_last_member_leaves_an_empty_generation_in_the_log() {
+fn the_last_members_session_timeout_writes_an_empty_generation() {
     let mut world = World::stable(&["a"]);
-    world.after(SESSION);
+    world.advance_millis(SESSION);
     assert_eq!(world.state(), "Empty");
     let value = world.written.last().unwrap();
     assert_eq!(value.generation, 2);
@@ -37,9 +37,9 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
         protocols: vec![protocol("range", b"new")],
         ..rejoin_as("b")
     });
-    world.after_with(REBALANCE - 1, &["a"]);
+    world.advance_with_heartbeats(REBALANCE - 1, &["a"]);
     assert!(world.is_waiting(joined), "it shows itself, and may be late");
-    world.after(1);
+    world.advance_millis(1);
     let joined = world.joined(joined);
     assert_eq!(joined.generation, 2);
     assert_eq!(joined.leader, "b".into(), "who leads has to be there");
@@ -57,9 +57,9 @@ fn the_longest_rebalance_timeout_counts() {
         },
     ]);
     let leader = world.join(rejoin_as("a"));
-    world.after_with(2 * REBALANCE - 1, &["b"]);
+    world.advance_with_heartbeats(2 * REBALANCE - 1, &["b"]);
     assert!(world.is_waiting(leader));
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.joined(leader).generation, 2);
 }
 
@@ -67,24 +67,24 @@ fn the_longest_rebalance_timeout_counts() {
 fn a_member_with_a_waiting_join_or_sync_does_not_expire() {
     let mut world = World::stable(&["a", "b"]);
     let leader = world.join(rejoin_as("a"));
-    world.after_with(3 * SESSION, &["b"]);
+    world.advance_with_heartbeats(3 * SESSION, &["b"]);
     assert!(world.is_waiting(leader));
     world.join(rejoin_as("b"));
     assert_eq!(world.joined(leader).generation, 2);
     let follower = world.sync(sync_as("b", 2));
-    world.after_with(3 * SESSION, &["a"]);
+    world.advance_with_heartbeats(3 * SESSION, &["a"]);
     assert!(world.is_waiting(follower));
     let mut sync = sync_as("a", 2);
     sync.assignments = assignments(&["b".into()]);
     world.sync(sync);
     assert_eq!(world.assigned(follower), "b");
-    world.after(SESSION - 1);
+    world.advance_millis(SESSION - 1);
     assert_eq!(
         world.state(),
         "Stable",
         "its session begins with the answer"
     );
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -95,9 +95,9 @@ fn a_new_member_waits_for_five_minutes_and_no_longer() {
         ..join_as("a")
     }]);
     let new = world.join(join_as("b"));
-    world.after_with(5 * 60_000 - 1, &["a"]);
+    world.advance_with_heartbeats(5 * 60_000 - 1, &["a"]);
     assert!(world.is_waiting(new));
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.join_outcome(new), Err(GroupError::UnknownMemberId));
     assert_eq!(world.member_ids(), ["a"]);
 }
@@ -111,9 +111,9 @@ fn a_member_that_does_not_sync_in_time_is_removed() {
     sync.assignments = assignments(&["a".into(), "b".into()]);
     world.sync(sync);
     assert_eq!(world.state(), "Stable");
-    world.after_with(REBALANCE - 1, &["a", "b"]);
+    world.advance_with_heartbeats(REBALANCE - 1, &["a", "b"]);
     assert_eq!(world.state(), "Stable");
-    world.after(1);
+    world.advance_millis(1);
     assert_eq!(world.state(), "PreparingRebalance");
     assert_eq!(world.member_ids(), ["a"]);
 }
@@ -124,7 +124,7 @@ fn a_leader_that_brings_no_assignment_is_removed_and_the_others_rebalance() {
     world.join(rejoin_as("a"));
     world.join(rejoin_as("b"));
     let follower = world.sync(sync_as("b", 2));
-    world.after_with(REBALANCE, &["a"]);
+    world.advance_with_heartbeats(REBALANCE, &["a"]);
     let outcome = world.sync_outcome(follower);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
     let joined = world.join(rejoin_as("b"));
@@ -135,30 +135,30 @@ fn a_leader_that_brings_no_assignment_is_removed_and_the_others_rebalance() {
 #[test]
 fn once_everybody_has_synced_nobody_is_removed_for_not_syncing() {
     let mut world = World::stable(&["a", "b"]);
-    world.after_with(3 * REBALANCE, &["a", "b"]);
+    world.advance_with_heartbeats(3 * REBALANCE, &["a", "b"]);
     assert_eq!(world.state(), "Stable");
     assert_eq!(world.group.generation, 1);
 }
 
 #[test]
-fn heartbeats_count_while_the_group_rebalances() {
+fn heartbeats_refresh_the_session_during_a_rebalance() {
     let mut world = World::stable(&["a", "b"]);
     world.join(rejoin_as("a"));
-    world.after_with(2 * SESSION, &["b"]);
+    world.advance_with_heartbeats(2 * SESSION, &["b"]);
     assert_eq!(world.member_ids(), ["a", "b"]);
-    world.after(SESSION);
+    world.advance_millis(SESSION);
     assert_eq!(world.member_ids(), ["a"]);
 }
 
 #[test]
-fn a_heartbeat_of_another_generation_does_not_count() {
+fn a_heartbeat_with_a_wrong_generation_does_not_refresh_the_session() {
     let mut world = World::stable(&["a"]);
     for generation in [0, 2, -1] {
-        world.after(SESSION / 5);
+        world.advance_millis(SESSION / 5);
         let heard = world.heartbeat(identity("a", generation));
         assert_eq!(heard, Err(GroupError::IllegalGeneration));
     }
-    world.after(SESSION * 2 / 5);
+    world.advance_millis(SESSION * 2 / 5);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -174,7 +174,7 @@ fn a_pending_member_does_not_keep_a_group_from_becoming_empty() {
     world.tick();
     assert_eq!(world.state(), "Empty");
     let joined = world.join(rejoin_as("b"));
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.joined(joined).generation, 3);
 }
 
@@ -187,7 +187,7 @@ fn members_with_a_zero_rebalance_timeout_are_removed() {
     let mut world = World::new();
     world.join(hasty("a"));
     world.join(hasty("b"));
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -199,7 +199,7 @@ fn an_unused_and_unwritten_group_can_be_dropped() {
         ..join_as("a")
     });
     assert!(!world.group.is_forgettable(), "its id is still good");
-    world.after(SESSION);
+    world.advance_millis(SESSION);
     assert!(world.group.is_forgettable());
     assert!(!World::stable(&["a"]).group.is_forgettable());
     let mut left = World::stable(&["a"]);

@@ -5,7 +5,7 @@ use crate::group::record::ClassicMemberValue;
 
 impl World {
     /// Returns the group as the next coordinator would load it after a failover.
-    fn moved(&self) -> Self {
+    fn after_failover(&self) -> Self {
         let value = self.written.last().unwrap().clone();
         let mut world = Self::of(ClassicGroup::restored(self.group.id.clone(), value));
         world.now = self.now;
@@ -30,27 +30,27 @@ fn seen_by_members(mut world: World) -> Vec<String> {
     seen.push(format!("{:?}", world.join_outcome(follower)));
     seen.push(format!("{:?}", world.leave(vec![leaving("b")])));
     seen.push(format!("{:?}", world.group.describe()));
-    world.after(2 * REBALANCE);
+    world.advance_millis(2 * REBALANCE);
     seen.push(format!("{:?}", world.group.value()));
     seen
 }
 
 #[test]
-fn a_stable_group_goes_on_after_a_move() {
+fn a_stable_group_is_unchanged_by_a_failover() {
     let world = World::stable(&["a", "b"]);
-    let moved = world.moved();
+    let moved = world.after_failover();
     assert_eq!(moved.group.value(), world.group.value());
     assert_eq!(seen_by_members(moved), seen_by_members(world));
 }
 
 #[test]
-fn a_move_gives_every_member_its_whole_session() {
+fn a_failover_restarts_the_session_timeouts() {
     let mut world = World::stable(&["a"]);
-    world.after(SESSION - 1);
-    let mut moved = world.moved();
-    moved.after(SESSION - 1);
+    world.advance_millis(SESSION - 1);
+    let mut moved = world.after_failover();
+    moved.advance_millis(SESSION - 1);
     assert_eq!(moved.state(), "Stable");
-    moved.after(1);
+    moved.advance_millis(1);
     assert_eq!(moved.state(), "Empty");
 }
 
@@ -62,9 +62,9 @@ fn a_move_gives_every_member_its_whole_session() {
 fn a_generation_that_was_announced_is_never_announced_again() {
     let mut world = World::new();
     world.join(join_as("a"));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     assert_eq!(world.state(), "CompletingRebalance");
-    let mut moved = world.moved();
+    let mut moved = world.after_failover();
     assert_eq!(moved.state(), "PreparingRebalance");
     let late = moved.sync(sync_as("a", 1));
     assert_eq!(
@@ -79,7 +79,7 @@ fn a_generation_that_was_announced_is_never_announced_again() {
 fn a_loaded_group_knows_when_it_became_empty() {
     let mut world = World::stable(&["a"]);
     world.leave(vec![leaving("a")]);
-    let moved = world.moved();
+    let moved = world.after_failover();
     assert_eq!(moved.state(), "Empty");
     assert_eq!(moved.group.offsets_expire(), world.group.offsets_expire());
     assert!(!moved.group.is_forgettable());
@@ -89,12 +89,12 @@ fn a_loaded_group_knows_when_it_became_empty() {
 fn a_loaded_group_above_the_size_limit_rebalances() {
     let mut world = World::stable(&["a", "b"]);
     world.settings.size_max = 1;
-    let moved = world.moved();
+    let moved = world.after_failover();
     assert_eq!(moved.state(), "PreparingRebalance");
 }
 
 #[test]
-fn any_record_loads_as_a_group() {
+fn an_inconsistent_record_loads_as_a_valid_group() {
     let member = |member: &str, instance: Option<&str>| ClassicMemberValue {
         member: member.into(),
         instance: instance.map(Into::into),
@@ -125,7 +125,7 @@ fn any_record_loads_as_a_group() {
 }
 
 #[test]
-fn a_consumer_group_takes_the_members_over_and_those_that_wait_join_again() {
+fn an_upgrade_keeps_the_members_and_rejects_their_waiting_joins() {
     let mut world = World::stable(&["a", "b"]);
     let joining = world.join(rejoin_as("a"));
     let group = std::mem::replace(&mut world.group, ClassicGroup::new("g".into()));

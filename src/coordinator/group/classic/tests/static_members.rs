@@ -19,7 +19,7 @@ fn a_static_member_gets_its_id_without_asking_twice() {
         must_know_id: true,
         ..static_join_as("i", "a")
     });
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.joined(ask).member, "a".into());
 }
 
@@ -184,7 +184,7 @@ fn a_static_member_that_comes_back_while_the_leader_assigns_begins_a_rebalance()
 }
 
 #[test]
-fn a_static_member_that_comes_back_while_members_join_is_one_of_them() {
+fn a_returning_static_member_joins_the_running_rebalance() {
     let mut world = stable_with_static_follower();
     let leader = world.join(rejoin_as("a"));
     let back = world.join(static_join_as("i", "b2"));
@@ -201,7 +201,7 @@ fn the_waiting_join_of_a_replaced_member_is_fenced_at_once() {
         world.join_outcome(former),
         Err(GroupError::FencedInstanceId)
     );
-    world.after(INITIAL_DELAY);
+    world.advance_millis(INITIAL_DELAY);
     assert_eq!(world.joined(back).members.len(), 1);
 }
 
@@ -221,13 +221,13 @@ fn a_static_member_that_does_not_join_again_keeps_its_place_until_its_session_en
         rebalance_timeout: Duration::from_millis(SESSION / 2),
         ..rejoin_as("a")
     });
-    world.after(SESSION / 2);
+    world.advance_millis(SESSION / 2);
     assert_eq!(world.joined(leader).members.len(), 2);
     assert_eq!(world.member_ids(), ["a", "b"]);
 }
 
 #[test]
-fn a_group_of_which_no_static_member_comes_back_waits_for_their_sessions() {
+fn a_rebalance_with_only_absent_static_members_waits_for_their_session_timeouts() {
     let mut world = World::stable_of(vec![static_join_as("i", "a"), join_as("b")]);
     // The dynamic member starts a rebalance and then leaves. The static member never rejoins.
     world.join(Join {
@@ -236,11 +236,11 @@ fn a_group_of_which_no_static_member_comes_back_waits_for_their_sessions() {
     });
     world.leave(vec![leaving("b")]);
     assert_eq!(world.state(), "PreparingRebalance");
-    world.after_with(REBALANCE, &["a"]);
+    world.advance_with_heartbeats(REBALANCE, &["a"]);
     assert_eq!(world.state(), "PreparingRebalance", "nobody leads");
-    world.after_with(REBALANCE, &["a"]);
+    world.advance_with_heartbeats(REBALANCE, &["a"]);
     assert_eq!(world.member_ids(), ["a"]);
-    world.after(SESSION);
+    world.advance_millis(SESSION);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -258,7 +258,7 @@ fn a_zero_rebalance_timeout_causes_no_busy_loop() {
     world.tick();
     let next = world.group.next_deadline().unwrap();
     assert_eq!(next.as_millis(), world.now + 1_000);
-    world.after(SESSION);
+    world.advance_millis(SESSION);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -284,7 +284,7 @@ fn a_static_member_that_has_not_synced_is_waited_for_under_its_new_id() {
     world.sync(sync);
     let back = world.join(static_join_as("i", "b2"));
     assert_eq!(world.joined(back).generation, 2);
-    world.after_with(REBALANCE, &["a", "b2"]);
+    world.advance_with_heartbeats(REBALANCE, &["a", "b2"]);
     assert_eq!(world.member_ids(), ["a"]);
 }
 
@@ -305,7 +305,7 @@ fn members_that_come_back_to_a_large_group_together_share_one_record() {
     let mut world = large_after_a_return();
     let overtaken = world.join(static_join_as("i1", "lost"));
     let asks = [1, 2, 3].map(|n| world.join(static_join_as(&format!("i{n}"), &format!("b{n}"))));
-    world.after(1000);
+    world.advance_millis(1000);
     assert_eq!(
         world.join_outcome(overtaken),
         Err(GroupError::FencedInstanceId)

@@ -8,7 +8,7 @@ fn completing(members: &[&str]) -> World {
     for member in members {
         world.join(join_as(member));
     }
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     assert_eq!(world.state(), "CompletingRebalance");
     world
 }
@@ -85,7 +85,7 @@ fn a_sync_during_the_join_phase_is_rejected() {
 }
 
 #[test]
-fn a_stable_group_tells_its_assignment_again() {
+fn a_sync_in_a_stable_group_returns_the_stored_assignment() {
     let mut world = World::stable(&["a", "b"]);
     let ask = world.sync(sync_as("b", 1));
     assert_eq!(world.assigned(ask), "b");
@@ -109,7 +109,7 @@ fn a_second_sync_takes_the_place_of_the_first() {
     let second = world.sync(sync_as("b", 1));
     let outcome = world.sync_outcome(first);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
-    world.settle(&["a".into()]);
+    world.sync_all(&["a".into()]);
     assert_eq!(world.assigned(second), "");
 }
 
@@ -151,7 +151,7 @@ fn a_leave_of_an_unknown_member_changes_nothing() {
 }
 
 #[test]
-fn the_last_member_that_leaves_leaves_an_empty_generation_in_the_log() {
+fn an_empty_generation_is_written_when_the_last_member_leaves() {
     let mut world = World::stable(&["a", "b"]);
     let left = world.leave(vec![leaving("a"), leaving("b")]);
     assert_eq!(left, [Ok(()), Ok(())]);
@@ -220,7 +220,7 @@ fn a_leader_that_leaves_is_followed_by_another() {
 
 /// Cooperative members keep consuming during a rebalance, even if another rebalance interrupts it.
 #[test]
-fn a_generation_that_is_superseded_takes_nothing_from_its_members() {
+fn an_interrupted_rebalance_keeps_the_old_assignments() {
     let mut world = World::stable(&["a", "b"]);
     world.join(join_as("c"));
     for name in ["a", "b"] {
@@ -244,12 +244,12 @@ fn a_generation_that_is_superseded_takes_nothing_from_its_members() {
 fn an_assignment_that_is_too_large_for_a_batch_is_refused() {
     let mut world = World::new();
     world.join(join_as("a"));
-    world.after(INITIAL_DELAY * 2);
+    world.advance_millis(INITIAL_DELAY * 2);
     let mut sync = sync_as("a", 1);
     let large = Bytes::from(vec![0; world.settings.event_bytes_max]);
     sync.assignments = vec![("a".into(), large)];
     let ask = world.sync(sync);
     assert_eq!(world.sync_outcome(ask), Err(GroupError::TooLarge));
-    world.settle(&["a".into()]);
+    world.sync_all(&["a".into()]);
     assert_eq!(world.state(), "Stable");
 }

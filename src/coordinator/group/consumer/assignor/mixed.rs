@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use ottla_metadata::{PartitionIndex, TopicId};
 
-use super::{Assignment, Subscribers, count, readers};
+use super::{Assignment, Subscribers, count, subscribers_by_topic};
 use crate::group::names::MemberId;
 use crate::group::request::Partitions;
 
@@ -18,7 +18,7 @@ const ROUNDS_MAX: usize = 16;
 
 /// Distributes the partitions as evenly as the subscriptions allow.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
-    let (kept, free) = subscribers.kept_and_free();
+    let (kept, free) = subscribers.split_kept_and_unassigned();
     let mut loads = Loads::new(subscribers, kept);
     let mut free_of: BTreeMap<TopicId, Vec<PartitionIndex>> = BTreeMap::new();
     for (topic, index) in free {
@@ -26,10 +26,10 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     }
     let order = topics_in_order(subscribers, &loads.subscribers);
     for topic in &order {
-        loads.fill(*topic, free_of.remove(topic).unwrap_or_default());
+        loads.assign_to_least_loaded(*topic, free_of.remove(topic).unwrap_or_default());
     }
     for _ in 0..ROUNDS_MAX {
-        let moved: usize = order.iter().map(|topic| loads.even_out(*topic)).sum();
+        let moved: usize = order.iter().map(|topic| loads.balance_topic(*topic)).sum();
         if moved == 0 {
             break;
         }
@@ -71,7 +71,7 @@ impl Loads {
             ids,
             held,
             counts,
-            subscribers: readers(subscribers.members.values()),
+            subscribers: subscribers_by_topic(subscribers.members.values()),
         }
     }
 
@@ -87,7 +87,7 @@ impl Loads {
     }
 
     /// Gives each partition to the least loaded subscriber.
-    fn fill(&mut self, topic: TopicId, partitions: Vec<PartitionIndex>) {
+    fn assign_to_least_loaded(&mut self, topic: TopicId, partitions: Vec<PartitionIndex>) {
         if partitions.is_empty() {
             return;
         }
@@ -96,7 +96,7 @@ impl Loads {
             let Some(Reverse((count, at))) = takers.pop() else {
                 return;
             };
-            self.give(at, topic, index);
+            self.add_partition(at, topic, index);
             takers.push(Reverse((count + 1, at)));
         }
     }
@@ -104,7 +104,7 @@ impl Loads {
     /// Moves the topic's partitions from the most loaded to the least loaded subscribers, and returns how many have moved.
     ///
     /// The highest load only falls and the lowest only rises, so no member both loses and gains partitions in one call.
-    fn even_out(&mut self, topic: TopicId) -> usize {
+    fn balance_topic(&mut self, topic: TopicId) -> usize {
         let Some((lowest, _)) = self.loads_of(topic).min() else {
             return 0;
         };
@@ -120,9 +120,9 @@ impl Loads {
         while let Some((most, giver)) = givers.pop()
             && let Some(Reverse((least, taker))) = takers.pop()
             && most >= least + 2
-            && let Some(index) = self.take(giver, topic)
+            && let Some(index) = self.remove_last_partition(giver, topic)
         {
-            self.give(taker, topic, index);
+            self.add_partition(taker, topic, index);
             moved += 1;
             if self.held[giver].contains_key(&topic) {
                 givers.push((most - 1, giver));
@@ -132,12 +132,12 @@ impl Loads {
         moved
     }
 
-    fn give(&mut self, at: usize, topic: TopicId, index: PartitionIndex) {
+    fn add_partition(&mut self, at: usize, topic: TopicId, index: PartitionIndex) {
         self.held[at].entry(topic).or_default().insert(index);
         self.counts[at] += 1;
     }
 
-    fn take(&mut self, at: usize, topic: TopicId) -> Option<PartitionIndex> {
+    fn remove_last_partition(&mut self, at: usize, topic: TopicId) -> Option<PartitionIndex> {
         let indexes = self.held[at].get_mut(&topic)?;
         let index = indexes.pop_last()?;
         if indexes.is_empty() {

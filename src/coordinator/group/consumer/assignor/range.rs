@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use ottla_metadata::PartitionIndex;
 
-use super::{Assignment, Subscriber, Subscribers, readers};
+use super::{Assignment, Subscriber, Subscribers, subscribers_by_topic};
 use crate::group::names::MemberId;
 
 /// Cuts each topic into ranges.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let mut members: Vec<(&MemberId, &Subscriber<'_>)> = subscribers.members.iter().collect();
     members.sort_by_key(|(id, member)| (member.instance.is_none(), member.instance, *id));
-    let members_of = readers(members.iter().map(|(_, member)| *member));
+    let members_of = subscribers_by_topic(members.iter().map(|(_, member)| *member));
 
     let ids = subscribers.members.keys().cloned();
     let mut assignment: Assignment = ids.map(|id| (id, BTreeMap::new())).collect();

@@ -7,7 +7,7 @@ use super::*;
 
 /// An owned input for an assignor: each member's id, instance id and topic numbers, and the partition count of each topic.
 #[derive(Clone, Debug)]
-struct Question {
+struct AssignorInput {
     members: Vec<(String, Option<InstanceId>, BTreeSet<u8>)>,
     counts: Vec<usize>,
 }
@@ -24,13 +24,13 @@ fn at(indexes: impl IntoIterator<Item = usize>) -> BTreeSet<PartitionIndex> {
 }
 
 /// Flattens sets of partitions into pairs of a topic and an index.
-fn each<'a>(
+fn flatten_partitions<'a>(
     partitions: impl Iterator<Item = (&'a TopicId, &'a BTreeSet<PartitionIndex>)>,
 ) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
     partitions.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
 }
 
-impl Question {
+impl AssignorInput {
     fn new(counts: &[usize], members: &[(&str, &[u8])]) -> Self {
         let members = members.iter();
         Self {
@@ -74,7 +74,7 @@ impl Question {
         let mut wanted = BTreeSet::new();
         for (id, _, topics) in &self.members {
             let partitions = &assignment[id.as_str()];
-            for (of, index) in each(partitions.iter()) {
+            for (of, index) in flatten_partitions(partitions.iter()) {
                 prop_assert!(topics.iter().any(|number| topic(*number) == of));
                 prop_assert!(seen.insert((of, index)), "a partition of two members");
             }
@@ -90,11 +90,13 @@ impl Question {
     }
 }
 
-fn moved(before: &Assignment, after: &Assignment) -> usize {
+fn moved_partition_count(before: &Assignment, after: &Assignment) -> usize {
     let owner = |assignment: &Assignment| -> BTreeMap<(TopicId, PartitionIndex), MemberId> {
         let all = assignment.iter();
-        all.flat_map(|(id, partitions)| each(partitions.iter()).map(|of| (of, id.clone())))
-            .collect()
+        all.flat_map(|(id, partitions)| {
+            flatten_partitions(partitions.iter()).map(|of| (of, id.clone()))
+        })
+        .collect()
     };
     let after = owner(after);
     owner(before)
@@ -105,7 +107,7 @@ fn moved(before: &Assignment, after: &Assignment) -> usize {
 
 #[test]
 fn uniform_gives_each_member_its_share() {
-    let question = Question::new(&[3, 2], &[("a", &[0, 1]), ("b", &[0, 1])]);
+    let question = AssignorInput::new(&[3, 2], &[("a", &[0, 1]), ("b", &[0, 1])]);
     let assignment = question.ask(Assignor::Uniform, &Assignment::new());
     assert_eq!(count(&assignment["a"]), 3);
     assert_eq!(count(&assignment["b"]), 2);
@@ -113,11 +115,11 @@ fn uniform_gives_each_member_its_share() {
 
 #[test]
 fn uniform_moves_only_what_a_new_member_needs() {
-    let two = Question::new(&[6], &[("a", &[0]), ("b", &[0])]);
+    let two = AssignorInput::new(&[6], &[("a", &[0]), ("b", &[0])]);
     let before = two.ask(Assignor::Uniform, &Assignment::new());
-    let three = Question::new(&[6], &[("a", &[0]), ("b", &[0]), ("c", &[0])]);
+    let three = AssignorInput::new(&[6], &[("a", &[0]), ("b", &[0]), ("c", &[0])]);
     let after = three.ask(Assignor::Uniform, &before);
-    assert_eq!(moved(&before, &after), 2);
+    assert_eq!(moved_partition_count(&before, &after), 2);
     assert_eq!(count(&after["c"]), 2);
 }
 
@@ -128,13 +130,13 @@ fn uniform_leaves_the_larger_share_where_it_is() {
         ("b".into(), [(topic(0), at([1, 2]))].into()),
     ]
     .into();
-    let question = Question::new(&[3], &[("a", &[0]), ("b", &[0])]);
+    let question = AssignorInput::new(&[3], &[("a", &[0]), ("b", &[0])]);
     assert_eq!(question.ask(Assignor::Uniform, &before), before);
 }
 
 #[test]
 fn uniform_evens_out_members_that_read_different_topics() {
-    let question = Question::new(&[4, 2], &[("a", &[0]), ("b", &[0, 1]), ("c", &[1])]);
+    let question = AssignorInput::new(&[4, 2], &[("a", &[0]), ("b", &[0, 1]), ("c", &[1])]);
     let assignment = question.ask(Assignor::Uniform, &Assignment::new());
     let counts: Vec<usize> = assignment.values().map(count).collect();
     assert_eq!(counts, [2, 2, 2]);
@@ -142,7 +144,7 @@ fn uniform_evens_out_members_that_read_different_topics() {
 
 #[test]
 fn range_gives_the_same_partitions_of_each_topic() {
-    let question = Question::new(&[3, 3], &[("a", &[0, 1]), ("b", &[0, 1])]);
+    let question = AssignorInput::new(&[3, 3], &[("a", &[0, 1]), ("b", &[0, 1])]);
     let assignment = question.ask(Assignor::Range, &Assignment::new());
     let a = [(topic(0), at([0, 1])), (topic(1), at([0, 1]))];
     let b = [(topic(0), at([2])), (topic(1), at([2]))];
@@ -152,7 +154,7 @@ fn range_gives_the_same_partitions_of_each_topic() {
 
 #[test]
 fn range_keeps_the_partitions_of_an_instance_whose_member_id_changes() {
-    let mut question = Question::new(&[3], &[("x", &[0]), ("y", &[0])]);
+    let mut question = AssignorInput::new(&[3], &[("x", &[0]), ("y", &[0])]);
     question.members[0].1 = Some("i2".into());
     question.members[1].1 = Some("i1".into());
     let before = question.ask(Assignor::Range, &Assignment::new());
@@ -164,7 +166,7 @@ fn range_keeps_the_partitions_of_an_instance_whose_member_id_changes() {
 
 #[test]
 fn empty_inputs_give_empty_assignments() {
-    let question = Question::new(&[], &[("a", &[])]);
+    let question = AssignorInput::new(&[], &[("a", &[])]);
     for assignor in [Assignor::Uniform, Assignor::Range] {
         let assignment = question.ask(assignor, &Assignment::new());
         assert_eq!(assignment, [("a".into(), Partitions::new())].into());
@@ -173,7 +175,7 @@ fn empty_inputs_give_empty_assignments() {
     }
 }
 
-fn question(same: bool) -> impl Strategy<Value = Question> {
+fn random_input(same: bool) -> impl Strategy<Value = AssignorInput> {
     let topics = || prop::collection::btree_set(0_u8..4, 0..4);
     let member = (0_u8..12, topics());
     let members = prop::collection::btree_map(0_u8..12, topics(), 1..8);
@@ -183,7 +185,7 @@ fn question(same: bool) -> impl Strategy<Value = Question> {
         member,
         topics(),
     )
-        .prop_map(move |(counts, members, _, all)| Question {
+        .prop_map(move |(counts, members, _, all)| AssignorInput {
             members: members
                 .into_iter()
                 .map(|(id, topics)| {
@@ -199,8 +201,8 @@ proptest! {
     /// C1 holds, and the members' partition counts differ by at most one, whatever the previous targets were.
     #[test]
     fn uniform_is_complete_balanced_and_sticky(
-        before in question(true),
-        after in question(true),
+        before in random_input(true),
+        after in random_input(true),
     ) {
         let old = before.ask(Assignor::Uniform, &Assignment::new());
         let new = after.ask(Assignor::Uniform, &old);
@@ -213,7 +215,7 @@ proptest! {
         // A remaining member may lose only the partitions that exceed its share.
         for (id, partitions) in &new {
             let Some(had) = old.get(id) else { continue };
-            let valid = each(had.iter()).filter(|(of, index)| {
+            let valid = flatten_partitions(had.iter()).filter(|(of, index)| {
                 after.members.iter().any(|(other, _, topics)| {
                     other == id.as_str()
                         && topics.iter().any(|number| {
@@ -224,14 +226,14 @@ proptest! {
                 })
             });
             let valid: BTreeSet<_> = valid.collect();
-            let stays: BTreeSet<_> = each(partitions.iter()).filter(|of| valid.contains(of)).collect();
+            let stays: BTreeSet<_> = flatten_partitions(partitions.iter()).filter(|of| valid.contains(of)).collect();
             prop_assert!(stays.len() == valid.len() || stays.len() == count(partitions));
         }
     }
 
     /// C1 holds, and a partition's owner has at most one partition more than any other subscriber of the topic.
     #[test]
-    fn mixed_is_complete_even_and_stable(before in question(false), after in question(false)) {
+    fn mixed_is_complete_even_and_stable(before in random_input(false), after in random_input(false)) {
         let old = before.ask(Assignor::Uniform, &Assignment::new());
         let new = after.ask(Assignor::Uniform, &old);
         after.check(&new)?;
@@ -249,7 +251,7 @@ proptest! {
 
     /// C1 holds, and each member's partitions of a topic are contiguous.
     #[test]
-    fn range_is_complete_and_contiguous(question in question(false)) {
+    fn range_is_complete_and_contiguous(question in random_input(false)) {
         let assignment = question.ask(Assignor::Range, &Assignment::new());
         question.check(&assignment)?;
         for indexes in assignment.values().flat_map(BTreeMap::values) {

@@ -5,7 +5,7 @@
 
 use ottla_metadata::{PartitionIndex, TopicId};
 
-use super::{Assignment, Subscribers, count, pop};
+use super::{Assignment, Subscribers, count, pop_last_partition};
 use crate::group::names::MemberId;
 
 /// Distributes the partitions evenly.
@@ -16,7 +16,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
         return Assignment::new();
     };
     let mut larger_shares = total % member_count;
-    let (mut assignment, mut free) = subscribers.kept_and_free();
+    let (mut assignment, mut free) = subscribers.split_kept_and_unassigned();
 
     // The members with the most partitions get the larger shares, so that the fewest partitions move.
     let mut by_count: Vec<(usize, MemberId)> = assignment
@@ -31,18 +31,18 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
         larger_shares -= usize::from(is_larger);
         let share = share + usize::from(is_larger);
         if let Some(partitions) = assignment.get_mut(&id) {
-            free.extend((share..held).filter_map(|_| pop(partitions)));
+            free.extend((share..held).filter_map(|_| pop_last_partition(partitions)));
         }
         if held < share {
             rooms.push((share - held, id));
         }
     }
-    deal(free, rooms, &mut assignment);
+    assign_round_robin(free, rooms, &mut assignment);
     assignment
 }
 
 /// Assigns the free partitions round-robin, so that each topic is spread over the members. `rooms` says how many each member needs.
-fn deal(
+fn assign_round_robin(
     mut free: Vec<(TopicId, PartitionIndex)>,
     mut rooms: Vec<(usize, MemberId)>,
     assignment: &mut Assignment,

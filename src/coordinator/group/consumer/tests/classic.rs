@@ -17,13 +17,16 @@ fn with_both_kinds() -> World {
     let mut world = World::new(&[("t", 2)]);
     // Prevent a downgrade while `c` is the only member.
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
-    world.heard(&join("m", &["t"]));
-    world.heard(&beat("m", -1));
+    world.heartbeat_ok(&join("m", &["t"]));
+    world.heartbeat_ok(&beat("m", -1));
     let joined = world.join_classic(&world.classic_join("c", &["t"], &nothing()));
     assert_eq!(joined.unwrap().generation, 3);
-    assert_eq!(world.sync_classic(&by("c", 3)), Ok(world.of("t", &[0, 1])));
-    assert_eq!(world.beat_classic(&by("c", 3)), Ok(()));
-    world.heard(&join("m", &["t"]));
+    assert_eq!(
+        world.sync_classic(&identity("c", 3)),
+        Ok(world.of("t", &[0, 1]))
+    );
+    assert_eq!(world.beat_classic(&identity("c", 3)), Ok(()));
+    world.heartbeat_ok(&join("m", &["t"]));
     world
 }
 
@@ -31,7 +34,10 @@ fn with_both_kinds() -> World {
 fn a_classic_member_revokes_partitions_before_others_get_them() {
     let mut world = with_both_kinds();
     let (all, kept) = (world.of("t", &[0, 1]), world.of("t", &[0]));
-    assert_eq!(world.beat_classic(&by("c", 3)), Err(RebalanceInProgress));
+    assert_eq!(
+        world.beat_classic(&identity("c", 3)),
+        Err(RebalanceInProgress)
+    );
     let joined = world
         .join_classic(&world.classic_join("c", &["t"], &all))
         .unwrap();
@@ -40,53 +46,66 @@ fn a_classic_member_revokes_partitions_before_others_get_them() {
         (3, "cooperative-sticky")
     );
     assert!(joined.leader.is_empty() && joined.members.is_empty());
-    assert_eq!(world.sync_classic(&by("c", 3)), Ok(kept.clone()));
-    assert_eq!(world.heard(&beat("m", 4)).assignment, None);
+    assert_eq!(world.sync_classic(&identity("c", 3)), Ok(kept.clone()));
+    assert_eq!(world.heartbeat_ok(&beat("m", 4)).assignment, None);
     // `c` revokes partition 1 and rejoins.
-    assert_eq!(world.beat_classic(&by("c", 3)), Err(RebalanceInProgress));
+    assert_eq!(
+        world.beat_classic(&identity("c", 3)),
+        Err(RebalanceInProgress)
+    );
     let joined = world
         .join_classic(&world.classic_join("c", &["t"], &kept))
         .unwrap();
     assert_eq!(joined.generation, 4);
-    assert_eq!(world.sync_classic(&by("c", 4)), Ok(kept));
-    assert_eq!(world.beat_classic(&by("c", 4)), Ok(()));
+    assert_eq!(world.sync_classic(&identity("c", 4)), Ok(kept));
+    assert_eq!(world.beat_classic(&identity("c", 4)), Ok(()));
     assert_eq!(
-        world.heard(&beat("m", 4)).assignment,
+        world.heartbeat_ok(&beat("m", 4)).assignment,
         Some(world.of("t", &[1]))
     );
     assert_eq!(world.state(), "Stable");
 }
 
 #[test]
-fn a_classic_member_that_waits_joins_again_when_all_it_waits_for_is_free() {
+fn a_classic_member_must_rejoin_once_its_target_partitions_are_free() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     world
         .join_classic(&world.classic_join("c", &["t"], &nothing()))
         .unwrap();
-    assert_eq!(world.sync_classic(&by("c", 2)), Ok(nothing()));
-    assert_eq!(world.beat_classic(&by("c", 2)), Ok(()), "nothing is free");
-    let kept = world.heard(&beat("m", 1)).assignment.unwrap();
-    world.heard(&owning("m", 1, &kept));
-    assert_eq!(world.beat_classic(&by("c", 2)), Err(RebalanceInProgress));
+    assert_eq!(world.sync_classic(&identity("c", 2)), Ok(nothing()));
+    assert_eq!(
+        world.beat_classic(&identity("c", 2)),
+        Ok(()),
+        "nothing is free"
+    );
+    let kept = world.heartbeat_ok(&beat("m", 1)).assignment.unwrap();
+    world.heartbeat_ok(&owning("m", 1, &kept));
+    assert_eq!(
+        world.beat_classic(&identity("c", 2)),
+        Err(RebalanceInProgress)
+    );
     world
         .join_classic(&world.classic_join("c", &["t"], &nothing()))
         .unwrap();
-    assert_eq!(world.sync_classic(&by("c", 2)).unwrap().len(), 1);
-    assert_eq!(world.beat_classic(&by("c", 2)), Ok(()));
+    assert_eq!(world.sync_classic(&identity("c", 2)).unwrap().len(), 1);
+    assert_eq!(world.beat_classic(&identity("c", 2)), Ok(()));
 }
 
 #[test]
 fn a_classic_member_that_does_not_join_again_in_time_is_fenced() {
     let mut world = with_both_kinds();
     for _ in 0..6 {
-        assert_eq!(world.beat_classic(&by("c", 3)), Err(RebalanceInProgress));
-        world.heard(&beat("m", 4));
-        world.pass(10);
+        assert_eq!(
+            world.beat_classic(&identity("c", 3)),
+            Err(RebalanceInProgress)
+        );
+        world.heartbeat_ok(&beat("m", 4));
+        world.advance_seconds(10);
     }
-    assert_eq!(world.beat_classic(&by("c", 3)), Err(UnknownMemberId));
+    assert_eq!(world.beat_classic(&identity("c", 3)), Err(UnknownMemberId));
     assert_eq!(
-        world.heard(&beat("m", 4)).assignment,
+        world.heartbeat_ok(&beat("m", 4)).assignment,
         Some(world.of("t", &[0, 1]))
     );
 }
@@ -94,34 +113,37 @@ fn a_classic_member_that_does_not_join_again_in_time_is_fenced() {
 #[test]
 fn a_classic_member_that_does_not_ask_for_its_assignment_in_time_is_fenced() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     world
         .join_classic(&world.classic_join("c", &["t"], &nothing()))
         .unwrap();
     let mut epoch = 1;
     for _ in 0..6 {
-        assert_eq!(world.beat_classic(&by("c", 2)), Ok(()));
-        epoch = world.heard(&beat("m", epoch)).epoch;
-        world.pass(10);
+        assert_eq!(world.beat_classic(&identity("c", 2)), Ok(()));
+        epoch = world.heartbeat_ok(&beat("m", epoch)).epoch;
+        world.advance_seconds(10);
     }
-    assert_eq!(world.beat_classic(&by("c", 2)), Err(UnknownMemberId));
+    assert_eq!(world.beat_classic(&identity("c", 2)), Err(UnknownMemberId));
 }
 
 #[test]
-fn a_classic_member_has_the_session_that_it_asked_for() {
+fn a_classic_member_keeps_its_own_session_timeout() {
     let mut world = with_both_kinds();
     for _ in 0..2 {
-        world.pass(29);
-        assert_eq!(world.beat_classic(&by("c", 3)), Err(RebalanceInProgress));
-        world.heard(&beat("m", 4));
+        world.advance_seconds(29);
+        assert_eq!(
+            world.beat_classic(&identity("c", 3)),
+            Err(RebalanceInProgress)
+        );
+        world.heartbeat_ok(&beat("m", 4));
     }
-    world.pass(30);
-    assert_eq!(world.beat_classic(&by("c", 3)), Err(UnknownMemberId));
-    world.heard(&beat("m", 4));
+    world.advance_seconds(30);
+    assert_eq!(world.beat_classic(&identity("c", 3)), Err(UnknownMemberId));
+    world.heartbeat_ok(&beat("m", 4));
 }
 
 #[test]
-fn a_join_that_makes_no_sense_is_refused_and_changes_nothing() {
+fn an_invalid_join_is_refused_and_changes_nothing() {
     let mut world = with_both_kinds();
     let good = world.classic_join("d", &["t"], &nothing());
     let refusals = [
@@ -176,11 +198,14 @@ fn a_join_that_makes_no_sense_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_classic_member_that_was_fenced_and_does_not_know_drops_what_it_has() {
+fn a_fenced_classic_member_cannot_rejoin_with_owned_partitions() {
     let mut world = with_both_kinds();
-    world.pass(30);
+    world.advance_seconds(30);
     let all = world.of("t", &[0, 1]);
-    assert_eq!(world.heard(&beat("m", 4)).assignment, Some(all.clone()));
+    assert_eq!(
+        world.heartbeat_ok(&beat("m", 4)).assignment,
+        Some(all.clone())
+    );
     let late = world.classic_join("c", &["t"], &all);
     assert_eq!(world.join_classic(&late).unwrap_err(), UnknownMemberId);
     let anew = world.classic_join("c", &["t"], &nothing());
@@ -190,33 +215,42 @@ fn a_classic_member_that_was_fenced_and_does_not_know_drops_what_it_has() {
 #[test]
 fn a_classic_request_with_a_wrong_identity_is_rejected() {
     let mut world = with_both_kinds();
-    assert_eq!(world.beat_classic(&by("c", 2)), Err(IllegalGeneration));
-    assert_eq!(world.sync_classic(&by("c", 4)), Err(IllegalGeneration));
-    assert_eq!(world.beat_classic(&by("x", 3)), Err(UnknownMemberId));
     assert_eq!(
-        world.beat_classic(&by("m", 4)),
-        Err(UnknownMemberId),
-        "not classic"
-    );
-    assert_eq!(world.sync_classic(&by("m", 4)), Err(UnknownMemberId));
-    assert_eq!(
-        world.group.check_commit(&by("c", 2), true),
+        world.beat_classic(&identity("c", 2)),
         Err(IllegalGeneration)
     );
     assert_eq!(
-        world.group.check_commit(&by("c", 3), false),
+        world.sync_classic(&identity("c", 4)),
+        Err(IllegalGeneration)
+    );
+    assert_eq!(world.beat_classic(&identity("x", 3)), Err(UnknownMemberId));
+    assert_eq!(
+        world.beat_classic(&identity("m", 4)),
+        Err(UnknownMemberId),
+        "not classic"
+    );
+    assert_eq!(world.sync_classic(&identity("m", 4)), Err(UnknownMemberId));
+    assert_eq!(
+        world.group.check_commit(&identity("c", 2), true),
+        Err(IllegalGeneration)
+    );
+    assert_eq!(
+        world.group.check_commit(&identity("c", 3), false),
         Ok(MayCommit::All)
     );
-    assert_eq!(world.group.check_fetch(&by("c", 2)), Err(IllegalGeneration));
+    assert_eq!(
+        world.group.check_fetch(&identity("c", 2)),
+        Err(IllegalGeneration)
+    );
     let described = world.group.describe(&world.settings);
     let kinds: Vec<bool> = described.members.iter().map(|it| it.is_classic).collect();
     assert_eq!(kinds, [true, false]);
 }
 
 #[test]
-fn a_static_member_takes_its_place_in_the_other_protocol() {
+fn a_static_member_keeps_its_partitions_when_it_switches_protocols() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&of_instance("i", join("m", &["t"])));
+    world.heartbeat_ok(&with_instance("i", join("m", &["t"])));
     let classic = Join {
         instance: Some("i".into()),
         ..world.classic_join("", &["t"], &nothing())
@@ -225,11 +259,11 @@ fn a_static_member_takes_its_place_in_the_other_protocol() {
     assert_eq!(joined.member.as_str(), "new");
     let who = Identity {
         instance: Some("i".into()),
-        ..by("new", joined.generation)
+        ..identity("new", joined.generation)
     };
     assert_eq!(world.sync_classic(&who), Ok(world.of("t", &[0, 1])));
     assert_eq!(
-        world.refused(&of_instance("i", beat("m", 1))),
+        world.heartbeat_err(&with_instance("i", beat("m", 1))),
         FencedInstanceId
     );
     let stranger = Identity {
@@ -238,14 +272,14 @@ fn a_static_member_takes_its_place_in_the_other_protocol() {
     };
     assert_eq!(world.beat_classic(&stranger), Err(FencedInstanceId));
     // The instance returns to the new protocol without leaving first, because a classic static member sends no `LeaveGroup`.
-    let heard = world.heard(&of_instance("i", join("m2", &["t"])));
+    let heard = world.heartbeat_ok(&with_instance("i", join("m2", &["t"])));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
 }
 
 /// Regression: after being fenced, librdkafka resets its member id but still reports its old partitions. The coordinator answered
 /// `UNKNOWN_MEMBER_ID`, so the client repeated the same request forever.
 #[test]
-fn a_static_member_without_an_id_joins_whatever_it_claims() {
+fn a_static_member_without_an_id_may_join_with_stale_owned_partitions() {
     let mut world = with_both_kinds();
     let claiming = Join {
         instance: Some("i".into()),
@@ -288,7 +322,7 @@ fn each_leaving_member_gets_its_own_result() {
         [Ok(()), Ok(()), fenced, Ok(()), unknown(), unknown()]
     );
     assert_eq!(
-        world.heard(&beat("m", 4)).assignment,
+        world.heartbeat_ok(&beat("m", 4)).assignment,
         Some(world.of("t", &[0, 1]))
     );
 }
@@ -297,12 +331,12 @@ fn each_leaving_member_gets_its_own_result() {
 #[test]
 fn members_of_the_new_protocol_can_be_removed() {
     let mut world = with_both_kinds();
-    world.heard(&of_instance("i", join("s", &["t"])));
+    world.heartbeat_ok(&with_instance("i", join("s", &["t"])));
     let answers = world.leave_classic(vec![leaving("", Some("i")), leaving("m", None)]);
     assert_eq!(answers, [Ok(()), Ok(())]);
-    assert_eq!(world.refused(&beat("m", 4)), UnknownMemberId);
+    assert_eq!(world.heartbeat_err(&beat("m", 4)), UnknownMemberId);
     assert_eq!(
-        world.refused(&of_instance("i", beat("s", 4))),
+        world.heartbeat_err(&with_instance("i", beat("s", 4))),
         UnknownMemberId
     );
 }

@@ -8,14 +8,26 @@ use GroupError::{StaleMemberEpoch, UnknownMemberId, UnsupportedVersion};
 #[test]
 fn a_member_commits_with_its_epoch() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     let group = &world.group;
-    assert_eq!(group.check_commit(&by("m", 1), true), Ok(MayCommit::All));
-    assert_eq!(group.check_commit(&by("m", 2), true), Err(StaleMemberEpoch));
-    assert_eq!(group.check_commit(&by("n", 1), true), Err(UnknownMemberId));
-    assert_eq!(group.check_commit(&by("", -1), true), Err(UnknownMemberId));
+    assert_eq!(
+        group.check_commit(&identity("m", 1), true),
+        Ok(MayCommit::All)
+    );
+    assert_eq!(
+        group.check_commit(&identity("m", 2), true),
+        Err(StaleMemberEpoch)
+    );
+    assert_eq!(
+        group.check_commit(&identity("n", 1), true),
+        Err(UnknownMemberId)
+    );
+    assert_eq!(
+        group.check_commit(&identity("", -1), true),
+        Err(UnknownMemberId)
+    );
     assert!(matches!(
-        group.check_commit(&by("m", 1), false),
+        group.check_commit(&identity("m", 1), false),
         Err(UnsupportedVersion(_))
     ));
 }
@@ -23,14 +35,14 @@ fn a_member_commits_with_its_epoch() {
 #[test]
 fn an_anonymous_client_can_commit_to_an_empty_group() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("m", &["t"]));
-    world.heard(&beat("m", -1));
+    world.heartbeat_ok(&join("m", &["t"]));
+    world.heartbeat_ok(&beat("m", -1));
     assert_eq!(
-        world.group.check_commit(&by("", -1), false),
+        world.group.check_commit(&identity("", -1), false),
         Ok(MayCommit::All)
     );
     assert_eq!(
-        world.group.check_commit(&by("m", 1), true),
+        world.group.check_commit(&identity("m", 1), true),
         Err(UnknownMemberId)
     );
 }
@@ -39,16 +51,16 @@ fn an_anonymous_client_can_commit_to_an_empty_group() {
 fn an_old_epoch_can_commit_for_partitions_owned_since_then() {
     let mut world = World::new(&[("t", 2)]);
     let topic = world.topic("t");
-    world.heard(&join("a", &["t"]));
-    world.heard(&join("b", &["t"]));
-    let kept = world.heard(&beat("a", 1)).assignment.unwrap();
+    world.heartbeat_ok(&join("a", &["t"]));
+    world.heartbeat_ok(&join("b", &["t"]));
+    let kept = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
     let of = |world: &World, member: &str, epoch| {
-        let may = world.group.check_commit(&by(member, epoch), true);
+        let may = world.group.check_commit(&identity(member, epoch), true);
         may.map(|may| [0, 1].map(|index| may.check(Some(topic), index).is_ok()))
     };
     // `a` may still commit for partition 1 while it is revoking that partition.
     assert_eq!(of(&world, "a", 1), Ok([true, true]));
-    world.heard(&owning("a", 1, &kept));
+    world.heartbeat_ok(&owning("a", 1, &kept));
     assert_eq!(of(&world, "a", 2), Ok([true, true]));
     assert_eq!(
         of(&world, "a", 1),
@@ -56,9 +68,9 @@ fn an_old_epoch_can_commit_for_partitions_owned_since_then() {
         "1 is not its own any more"
     );
     assert_eq!(of(&world, "a", 0), Ok([false, false]));
-    world.heard(&beat("b", 2));
+    world.heartbeat_ok(&beat("b", 2));
     assert_eq!(of(&world, "b", 1), Ok([false, false]));
-    let may = world.group.check_commit(&by("a", 1), true).unwrap();
+    let may = world.group.check_commit(&identity("a", 1), true).unwrap();
     assert_eq!(may.check(None, 0), Err(StaleMemberEpoch));
     assert_eq!(may.check(Some(topic), -1), Err(StaleMemberEpoch));
 }
@@ -66,12 +78,12 @@ fn an_old_epoch_can_commit_for_partitions_owned_since_then() {
 #[test]
 fn a_member_must_fetch_with_its_current_epoch() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     let group = &world.group;
-    assert_eq!(group.check_fetch(&by("m", 1)), Ok(()));
-    assert_eq!(group.check_fetch(&by("m", 0)), Err(StaleMemberEpoch));
-    assert_eq!(group.check_fetch(&by("n", 1)), Err(UnknownMemberId));
-    assert_eq!(group.check_fetch(&by("", -1)), Ok(()));
+    assert_eq!(group.check_fetch(&identity("m", 1)), Ok(()));
+    assert_eq!(group.check_fetch(&identity("m", 0)), Err(StaleMemberEpoch));
+    assert_eq!(group.check_fetch(&identity("n", 1)), Err(UnknownMemberId));
+    assert_eq!(group.check_fetch(&identity("", -1)), Ok(()));
 }
 
 /// Regression: if a member confirmed one revocation and got another in the same heartbeat, the first partition stayed in

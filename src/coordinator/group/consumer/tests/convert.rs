@@ -15,7 +15,11 @@ fn classic_value(world: &World, members: &[(&str, &[i32])]) -> ClassicValue {
         client: beat("", 0).client,
         rebalance_timeout: Duration::from_mins(1),
         session_timeout: Duration::from_secs(30),
-        assignment: embedded::assignment(&world.of("t", indexes), &subscription, &world.image),
+        assignment: embedded::encode_assignment(
+            &world.of("t", indexes),
+            &subscription,
+            &world.image,
+        ),
         subscription: subscription.clone(),
     });
     ClassicValue {
@@ -53,19 +57,19 @@ fn members_keep_their_partitions_in_an_upgrade() {
     upgrade(&mut world, value);
     assert_eq!(world.state(), "Stable");
     assert_eq!(world.current("a").assigned, world.of("t", &[0, 2]));
-    assert_eq!(world.beat_classic(&by("a", 5)), Ok(()));
-    let heard = world.heard(&join("m", &["t"]));
+    assert_eq!(world.beat_classic(&identity("a", 5)), Ok(()));
+    let heard = world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (6, Some(Partitions::new()))
     );
     assert_eq!(
-        world.beat_classic(&by("a", 5)),
+        world.beat_classic(&identity("a", 5)),
         Err(GroupError::RebalanceInProgress)
     );
-    world.pass(30);
+    world.advance_seconds(30);
     assert_eq!(
-        world.beat_classic(&by("b", 5)),
+        world.beat_classic(&identity("b", 5)),
         Err(GroupError::UnknownMemberId),
         "its session"
     );
@@ -134,22 +138,22 @@ fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() 
     value.members[1].assignment = Bytes::new();
     upgrade(&mut world, value);
     assert_eq!(world.current("a").assigned, all);
-    let heard = world.heard(&join("m", &["t"]));
+    let heard = world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
     // `m` gets partitions only after `a` has confirmed their revocation.
     world
         .join_classic(&world.classic_join("a", &["t"], &all))
         .unwrap();
-    assert_eq!(world.heard(&beat("m", 6)).assignment, None);
+    assert_eq!(world.heartbeat_ok(&beat("m", 6)).assignment, None);
     let kept = world.current("a").assigned;
     world
         .join_classic(&world.classic_join("a", &["t"], &kept))
         .unwrap();
-    assert!(world.heard(&beat("m", 6)).assignment.is_some());
+    assert!(world.heartbeat_ok(&beat("m", 6)).assignment.is_some());
 }
 
 #[test]
-fn an_assignment_takes_precedence_over_a_claim() {
+fn an_assignment_takes_precedence_over_reported_ownership() {
     let mut world = World::new(&[("t", 3)]);
     let mut value = classic_value(&world, &[("a", &[0]), ("b", &[1])]);
     value.members[0].subscription = world.subscription(&["t"], &world.of("t", &[0, 1, 2]));
@@ -165,12 +169,12 @@ fn a_revoking_partition_keeps_its_owner_across_a_downgrade_and_an_upgrade() {
     let value = classic_value(&world, &[("a", &[0, 1])]);
     let all = world.of("t", &[0, 1]);
     upgrade(&mut world, value);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     world
         .join_classic(&world.classic_join("a", &["t"], &all))
         .unwrap();
     assert_eq!(world.current("a").revoking, world.of("t", &[1]));
-    world.heard(&beat("m", -1));
+    world.heartbeat_ok(&beat("m", -1));
     world.event(|group, cx, fx| {
         let classic = group.clone().into_classic(cx, fx);
         *group = ConsumerGroup::of_classic(cx, "g".into(), classic, fx);
@@ -186,13 +190,13 @@ fn the_first_heartbeat_assigns_the_partitions_that_the_leader_omitted() {
     let mut value = classic_value(&world, &[("a", &[0])]);
     value.members[0].instance = Some("i".into());
     upgrade(&mut world, value);
-    let heard = world.heard(&of_instance("i", join("m", &["t"])));
+    let heard = world.heartbeat_ok(&with_instance("i", join("m", &["t"])));
     assert_eq!(heard.epoch, 6);
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1, 2])));
 }
 
 #[test]
-fn a_group_is_not_upgraded_for_a_member_that_is_refused_then() {
+fn a_group_is_not_upgraded_for_a_member_that_it_would_refuse() {
     let mut world = World::new(&[("t", 2)]);
     let mut value = classic_value(&world, &[("a", &[0])]);
     value.members[0].instance = Some("i".into());
@@ -216,7 +220,7 @@ fn a_group_is_not_upgraded_for_a_member_that_is_refused_then() {
         Err(GroupError::GroupMaxSizeReached)
     );
     // A returning instance or an existing member is admitted even though the group is full.
-    let itself = of_instance("i", join("m", &["t"]));
+    let itself = with_instance("i", join("m", &["t"]));
     assert_eq!(check_for(&mut world, &value, &itself), Ok(()));
     assert_eq!(check_for(&mut world, &value, &join("a", &["t"])), Ok(()));
 }
@@ -226,7 +230,7 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
     let mut world = World::new(&[("t", 2)]);
     let value = classic_value(&world, &[("a", &[0, 1])]);
     upgrade(&mut world, value);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     assert!(!world.group.is_to_be_classic(&world.settings));
     let all = world.of("t", &[0, 1]);
     let kept = world.of("t", &[0]);
@@ -236,8 +240,8 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
     world
         .join_classic(&world.classic_join("a", &["t"], &kept))
         .unwrap();
-    world.heard(&beat("m", 6));
-    world.heard(&beat("m", -1));
+    world.heartbeat_ok(&beat("m", 6));
+    world.heartbeat_ok(&beat("m", -1));
     for (policy, is_allowed) in [
         (MigrationPolicy::Bidirectional, true),
         (MigrationPolicy::Upgrade, false),
@@ -254,7 +258,7 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
     // The remaining member keeps its generation and its partitions, and must rejoin.
     let value = classic.value();
     assert_eq!((value.generation, value.members.len()), (6, 1));
-    let assigned = embedded::assigned(&value.members[0].assignment, &world.image).unwrap();
+    let assigned = embedded::decode_assignment(&value.members[0].assignment, &world.image).unwrap();
     assert_eq!(assigned.partitions, kept);
     assert_eq!(classic.describe().state, "PreparingRebalance");
     for record in fx.records {
@@ -266,8 +270,8 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
 #[test]
 fn an_empty_group_is_not_downgraded() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("m", &["t"]));
-    world.heard(&beat("m", -1));
+    world.heartbeat_ok(&join("m", &["t"]));
+    world.heartbeat_ok(&beat("m", -1));
     assert!(!world.group.is_to_be_classic(&world.settings));
 }
 
@@ -277,7 +281,7 @@ fn the_first_assignment_after_an_upgrade_does_not_wait_for_the_interval() {
     world.settings.consumer.assignment_interval = Duration::from_secs(10);
     let value = classic_value(&world, &[("a", &[0, 1])]);
     upgrade(&mut world, value);
-    assert_eq!(world.heard(&join("m", &["t"])).epoch, 6);
+    assert_eq!(world.heartbeat_ok(&join("m", &["t"])).epoch, 6);
     assert!(!world.target("m").is_empty());
 }
 
@@ -286,7 +290,7 @@ fn the_first_assignment_after_an_upgrade_does_not_wait_for_the_interval() {
 fn no_classic_member_joins_while_migration_is_disabled() {
     let mut world = World::new(&[("t", 2)]);
     world.settings.consumer.migration = MigrationPolicy::Disabled;
-    world.heard(&of_instance("i", join("m", &["t"])));
+    world.heartbeat_ok(&with_instance("i", join("m", &["t"])));
     for instance in ["i", "other"] {
         let classic = Join {
             instance: Some(instance.into()),
@@ -297,5 +301,5 @@ fn no_classic_member_joins_while_migration_is_disabled() {
             Some(GroupError::InconsistentGroupProtocol)
         );
     }
-    world.heard(&of_instance("i", beat("m", 1)));
+    world.heartbeat_ok(&with_instance("i", beat("m", 1)));
 }

@@ -6,7 +6,7 @@ use GroupError::{
 };
 
 #[test]
-fn a_heartbeat_that_makes_no_sense_is_refused_in_kafkas_order() {
+fn an_invalid_heartbeat_gets_the_same_error_as_in_kafka() {
     let mut world = World::new(&[("t", 1)]);
     let good = join("m", &["t"]);
     let bad = [
@@ -18,7 +18,7 @@ fn a_heartbeat_that_makes_no_sense_is_refused_in_kafkas_order() {
             member: "".into(),
             ..good.clone()
         },
-        of_instance("", good.clone()),
+        with_instance("", good.clone()),
         ConsumerHeartbeat {
             rack: Some("".into()),
             ..good.clone()
@@ -40,11 +40,11 @@ fn a_heartbeat_that_makes_no_sense_is_refused_in_kafkas_order() {
             ..good.clone()
         },
         beat("m", -2),
-        of_instance("i", beat("m", -3)),
+        with_instance("i", beat("m", -3)),
     ];
     for heartbeat in bad {
         assert!(
-            matches!(world.refused(&heartbeat), InvalidRequest(_)),
+            matches!(world.heartbeat_err(&heartbeat), InvalidRequest(_)),
             "{heartbeat:?}"
         );
         assert!(world.group.is_nothing());
@@ -53,20 +53,20 @@ fn a_heartbeat_that_makes_no_sense_is_refused_in_kafkas_order() {
         assignor: Some("sticky".into()),
         ..good.clone()
     };
-    assert_eq!(world.refused(&unknown), UnsupportedAssignor);
+    assert_eq!(world.heartbeat_err(&unknown), UnsupportedAssignor);
     // An invalid field is reported before an unsupported assignor.
     let both = ConsumerHeartbeat {
         rack: Some("".into()),
         ..unknown
     };
-    assert!(matches!(world.refused(&both), InvalidRequest(_)));
-    world.heard(&good);
+    assert!(matches!(world.heartbeat_err(&both), InvalidRequest(_)));
+    world.heartbeat_ok(&good);
 }
 
 #[test]
 fn the_first_member_gets_everything_with_its_first_answer() {
     let mut world = World::new(&[("t", 3)]);
-    let heard = world.heard(&join("m", &["t"]));
+    let heard = world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(heard.epoch, 1);
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1, 2])));
     assert_eq!(heard.heartbeat_interval, Duration::from_secs(5));
@@ -77,29 +77,29 @@ fn the_first_member_gets_everything_with_its_first_answer() {
 fn an_answer_has_the_assignment_only_if_the_member_may_not_know_it() {
     let mut world = World::new(&[("t", 1)]);
     let all = world.of("t", &[0]);
-    world.heard(&join("m", &["t"]));
-    assert_eq!(world.heard(&beat("m", 1)).assignment, None);
-    assert_eq!(world.heard(&owning("m", 1, &all)).assignment, None);
+    world.heartbeat_ok(&join("m", &["t"]));
+    assert_eq!(world.heartbeat_ok(&beat("m", 1)).assignment, None);
+    assert_eq!(world.heartbeat_ok(&owning("m", 1, &all)).assignment, None);
     // A member sends all fields after a failed request, so it may have missed its assignment.
     let full = ConsumerHeartbeat {
         epoch: 1,
         owned: Some(all.clone()),
         ..join("m", &["t"])
     };
-    assert_eq!(world.heard(&full).assignment, Some(all));
+    assert_eq!(world.heartbeat_ok(&full).assignment, Some(all));
 }
 
 #[test]
 fn a_member_that_is_not_in_the_group_is_unknown_unless_it_joins() {
     let mut world = World::new(&[("t", 1)]);
-    assert_eq!(world.refused(&beat("m", 1)), UnknownMemberId);
-    assert_eq!(world.refused(&beat("m", -1)), UnknownMemberId);
+    assert_eq!(world.heartbeat_err(&beat("m", 1)), UnknownMemberId);
+    assert_eq!(world.heartbeat_err(&beat("m", -1)), UnknownMemberId);
     assert_eq!(
-        world.refused(&of_instance("i", beat("m", 1))),
+        world.heartbeat_err(&with_instance("i", beat("m", 1))),
         UnknownMemberId
     );
     assert_eq!(
-        world.refused(&of_instance("i", beat("m", -2))),
+        world.heartbeat_err(&with_instance("i", beat("m", -2))),
         UnknownMemberId
     );
 }
@@ -108,64 +108,70 @@ fn a_member_that_is_not_in_the_group_is_unknown_unless_it_joins() {
 fn a_full_group_takes_no_new_member() {
     let mut world = World::new(&[("t", 1)]);
     world.settings.consumer.size_max = 1;
-    world.heard(&join("a", &["t"]));
-    assert_eq!(world.refused(&join("b", &["t"])), GroupMaxSizeReached);
-    world.heard(&beat("a", 1));
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
+    assert_eq!(world.heartbeat_err(&join("b", &["t"])), GroupMaxSizeReached);
+    world.heartbeat_ok(&beat("a", 1));
+    world.heartbeat_ok(&join("a", &["t"]));
 }
 
 #[test]
 fn a_member_of_another_epoch_is_fenced() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&join("a", &["t"]));
-    assert!(matches!(world.refused(&beat("a", 2)), FencedMemberEpoch(_)));
-    world.heard(&join("b", &["t"]));
-    let kept = world.heard(&beat("a", 1)).assignment.unwrap();
-    assert_eq!(world.heard(&owning("a", 1, &kept)).epoch, 2);
-    world.heard(&owning("a", 2, &kept));
+    world.heartbeat_ok(&join("a", &["t"]));
+    assert!(matches!(
+        world.heartbeat_err(&beat("a", 2)),
+        FencedMemberEpoch(_)
+    ));
+    world.heartbeat_ok(&join("b", &["t"]));
+    let kept = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
+    assert_eq!(world.heartbeat_ok(&owning("a", 1, &kept)).epoch, 2);
+    world.heartbeat_ok(&owning("a", 2, &kept));
     // The previous epoch is rejected if the heartbeat does not report the owned partitions.
-    assert!(matches!(world.refused(&beat("a", 1)), FencedMemberEpoch(_)));
-    world.heard(&join("a", &["t"]));
+    assert!(matches!(
+        world.heartbeat_err(&beat("a", 1)),
+        FencedMemberEpoch(_)
+    ));
+    world.heartbeat_ok(&join("a", &["t"]));
 }
 
 #[test]
 fn a_member_whose_answer_was_lost_goes_on_from_its_previous_epoch() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&join("a", &["t"]));
-    let joined = world.heard(&join("b", &["t"]));
-    let kept = world.heard(&beat("a", 1)).assignment.unwrap();
-    let lost = world.heard(&owning("a", 1, &kept));
+    world.heartbeat_ok(&join("a", &["t"]));
+    let joined = world.heartbeat_ok(&join("b", &["t"]));
+    let kept = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
+    let lost = world.heartbeat_ok(&owning("a", 1, &kept));
     assert_eq!(lost.epoch, 2);
-    let again = world.heard(&owning("a", 1, &kept));
+    let again = world.heartbeat_ok(&owning("a", 1, &kept));
     assert_eq!((again.epoch, again.assignment), (2, Some(kept)));
     // The previous epoch is rejected if the member claims partitions that are not assigned to it.
     let all = world.of("t", &[0, 1]);
     assert!(matches!(
-        world.refused(&owning("a", 1, &all)),
+        world.heartbeat_err(&owning("a", 1, &all)),
         FencedMemberEpoch(_)
     ));
     // A member may repeat a join whose response was lost.
-    let again = world.heard(&join("b", &["t"]));
+    let again = world.heartbeat_ok(&join("b", &["t"]));
     assert!(again.epoch >= joined.epoch);
 }
 
 #[test]
 fn the_group_epoch_rises_for_subscriptions_and_assignors_but_not_other_fields() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
-    world.heard(&join("m", &["t"]));
+    world.heartbeat_ok(&join("m", &["t"]));
     let epoch = |world: &World| world.group.describe(&world.settings).epoch;
     assert_eq!(epoch(&world), 1);
     let elsewhere = ConsumerHeartbeat {
         rack: Some("r2".into()),
         ..beat("m", 1)
     };
-    world.heard(&elsewhere);
+    world.heartbeat_ok(&elsewhere);
     assert_eq!(epoch(&world), 1);
     let votes = ConsumerHeartbeat {
         assignor: Some("range".into()),
         ..beat("m", 1)
     };
-    world.heard(&votes);
+    world.heartbeat_ok(&votes);
     assert_eq!(epoch(&world), 2);
     assert_eq!(
         world.group.describe(&world.settings).assignor.as_ref(),
@@ -176,7 +182,7 @@ fn the_group_epoch_rises_for_subscriptions_and_assignors_but_not_other_fields() 
         topics: Some(more.into()),
         ..beat("m", 2)
     };
-    let heard = world.heard(&subscribes);
+    let heard = world.heartbeat_ok(&subscribes);
     assert_eq!((heard.epoch, epoch(&world)), (3, 3));
     assert_eq!(heard.assignment.unwrap().len(), 2);
 }
@@ -186,7 +192,7 @@ fn the_assignor_with_the_most_votes_assigns() {
     let mut world = World::new(&[("t", 4), ("u", 4)]);
     for (member, assignor) in [("a", "uniform"), ("b", "range"), ("c", "range")] {
         let assignor = Some(assignor.into());
-        world.heard(&ConsumerHeartbeat {
+        world.heartbeat_ok(&ConsumerHeartbeat {
             assignor,
             ..join(member, &["t", "u"])
         });
@@ -198,29 +204,29 @@ fn the_assignor_with_the_most_votes_assigns() {
 }
 
 #[test]
-fn a_member_that_reads_nothing_is_a_member() {
+fn a_member_without_topics_joins_with_an_empty_assignment() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("a", &["t"]));
-    let heard = world.heard(&join("b", &[]));
+    world.heartbeat_ok(&join("a", &["t"]));
+    let heard = world.heartbeat_ok(&join("b", &[]));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (1, Some(Partitions::new()))
     );
-    let heard = world.heard(&join("c", &["nowhere"]));
+    let heard = world.heartbeat_ok(&join("c", &["nowhere"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
 }
 
 #[test]
 fn a_member_that_leaves_is_gone_and_the_others_take_over() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&join("a", &["t"]));
-    world.heard(&join("b", &["t"]));
-    let left = world.heard(&beat("a", -1));
+    world.heartbeat_ok(&join("a", &["t"]));
+    world.heartbeat_ok(&join("b", &["t"]));
+    let left = world.heartbeat_ok(&beat("a", -1));
     assert_eq!((left.epoch, left.assignment), (-1, None));
     assert_eq!(world.state(), "Assigning");
-    let heard = world.heard(&owning("b", 2, &Partitions::new()));
+    let heard = world.heartbeat_ok(&owning("b", 2, &Partitions::new()));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
-    world.heard(&beat("b", -1));
+    world.heartbeat_ok(&beat("b", -1));
     assert_eq!(
         (world.state(), world.group.next_deadline()),
         ("Empty", None)
@@ -228,7 +234,7 @@ fn a_member_that_leaves_is_gone_and_the_others_take_over() {
     assert_eq!(world.group.check_delete(), Ok(()));
     let epoch = world.group.describe(&world.settings).epoch;
     assert!(
-        world.heard(&join("a", &["t"])).epoch > epoch,
+        world.heartbeat_ok(&join("a", &["t"])).epoch > epoch,
         "epochs go on after an empty group"
     );
 }
@@ -240,7 +246,7 @@ fn a_deleted_group_leaves_no_state() {
         topics_regex: Some("t.*".into()),
         ..join("a", &[])
     };
-    world.heard(&by_pattern);
+    world.heartbeat_ok(&by_pattern);
     assert_eq!(world.group.check_delete(), Err(GroupError::NonEmptyGroup));
     let tombstones = world.group.tombstones();
     for fact in tombstones {
@@ -251,17 +257,17 @@ fn a_deleted_group_leaves_no_state() {
 
 /// Regression: the description showed no owner for a partition that was being revoked, which hid the member that delayed a rebalance.
 #[test]
-fn a_member_is_described_with_what_it_has_yet_to_give_up() {
+fn a_members_description_includes_its_unrevoked_partitions() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&join("a", &["t"]));
-    world.heard(&join("b", &["t"]));
-    let kept = world.heard(&beat("a", 1)).assignment.unwrap();
+    world.heartbeat_ok(&join("a", &["t"]));
+    world.heartbeat_ok(&join("b", &["t"]));
+    let kept = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
     let described = |world: &World| {
         world.group.describe(&world.settings).members[0]
             .assigned
             .clone()
     };
     assert_eq!(described(&world), world.of("t", &[0, 1]));
-    world.heard(&owning("a", 1, &kept));
+    world.heartbeat_ok(&owning("a", 1, &kept));
     assert_eq!(described(&world), kept);
 }

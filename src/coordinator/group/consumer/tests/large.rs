@@ -19,11 +19,11 @@ fn members_that_join_a_large_group_together_share_one_assignment() {
         let mut world = World::new(&[("t", partition_count)]);
         world.settings.consumer.is_assignment_interval_given = is_given;
         for number in 0..10 {
-            world.heard(&join(&format!("m{number}"), &["t"]));
+            world.heartbeat_ok(&join(&format!("m{number}"), &["t"]));
         }
         assert_eq!(target_count(&world), expected, "{partition_count}");
-        world.pass(1);
-        world.heard(&beat("m0", world.current("m0").epoch));
+        world.advance_seconds(1);
+        world.heartbeat_ok(&beat("m0", world.current("m0").epoch));
         let share = world.target("m9")[&world.topic("t")].len();
         assert_eq!(i32::try_from(share), Ok(partition_count / 10));
     }
@@ -32,16 +32,16 @@ fn members_that_join_a_large_group_together_share_one_assignment() {
 #[test]
 fn equal_subscriptions_are_stored_and_hashed_once() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
-    world.heard(&join("a", &["t", "u"]));
+    world.heartbeat_ok(&join("a", &["t", "u"]));
     // Hashing the topics again would replace this value.
     world.group.known_hash = Some(7);
-    world.heard(&join("b", &["t", "u"]));
-    world.heard(&join("c", &["t"]));
+    world.heartbeat_ok(&join("b", &["t", "u"]));
+    world.heartbeat_ok(&join("c", &["t"]));
     let topics = |id: &str| &world.group.facts.member(&id.into()).unwrap().topics;
     assert!(Arc::ptr_eq(topics("a"), topics("b")));
-    world.heard(&beat("a", LEAVE));
+    world.heartbeat_ok(&beat("a", LEAVE));
     assert_eq!(world.group.facts.metadata_hash(), 7);
-    world.heard(&beat("b", LEAVE));
+    world.heartbeat_ok(&beat("b", LEAVE));
     assert_ne!(world.group.facts.metadata_hash(), 7);
     assert_eq!(world.group.subscribed_topics().len(), 1);
 }
@@ -51,7 +51,7 @@ fn sessions_that_end_together_are_removed_in_parts() {
     let mut world = World::new(&[("t", 1)]);
     world.settings.work_at_once = 2 * pace::MEMBER_WORK;
     for member in ["a", "b", "c", "d", "e"] {
-        world.heard(&join(member, &["t"]));
+        world.heartbeat_ok(&join(member, &["t"]));
     }
     let mut left = Vec::new();
     while let Some(at) = world.group.next_deadline() {
@@ -67,16 +67,16 @@ fn sessions_that_end_together_are_removed_in_parts() {
 fn a_heartbeat_resolves_only_a_few_patterns() {
     let mut world = World::new(&[("t", 1)]);
     for number in 0..10 {
-        world.heard(&ConsumerHeartbeat {
+        world.heartbeat_ok(&ConsumerHeartbeat {
             topics_regex: Some(format!("u|x{number}").into()),
             ..join(&format!("m{number}"), &[])
         });
     }
     world.create("u", 1);
-    world.pass(11);
+    world.advance_seconds(11);
     let mut resolved = Vec::new();
     for _ in 0..3 {
-        world.heard(&beat("m0", world.current("m0").epoch));
+        world.heartbeat_ok(&beat("m0", world.current("m0").epoch));
         let patterns = world.group.facts.patterns().values();
         resolved.push(patterns.filter(|it| it.topics.contains("u")).count());
     }

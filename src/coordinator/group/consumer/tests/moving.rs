@@ -5,8 +5,8 @@ use super::*;
 /// Creates a group in which `a` owns both partitions and has sent no heartbeat since `b` joined.
 fn with_a_newcomer() -> World {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&join("a", &["t"]));
-    let heard = world.heard(&join("b", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
+    let heard = world.heartbeat_ok(&join("b", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()), "nothing is free");
     world
 }
@@ -15,21 +15,21 @@ fn with_a_newcomer() -> World {
 fn a_partition_is_revoked_before_it_is_reassigned() {
     let mut world = with_a_newcomer();
     assert_eq!(world.state(), "Reconciling");
-    let told = world.heard(&beat("a", 1));
+    let told = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(
         (told.epoch, told.assignment),
         (1, Some(world.of("t", &[0])))
     );
-    assert_eq!(world.heard(&beat("b", 2)).assignment, None);
+    assert_eq!(world.heartbeat_ok(&beat("b", 2)).assignment, None);
     // Nothing moves while `a` still reports the revoked partition, or reports no partitions at all.
     let both = world.of("t", &[0, 1]);
-    assert_eq!(world.heard(&owning("a", 1, &both)).epoch, 1);
-    assert_eq!(world.heard(&beat("a", 1)).epoch, 1);
-    assert_eq!(world.heard(&beat("b", 2)).assignment, None);
+    assert_eq!(world.heartbeat_ok(&owning("a", 1, &both)).epoch, 1);
+    assert_eq!(world.heartbeat_ok(&beat("a", 1)).epoch, 1);
+    assert_eq!(world.heartbeat_ok(&beat("b", 2)).assignment, None);
 
     let kept = world.of("t", &[0]);
-    assert_eq!(world.heard(&owning("a", 1, &kept)).epoch, 2);
-    let heard = world.heard(&beat("b", 2));
+    assert_eq!(world.heartbeat_ok(&owning("a", 1, &kept)).epoch, 2);
+    let heard = world.heartbeat_ok(&beat("b", 2));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (2, Some(world.of("t", &[1])))
@@ -40,14 +40,17 @@ fn a_partition_is_revoked_before_it_is_reassigned() {
 #[test]
 fn a_member_that_does_not_revoke_in_time_is_fenced() {
     let mut world = with_a_newcomer();
-    world.heard(&beat("a", 1));
+    world.heartbeat_ok(&beat("a", 1));
     for _ in 0..30 {
-        world.pass(10);
+        world.advance_seconds(10);
         let _ = world.ask(&beat("a", 1));
-        world.heard(&beat("b", 2));
+        world.heartbeat_ok(&beat("b", 2));
     }
-    assert_eq!(world.refused(&beat("a", 1)), GroupError::UnknownMemberId);
-    let heard = world.heard(&beat("b", 3));
+    assert_eq!(
+        world.heartbeat_err(&beat("a", 1)),
+        GroupError::UnknownMemberId
+    );
+    let heard = world.heartbeat_ok(&beat("b", 3));
     assert_eq!(heard.epoch, 3);
     assert_eq!(world.current("b").assigned, world.of("t", &[0, 1]));
 }
@@ -55,69 +58,75 @@ fn a_member_that_does_not_revoke_in_time_is_fenced() {
 #[test]
 fn a_member_that_revokes_in_time_stays() {
     let mut world = with_a_newcomer();
-    world.heard(&beat("a", 1));
+    world.heartbeat_ok(&beat("a", 1));
     let kept = world.of("t", &[0]);
-    world.heard(&owning("a", 1, &kept));
+    world.heartbeat_ok(&owning("a", 1, &kept));
     for _ in 0..40 {
-        world.pass(10);
-        world.heard(&beat("a", 2));
-        world.heard(&beat("b", 2));
+        world.advance_seconds(10);
+        world.heartbeat_ok(&beat("a", 2));
+        world.heartbeat_ok(&beat("b", 2));
     }
 }
 
 #[test]
 fn a_silent_member_is_fenced_after_its_session() {
     let mut world = with_a_newcomer();
-    world.pass(44);
-    world.heard(&beat("b", 2));
-    world.pass(1);
-    assert_eq!(world.refused(&beat("a", 1)), GroupError::UnknownMemberId);
+    world.advance_seconds(44);
+    world.heartbeat_ok(&beat("b", 2));
+    world.advance_seconds(1);
     assert_eq!(
-        world.heard(&beat("b", 2)).assignment,
+        world.heartbeat_err(&beat("a", 1)),
+        GroupError::UnknownMemberId
+    );
+    assert_eq!(
+        world.heartbeat_ok(&beat("b", 2)).assignment,
         Some(world.of("t", &[0, 1]))
     );
 }
 
 #[test]
-fn a_loaded_group_gives_its_members_all_of_their_time_again() {
+fn a_failover_restarts_the_session_and_rebalance_timeouts() {
     let mut world = with_a_newcomer();
-    world.heard(&beat("a", 1));
-    world.pass(44);
-    world.move_coordinator();
-    world.pass(44);
-    world.heard(&beat("b", 2));
-    world.heard(&beat("a", 1));
+    world.heartbeat_ok(&beat("a", 1));
+    world.advance_seconds(44);
+    world.fail_over();
+    world.advance_seconds(44);
+    world.heartbeat_ok(&beat("b", 2));
+    world.heartbeat_ok(&beat("a", 1));
     // The rebalance timeout has restarted too.
     for _ in 0..25 {
-        world.pass(10);
-        world.heard(&beat("b", 2));
-        world.heard(&beat("a", 1));
+        world.advance_seconds(10);
+        world.heartbeat_ok(&beat("b", 2));
+        world.heartbeat_ok(&beat("a", 1));
     }
-    world.pass(6);
-    assert_eq!(world.refused(&beat("a", 1)), GroupError::UnknownMemberId);
+    world.advance_seconds(6);
+    assert_eq!(
+        world.heartbeat_err(&beat("a", 1)),
+        GroupError::UnknownMemberId
+    );
 }
 
 #[test]
-fn a_member_that_joins_again_has_given_up_everything() {
+fn a_rejoin_completes_the_members_pending_revocation() {
     let mut world = with_a_newcomer();
-    world.heard(&beat("a", 1));
-    let heard = world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&beat("a", 1));
+    let heard = world.heartbeat_ok(&join("a", &["t"]));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (2, Some(world.of("t", &[0])))
     );
     assert_eq!(
-        world.heard(&beat("b", 2)).assignment,
+        world.heartbeat_ok(&beat("b", 2)).assignment,
         Some(world.of("t", &[1]))
     );
 }
 
 #[test]
-fn a_topic_that_grows_is_shared_out_with_the_next_heartbeat() {
+fn added_partitions_are_assigned_with_the_next_heartbeat() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
     world.grow("t", 3);
-    let heard = world.heard(&beat("a", 1));
+    let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (2, Some(world.of("t", &[0, 1, 2])))
@@ -127,20 +136,20 @@ fn a_topic_that_grows_is_shared_out_with_the_next_heartbeat() {
 #[test]
 fn topics_that_nobody_reads_change_nothing() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
     world.create("u", 3);
-    let heard = world.heard(&beat("a", 1));
+    let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!((heard.epoch, heard.assignment), (1, None));
 }
 
 #[test]
-fn a_topic_that_comes_after_its_subscribers_is_read() {
+fn a_topic_created_after_the_subscription_is_assigned() {
     let mut world = World::new(&[]);
-    let heard = world.heard(&join("a", &["t"]));
+    let heard = world.heartbeat_ok(&join("a", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
     world.create("t", 1);
     assert_eq!(
-        world.heard(&beat("a", 1)).assignment,
+        world.heartbeat_ok(&beat("a", 1)).assignment,
         Some(world.of("t", &[0]))
     );
 }
@@ -148,54 +157,54 @@ fn a_topic_that_comes_after_its_subscribers_is_read() {
 #[test]
 fn a_recreated_topic_counts_as_a_different_topic() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
     let old = world.of("t", &[0]);
     world.delete("t");
     world.create("t", 1);
     let new = world.of("t", &[0]);
     assert_ne!(old, new);
     // The member must revoke the old topic's partition before it gets that of the new topic.
-    let heard = world.heard(&beat("a", 1));
+    let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    let heard = world.heard(&owning("a", 1, &Partitions::new()));
+    let heard = world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
     assert_eq!(heard.assignment, Some(new));
 }
 
 #[test]
 fn unsubscribed_partitions_are_added_to_a_pending_revocation() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
-    world.heard(&join("a", &["t", "u"]));
-    world.heard(&join("b", &["t", "u"]));
-    let told = world.heard(&beat("a", 1)).assignment.unwrap();
+    world.heartbeat_ok(&join("a", &["t", "u"]));
+    world.heartbeat_ok(&join("b", &["t", "u"]));
+    let told = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
     // `a` unsubscribes from everything while it is revoking one partition. It then revokes both partitions in one round.
     let none = ConsumerHeartbeat {
         topics: Some(BTreeSet::new()),
         ..beat("a", 1)
     };
     assert_eq!(told.len(), 1);
-    let heard = world.heard(&none);
+    let heard = world.heartbeat_ok(&none);
     assert_eq!(heard.assignment, Some(Partitions::new()));
     let current = world.current("a");
     assert_eq!((current.assigned.len(), current.revoking.len()), (0, 2));
-    world.heard(&owning("a", 1, &Partitions::new()));
+    world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
     let epoch = world.current("b").epoch;
-    let heard = world.heard(&beat("b", epoch));
+    let heard = world.heartbeat_ok(&beat("b", epoch));
     assert_eq!(heard.assignment.unwrap().len(), 2);
 }
 
 #[test]
 fn a_member_in_an_unknown_state_is_fenced_until_it_owns_nothing() {
     let mut world = World::new(&[("t", 1)]);
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
     let mut current = world.current("a");
     current.state = 9;
     let fact = Fact::ConsumerCurrent("a".into(), Some(current));
     world.event(|group, _, fx| group.write(fact, fx));
     assert!(matches!(
-        world.refused(&beat("a", 1)),
+        world.heartbeat_err(&beat("a", 1)),
         GroupError::FencedMemberEpoch(_)
     ));
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
     assert_eq!(world.state(), "Stable");
 }
 
@@ -209,17 +218,17 @@ fn the_next_target_waits_for_the_groups_interval() {
         value: Some("2000".to_owned()),
     };
     world.image.apply_records(&[own]).unwrap();
-    let first = world.heard(&join("a", &["t"]));
+    let first = world.heartbeat_ok(&join("a", &["t"]));
     assert_eq!(first.assignment, Some(world.of("t", &[0, 1])), "at once");
-    world.pass(1);
-    let newcomer = world.heard(&join("b", &["t"]));
+    world.advance_seconds(1);
+    let newcomer = world.heartbeat_ok(&join("b", &["t"]));
     assert_eq!(
         (newcomer.epoch, newcomer.assignment),
         (1, Some(Partitions::new()))
     );
-    assert_eq!(world.heard(&beat("a", 1)).assignment, None);
-    world.pass(1);
-    let told = world.heard(&beat("a", 1));
+    assert_eq!(world.heartbeat_ok(&beat("a", 1)).assignment, None);
+    world.advance_seconds(1);
+    let told = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(told.assignment, Some(world.of("t", &[0])));
 }
 
@@ -232,12 +241,12 @@ fn unsubscribed_partitions_are_revoked_before_the_next_target() {
         value: Some("2000".to_owned()),
     };
     world.image.apply_records(&[own]).unwrap();
-    world.heard(&join("a", &["t"]));
+    world.heartbeat_ok(&join("a", &["t"]));
     let mut other = beat("a", 1);
     other.topics = Some(["u".into()].into());
-    let told = world.heard(&other);
+    let told = world.heartbeat_ok(&other);
     assert_eq!(told.assignment, Some(Partitions::new()));
-    world.pass(2);
-    world.heard(&owning("a", 1, &Partitions::new()));
+    world.advance_seconds(2);
+    world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
     assert_eq!(world.current("a").assigned, world.of("u", &[0]));
 }

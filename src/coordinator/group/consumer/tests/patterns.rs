@@ -12,15 +12,15 @@ fn by_pattern(member: &str, pattern: &str) -> ConsumerHeartbeat {
 }
 
 #[test]
-fn a_pattern_means_the_topics_that_it_matches() {
+fn a_pattern_subscribes_to_all_matching_topics() {
     let mut world = World::new(&[("ta", 1), ("tb", 1), ("u", 1), ("__consumer_offsets", 1)]);
-    let heard = world.heard(&by_pattern("m", "t."));
+    let heard = world.heartbeat_ok(&by_pattern("m", "t."));
     assert_eq!(heard.assignment.unwrap().len(), 2);
     let subscribed = world.group.subscribed_topics();
     let is_subscribed = |name: &str| subscribed.iter().any(|topic| &***topic == name);
     assert!(is_subscribed("ta") && !is_subscribed("u"));
     // As in Kafka, a pattern matches internal topics too.
-    let heard = world.heard(&by_pattern("m", ".*"));
+    let heard = world.heartbeat_ok(&by_pattern("m", ".*"));
     assert_eq!((heard.epoch, heard.assignment.unwrap().len()), (2, 4));
     assert_eq!(world.group.subscribed_topics().len(), 4);
 }
@@ -32,78 +32,81 @@ fn a_pattern_matches_only_authorized_topics() {
         ..heartbeat
     };
     let mut world = World::new(&[("ta", 1), ("t-secret", 1)]);
-    let heard = world.heard(&limited(by_pattern("m", "t.*")));
+    let heard = world.heartbeat_ok(&limited(by_pattern("m", "t.*")));
     assert_eq!(heard.assignment.unwrap().len(), 1);
     world.create("tb", 1);
     world.create("tb-secret", 1);
-    world.pass(11);
-    let heard = world.heard(&limited(beat("m", 1)));
+    world.advance_seconds(11);
+    let heard = world.heartbeat_ok(&limited(beat("m", 1)));
     assert_eq!(heard.assignment.unwrap().len(), 2);
 }
 
 #[test]
-fn a_pattern_and_names_add_up() {
+fn a_member_can_subscribe_by_both_pattern_and_name() {
     let mut world = World::new(&[("ta", 1), ("u", 1)]);
     let both = ConsumerHeartbeat {
         topics_regex: Some("t.*".into()),
         ..join("m", &["u"])
     };
-    assert_eq!(world.heard(&both).assignment.unwrap().len(), 2);
+    assert_eq!(world.heartbeat_ok(&both).assignment.unwrap().len(), 2);
 }
 
 #[test]
 fn an_invalid_pattern_is_rejected_and_changes_nothing() {
     let mut world = World::new(&[("t", 1)]);
-    let refused = world.refused(&by_pattern("m", "t("));
+    let refused = world.heartbeat_err(&by_pattern("m", "t("));
     assert!(matches!(refused, GroupError::InvalidRegularExpression(_)));
     assert!(world.group.is_nothing());
     // A join with an invalid pattern does not replace an absent static member either.
-    world.heard(&of_instance("i", join("m", &["t"])));
-    world.heard(&of_instance("i", beat("m", -2)));
-    world.refused(&of_instance("i", by_pattern("n", "[")));
+    world.heartbeat_ok(&with_instance("i", join("m", &["t"])));
+    world.heartbeat_ok(&with_instance("i", beat("m", -2)));
+    world.heartbeat_err(&with_instance("i", by_pattern("n", "[")));
     assert_eq!(world.current("m").epoch, -2);
 }
 
 #[test]
 fn new_topics_are_found_at_most_every_ten_seconds() {
     let mut world = World::new(&[("ta", 1)]);
-    world.heard(&by_pattern("m", "t.*"));
+    world.heartbeat_ok(&by_pattern("m", "t.*"));
     world.create("tb", 1);
-    world.pass(10);
-    assert_eq!(world.heard(&beat("m", 1)).assignment, None);
-    world.pass(1);
-    let heard = world.heard(&beat("m", 1));
+    world.advance_seconds(10);
+    assert_eq!(world.heartbeat_ok(&beat("m", 1)).assignment, None);
+    world.advance_seconds(1);
+    let heard = world.heartbeat_ok(&beat("m", 1));
     assert_eq!((heard.epoch, heard.assignment.unwrap().len()), (2, 2));
     let written = world.log.len();
-    world.pass(11);
-    world.heard(&beat("m", 2));
+    world.advance_seconds(11);
+    world.heartbeat_ok(&beat("m", 2));
     assert_eq!(world.log.len(), written, "nothing is new");
 }
 
 #[test]
-fn topics_that_are_gone_leave_the_assignment_without_the_wait() {
+fn a_deleted_topic_is_unassigned_before_the_pattern_refresh() {
     let mut world = World::new(&[("ta", 1), ("tb", 1)]);
-    world.heard(&by_pattern("m", "t.*"));
+    world.heartbeat_ok(&by_pattern("m", "t.*"));
     world.delete("tb");
-    let heard = world.heard(&beat("m", 1));
+    let heard = world.heartbeat_ok(&beat("m", 1));
     assert_eq!(heard.assignment.unwrap().len(), 1);
 }
 
 #[test]
-fn a_loaded_group_finds_what_it_missed() {
+fn a_failover_refreshes_the_patterns_immediately() {
     let mut world = World::new(&[("ta", 1)]);
-    world.heard(&by_pattern("m", "t.*"));
+    world.heartbeat_ok(&by_pattern("m", "t.*"));
     world.create("tb", 1);
-    world.move_coordinator();
-    assert_eq!(world.heard(&beat("m", 1)).assignment.unwrap().len(), 2);
+    world.fail_over();
+    assert_eq!(
+        world.heartbeat_ok(&beat("m", 1)).assignment.unwrap().len(),
+        2
+    );
 }
 
 #[test]
-fn a_pattern_that_nobody_wants_is_forgotten() {
+fn a_pattern_without_subscribers_is_deleted() {
     let mut world = World::new(&[("ta", 1)]);
-    world.heard(&by_pattern("m", "t.*"));
-    world.heard(&by_pattern("n", "t.*"));
-    world.heard(&beat("n", -1));
+    world.heartbeat_ok(&by_pattern("m", "t.*"));
+    world.heartbeat_ok(&by_pattern("n", "t.*"));
+    world.heartbeat_ok(&beat("n", -1));
     assert_eq!(world.group.facts.patterns().len(), 1);
     // An empty pattern removes the member's pattern.
     let epoch = world.current("m").epoch;
@@ -111,28 +114,28 @@ fn a_pattern_that_nobody_wants_is_forgotten() {
         topics_regex: Some("".into()),
         ..beat("m", epoch)
     };
-    let heard = world.heard(&no_more);
+    let heard = world.heartbeat_ok(&no_more);
     assert_eq!(heard.assignment, Some(Partitions::new()));
     assert!(world.group.facts.patterns().is_empty());
-    world.heard(&by_pattern("o", "ta"));
-    world.heard(&beat("o", -1));
+    world.heartbeat_ok(&by_pattern("o", "ta"));
+    world.heartbeat_ok(&beat("o", -1));
     assert!(world.group.facts.patterns().is_empty());
 }
 
 #[test]
 fn a_loaded_group_resolves_its_unresolved_patterns() {
     let mut world = World::new(&[("ta", 1)]);
-    world.heard(&by_pattern("m", "t.*"));
+    world.heartbeat_ok(&by_pattern("m", "t.*"));
     let forget = Fact::ConsumerRegex("t.*".into(), None);
     world.event(|group, _, fx| group.write(forget, fx));
-    world.move_coordinator();
-    world.heard(&beat("m", 1));
+    world.fail_over();
+    world.heartbeat_ok(&beat("m", 1));
     assert_eq!(world.group.facts.patterns().len(), 1);
 }
 
 /// Regression: a member that sent a new pattern with each heartbeat made the coordinator scan all topic names each time.
 #[test]
-fn new_patterns_beyond_a_few_wait_until_all_are_resolved() {
+fn new_patterns_beyond_the_limit_wait_for_the_next_refresh() {
     let mut world = World::new(&[("ta", 1)]);
     let mut epoch = JOIN;
     for n in 0..20 {
@@ -140,7 +143,7 @@ fn new_patterns_beyond_a_few_wait_until_all_are_resolved() {
             epoch,
             ..by_pattern("m", &format!("ta|x{n}"))
         };
-        epoch = world.heard(&changed).epoch;
+        epoch = world.heartbeat_ok(&changed).epoch;
         assert_eq!(
             world.group.facts.patterns().len(),
             usize::from(n < 4),
@@ -153,13 +156,13 @@ fn new_patterns_beyond_a_few_wait_until_all_are_resolved() {
         epoch,
         ..by_pattern("m", "(")
     };
-    world.refused(&bad);
-    world.pass(11);
-    let heard = world.heard(&beat("m", epoch));
+    world.heartbeat_err(&bad);
+    world.advance_seconds(11);
+    let heard = world.heartbeat_ok(&beat("m", epoch));
     assert_eq!(heard.assignment, Some(world.of("ta", &[0])));
     assert!(world.group.facts.patterns().contains_key("ta|x19"));
     // After the refresh, new patterns are resolved immediately again.
     let other = by_pattern("n", "ta|y");
-    world.heard(&other);
+    world.heartbeat_ok(&other);
     assert_eq!(world.group.facts.patterns().len(), 2);
 }

@@ -18,7 +18,7 @@ enum Report {
 
 /// The request that a classic member sends.
 #[derive(Clone, Copy, Debug)]
-enum Act {
+enum ClassicRequest {
     Join,
     Sync,
     Heartbeat,
@@ -47,7 +47,7 @@ enum Step {
     },
     Classic {
         member: usize,
-        act: Act,
+        act: ClassicRequest,
         is_lost: bool,
     },
     Pass {
@@ -67,7 +67,7 @@ const MEMBERS: usize = 5;
 const CLASSIC_MEMBERS: usize = 2;
 
 /// The possible subscriptions, each with topic names and an optional pattern.
-const WISHES: [(&[&str], Option<&str>); 6] = [
+const SUBSCRIPTIONS: [(&[&str], Option<&str>); 6] = [
     (&["ta"], None),
     (&["ta", "tb", "u"], None),
     (&["u"], None),
@@ -121,12 +121,12 @@ impl Reader {
             Report::Silent if !is_full => None,
             Report::Silent | Report::Lagging => {
                 // The member reports only the partitions that it consumes, so newly assigned partitions do not count as its own.
-                self.told = common(&self.told, &self.owned);
+                self.told = intersection(&self.told, &self.owned);
                 Some(self.owned.clone())
             }
         };
         let says_wish = is_full || self.has_new_wish;
-        let (names, pattern) = WISHES[self.wish];
+        let (names, pattern) = SUBSCRIPTIONS[self.wish];
         ConsumerHeartbeat {
             instance: self.instance.map(Into::into),
             rebalance_timeout: is_full.then_some(Duration::from_mins(1)),
@@ -167,12 +167,12 @@ impl ClassicReader {
     /// Receives an assignment. If that takes partitions away, the member must revoke them and rejoin.
     fn take(&mut self, assigned: Partitions) {
         self.must_sync = false;
-        self.must_join = common(&self.owned, &assigned) != self.owned;
+        self.must_join = intersection(&self.owned, &assigned) != self.owned;
         self.told = assigned;
     }
 }
 
-fn common(a: &Partitions, b: &Partitions) -> Partitions {
+fn intersection(a: &Partitions, b: &Partitions) -> Partitions {
     let both = a.iter().map(|(topic, indexes)| {
         let other = b.get(topic).cloned().unwrap_or_default();
         (*topic, indexes & &other)
@@ -231,7 +231,7 @@ impl Run {
                 act,
                 is_lost,
             } => self.classic(member, act, is_lost),
-            Step::Pass { seconds } => self.world.pass(seconds),
+            Step::Pass { seconds } => self.world.advance_seconds(seconds),
             Step::Grow { topic } => {
                 let topic = TOPICS[topic];
                 let now = self.world.image.topics().by_name(topic).unwrap();
@@ -250,7 +250,7 @@ impl Run {
                     }
                 }
             }
-            Step::Move => self.world.move_coordinator(),
+            Step::Move => self.world.fail_over(),
         }
         self.check();
     }
@@ -283,16 +283,16 @@ impl Run {
         }
     }
 
-    fn classic(&mut self, member: usize, act: Act, is_lost: bool) {
+    fn classic(&mut self, member: usize, act: ClassicRequest, is_lost: bool) {
         // A classic join would turn an empty group into a classic group, which this test does not model.
         if self.world.group.is_empty() {
             self.classics[member].drop_everything();
             return;
         }
         let reader = &mut self.classics[member];
-        let who = by(&reader.id, reader.generation);
+        let who = identity(&reader.id, reader.generation);
         let outcome = match act {
-            Act::Join => {
+            ClassicRequest::Join => {
                 reader.owned = reader.told.clone();
                 let topics: &[&str] = if member == 0 { &["ta", "u"] } else { &["u"] };
                 let join = self.world.classic_join(&reader.id, topics, &reader.owned);
@@ -304,15 +304,15 @@ impl Run {
                 }
                 joined.map(|_| ())
             }
-            Act::Sync if reader.must_sync => {
+            ClassicRequest::Sync if reader.must_sync => {
                 let synced = self.world.sync_classic(&who);
                 if let (Ok(assigned), false) = (&synced, is_lost) {
                     reader.take(assigned.clone());
                 }
                 synced.map(|_| ())
             }
-            Act::Heartbeat if reader.generation > 0 => self.world.beat_classic(&who),
-            Act::Leave => {
+            ClassicRequest::Heartbeat if reader.generation > 0 => self.world.beat_classic(&who),
+            ClassicRequest::Leave => {
                 let leaving = Leaving {
                     member: who.member,
                     instance: None,
@@ -322,7 +322,7 @@ impl Run {
                 reader.drop_everything();
                 return;
             }
-            Act::Sync | Act::Heartbeat => return,
+            ClassicRequest::Sync | ClassicRequest::Heartbeat => return,
         };
         match outcome {
             _ if is_lost => {}
@@ -391,7 +391,7 @@ impl Run {
 
     /// Lets all members follow the protocol without faults, and checks that the group converges.
     fn settle(&mut self) {
-        self.world.pass(11);
+        self.world.advance_seconds(11);
         for round in 0..16 {
             for member in 0..MEMBERS {
                 // The first round sends full heartbeats, so that a member that lacks part of its assignment receives it again.
@@ -399,14 +399,14 @@ impl Run {
                 self.check();
             }
             for member in 0..CLASSIC_MEMBERS {
-                self.classic(member, Act::Heartbeat, false);
+                self.classic(member, ClassicRequest::Heartbeat, false);
                 if self.classics[member].must_join {
-                    self.classic(member, Act::Join, false);
+                    self.classic(member, ClassicRequest::Join, false);
                 }
-                self.classic(member, Act::Sync, false);
+                self.classic(member, ClassicRequest::Sync, false);
                 self.check();
             }
-            self.world.pass(5);
+            self.world.advance_seconds(5);
         }
         assert_eq!(self.world.state(), "Stable");
         let mut read = BTreeSet::new();
@@ -450,10 +450,10 @@ fn step() -> impl Strategy<Value = Step> {
         for_a_while,
     });
     let act = prop_oneof![
-        3 => Just(Act::Join),
-        4 => Just(Act::Sync),
-        3 => Just(Act::Heartbeat),
-        1 => Just(Act::Leave),
+        3 => Just(ClassicRequest::Join),
+        4 => Just(ClassicRequest::Sync),
+        3 => Just(ClassicRequest::Heartbeat),
+        1 => Just(ClassicRequest::Leave),
     ];
     let classic = (0..CLASSIC_MEMBERS, act, prop::bool::weighted(0.2));
     let classic = classic.prop_map(|(member, act, is_lost)| Step::Classic {
@@ -463,7 +463,7 @@ fn step() -> impl Strategy<Value = Step> {
     });
     prop_oneof![
         24 => heartbeat,
-        2 => (0..MEMBERS, 0..WISHES.len())
+        2 => (0..MEMBERS, 0..SUBSCRIPTIONS.len())
             .prop_map(|(member, wish)| Step::Resubscribe { member, wish }),
         2 => leave,
         1 => (0..MEMBERS).prop_map(|member| Step::Restart { member }),

@@ -3,114 +3,121 @@
 use super::*;
 use GroupError::{FencedInstanceId, UnknownMemberId, UnreleasedInstanceId};
 
-fn with_two() -> World {
+fn with_two_static_members() -> World {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&of_instance("i1", join("a", &["t"])));
-    world.heard(&of_instance("i2", join("b", &["t"])));
+    world.heartbeat_ok(&with_instance("i1", join("a", &["t"])));
+    world.heartbeat_ok(&with_instance("i2", join("b", &["t"])));
     let kept = world
-        .heard(&of_instance("i1", beat("a", 1)))
+        .heartbeat_ok(&with_instance("i1", beat("a", 1)))
         .assignment
         .unwrap();
-    world.heard(&of_instance("i1", owning("a", 1, &kept)));
-    world.heard(&of_instance("i2", beat("b", 2)));
+    world.heartbeat_ok(&with_instance("i1", owning("a", 1, &kept)));
+    world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(world.state(), "Stable");
     world
 }
 
 #[test]
 fn a_returning_instance_keeps_its_partitions_without_a_rebalance() {
-    let mut world = with_two();
+    let mut world = with_two_static_members();
     let had = world.current("a").assigned;
-    let left = world.heard(&of_instance("i1", beat("a", -2)));
+    let left = world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!((left.epoch, left.assignment), (-2, None));
-    let heard = world.heard(&of_instance("i2", beat("b", 2)));
+    let heard = world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (2, None),
         "it waits for the other one"
     );
-    let heard = world.heard(&of_instance("i1", join("a2", &["t"])));
+    let heard = world.heartbeat_ok(&with_instance("i1", join("a2", &["t"])));
     assert_eq!((heard.epoch, heard.assignment), (2, Some(had)));
     assert_eq!(
-        world.heard(&of_instance("i2", beat("b", 2))).assignment,
+        world
+            .heartbeat_ok(&with_instance("i2", beat("b", 2)))
+            .assignment,
         None
     );
     assert_eq!(
-        world.refused(&of_instance("i1", beat("a", 2))),
+        world.heartbeat_err(&with_instance("i1", beat("a", 2))),
         FencedInstanceId
     );
-    assert_eq!(world.refused(&beat("a", 2)), UnknownMemberId);
+    assert_eq!(world.heartbeat_err(&beat("a", 2)), UnknownMemberId);
 }
 
 #[test]
 fn an_instance_may_come_back_with_its_member_id() {
-    let mut world = with_two();
-    world.heard(&of_instance("i1", beat("a", -2)));
-    assert_eq!(world.heard(&of_instance("i1", join("a", &["t"]))).epoch, 2);
+    let mut world = with_two_static_members();
+    world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
+    assert_eq!(
+        world
+            .heartbeat_ok(&with_instance("i1", join("a", &["t"])))
+            .epoch,
+        2
+    );
     assert_eq!(world.state(), "Stable");
 }
 
 #[test]
-fn an_instance_that_is_there_is_not_replaced() {
-    let mut world = with_two();
+fn an_active_static_member_cannot_be_replaced() {
+    let mut world = with_two_static_members();
     assert_eq!(
-        world.refused(&of_instance("i1", join("x", &["t"]))),
+        world.heartbeat_err(&with_instance("i1", join("x", &["t"]))),
         UnreleasedInstanceId
     );
     assert_eq!(
-        world.refused(&of_instance("i1", beat("x", 2))),
+        world.heartbeat_err(&with_instance("i1", beat("x", 2))),
         FencedInstanceId
     );
     assert_eq!(
-        world.refused(&of_instance("i1", beat("x", -1))),
+        world.heartbeat_err(&with_instance("i1", beat("x", -1))),
         FencedInstanceId
     );
     // The same member joins again when the answer to its join was lost.
-    world.heard(&of_instance("i1", join("a", &["t"])));
+    world.heartbeat_ok(&with_instance("i1", join("a", &["t"])));
 }
 
 #[test]
-fn an_instance_that_does_not_come_back_loses_its_place_with_its_session() {
-    let mut world = with_two();
-    world.heard(&of_instance("i1", beat("a", -2)));
-    world.pass(30);
-    world.heard(&of_instance("i2", beat("b", 2)));
-    world.pass(15);
-    let heard = world.heard(&of_instance("i2", beat("b", 2)));
+fn an_absent_static_member_is_removed_after_its_session_timeout() {
+    let mut world = with_two_static_members();
+    world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
+    world.advance_seconds(30);
+    world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
+    world.advance_seconds(15);
+    let heard = world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
 }
 
 #[test]
 fn an_instance_that_leaves_for_good_is_gone_at_once() {
-    let mut world = with_two();
-    world.heard(&of_instance("i1", beat("a", -1)));
-    let heard = world.heard(&of_instance("i2", beat("b", 2)));
+    let mut world = with_two_static_members();
+    world.heartbeat_ok(&with_instance("i1", beat("a", -1)));
+    let heard = world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
 }
 
 #[test]
 fn a_temporary_leave_frees_the_revoking_partitions() {
     let mut world = World::new(&[("t", 2)]);
-    world.heard(&of_instance("i1", join("a", &["t"])));
-    world.heard(&join("b", &["t"]));
-    world.heard(&of_instance("i1", beat("a", 1)));
-    world.heard(&of_instance("i1", beat("a", -2)));
+    world.heartbeat_ok(&with_instance("i1", join("a", &["t"])));
+    world.heartbeat_ok(&join("b", &["t"]));
+    world.heartbeat_ok(&with_instance("i1", beat("a", 1)));
+    world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!(
-        world.heard(&beat("b", 2)).assignment,
+        world.heartbeat_ok(&beat("b", 2)).assignment,
         Some(world.of("t", &[1]))
     );
-    let heard = world.heard(&of_instance("i1", join("a2", &["t"])));
+    let heard = world.heartbeat_ok(&with_instance("i1", join("a2", &["t"])));
     assert_eq!(heard.assignment, Some(world.of("t", &[0])));
 }
 
 /// Regression: after all instances had restarted with a different assignor, they kept the old assignor's assignment.
 #[test]
 fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
-    let mut world = with_two();
+    let mut world = with_two_static_members();
     for (instance, old, new) in [("i1", "a", "a2"), ("i2", "b", "b2")] {
-        world.heard(&of_instance(instance, beat(old, -2)));
+        world.heartbeat_ok(&with_instance(instance, beat(old, -2)));
         let assignor = Some("range".into());
-        world.heard(&of_instance(
+        world.heartbeat_ok(&with_instance(
             instance,
             ConsumerHeartbeat {
                 assignor,
@@ -124,23 +131,23 @@ fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
 
 #[test]
 fn a_member_cannot_take_the_place_of_another_member() {
-    let mut world = with_two();
+    let mut world = with_two_static_members();
     let had = world.current("b").assigned;
-    world.heard(&of_instance("i1", beat("a", -2)));
-    let refused = world.refused(&of_instance("i1", join("b", &["t"])));
+    world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
+    let refused = world.heartbeat_err(&with_instance("i1", join("b", &["t"])));
     assert_eq!(refused, UnreleasedInstanceId);
     assert_eq!(world.current("b").assigned, had);
 }
 
 #[test]
 fn the_state_follows_members_that_leave_and_return() {
-    let mut world = with_two();
-    world.heard(&of_instance("i1", beat("a", -2)));
+    let mut world = with_two_static_members();
+    world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!(world.state(), "Reconciling");
-    world.heard(&of_instance("i1", join("a2", &["t"])));
+    world.heartbeat_ok(&with_instance("i1", join("a2", &["t"])));
     assert_eq!(world.state(), "Stable");
-    world.heard(&of_instance("i1", beat("a2", -1)));
+    world.heartbeat_ok(&with_instance("i1", beat("a2", -1)));
     assert_eq!(world.state(), "Assigning");
-    world.heard(&of_instance("i2", beat("b", 2)));
+    world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(world.state(), "Stable");
 }

@@ -47,7 +47,7 @@ pub(super) fn with_classic(has_member: bool) -> World {
         group: "g".into(),
         fact: Fact::Classic(Some(value)),
     });
-    world.move_on();
+    world.fail_over();
     world
 }
 
@@ -68,7 +68,10 @@ pub(super) fn joining(member: &str) -> ConsumerHeartbeat {
     }
 }
 
-pub(super) fn hear(world: &mut World, heartbeat: ConsumerHeartbeat) -> Result<i32, GroupError> {
+pub(super) fn send_heartbeat(
+    world: &mut World,
+    heartbeat: ConsumerHeartbeat,
+) -> Result<i32, GroupError> {
     let ask = world.ask(Request::ConsumerHeartbeat(heartbeat));
     world.append();
     world.commit();
@@ -101,18 +104,18 @@ fn a_heartbeat_that_is_refused_leaves_a_classic_group_alone() {
             ..joining("m")
         };
         assert!(matches!(
-            hear(&mut world, no_pattern),
+            send_heartbeat(&mut world, no_pattern),
             Err(GroupError::InvalidRegularExpression(_))
         ));
         world.settings.consumer.size_max = usize::from(has_member);
         assert_eq!(
-            hear(&mut world, joining("m")),
+            send_heartbeat(&mut world, joining("m")),
             Err(GroupError::GroupMaxSizeReached)
         );
         assert_eq!(world.log.len(), before, "nothing is written");
         assert_eq!(classic_state(&mut world), state);
         world.settings.consumer.size_max = 2;
-        assert!(hear(&mut world, joining("m")).is_ok());
+        assert!(send_heartbeat(&mut world, joining("m")).is_ok());
         assert_eq!(classic_state(&mut world), None);
     }
 }
@@ -155,7 +158,7 @@ pub(super) fn with_both_kinds() -> World {
         instance: Some("i".into()),
         ..joining("m")
     };
-    assert_eq!(hear(&mut world, m), Ok(6));
+    assert_eq!(send_heartbeat(&mut world, m), Ok(6));
     assert_eq!(join(&mut world, classic_join("a", None, &["t"])), 6);
     world
 }
@@ -184,7 +187,7 @@ fn a_group_is_classic_again_when_its_last_new_member_comes_back_as_a_classic_one
         world.answers.get(&ask),
         Some(Response::Heartbeat(Err(GroupError::RebalanceInProgress)))
     ));
-    world.move_on();
+    world.fail_over();
     assert!(classic_state(&mut world).is_some());
 }
 
@@ -195,14 +198,14 @@ fn an_eligible_group_is_downgraded_when_it_is_loaded() {
     join(&mut world, classic_join("", Some("i"), &["t"]));
     assert_eq!(classic_state(&mut world), None);
     world.settings.consumer.migration = MigrationPolicy::Bidirectional;
-    world.move_on();
+    world.fail_over();
     assert_eq!(classic_state(&mut world), Some("PreparingRebalance"));
 }
 
 #[test]
 fn the_first_assignment_of_a_new_group_has_epoch_2_as_in_kafka() {
     let mut world = World::new();
-    assert_eq!(hear(&mut world, joining("m")), Ok(2));
-    world.move_on();
-    assert_eq!(hear(&mut world, joining("n")), Ok(3));
+    assert_eq!(send_heartbeat(&mut world, joining("m")), Ok(2));
+    world.fail_over();
+    assert_eq!(send_heartbeat(&mut world, joining("n")), Ok(3));
 }

@@ -2,7 +2,7 @@
 
 use ottla_storage::batch::BatchView;
 
-use super::conversion::{classic_join, hear, joining};
+use super::conversion::{classic_join, joining, send_heartbeat};
 use super::*;
 use crate::group::request::ConsumerHeartbeat;
 use crate::runtime::{Machine as _, Output};
@@ -16,10 +16,10 @@ fn with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
     let mut world = World::new();
     world.settings.offsets_retention = RETENTION;
     world.settings.offsets_retention_check_interval = INTERVAL;
-    world.move_on();
+    world.fail_over();
     world.carry_out(commit("g", 7));
     for member in members {
-        hear(&mut world, member).unwrap();
+        send_heartbeat(&mut world, member).unwrap();
     }
     assert_eq!(world.offset_after(RETENTION + INTERVAL), Some(7));
     world
@@ -30,13 +30,13 @@ fn leave(world: &mut World, member: &str) {
         epoch: -1,
         ..joining(member)
     };
-    hear(world, leaving).unwrap();
+    send_heartbeat(world, leaving).unwrap();
 }
 
 impl World {
     fn offset_after(&mut self, wait: Duration) -> Option<i64> {
         self.tick_after(wait);
-        self.finish();
+        self.run_until_idle();
         self.committed("g", false)
     }
 }
@@ -69,7 +69,7 @@ fn a_classic_join_that_never_completes_costs_a_consumer_group_no_offsets() {
     leave(&mut world, "m");
     world.carry_out(Request::Join(classic_join("", None, &["t"])));
     assert_eq!(world.offset_after(INTERVAL), Some(7));
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.offset_after(INTERVAL), Some(7));
     assert_eq!(world.offset_after(RETENTION), None);
 }
@@ -120,7 +120,7 @@ fn the_log_names_every_expired_group_in_few_lines() {
     for name in &names {
         world.ask(commit(name, 7));
     }
-    world.finish();
+    world.run_until_idle();
     let mut lines = Vec::new();
     world.tick_after(world.settings.offsets_retention);
     for _ in 0..20 {

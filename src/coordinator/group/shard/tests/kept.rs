@@ -70,7 +70,7 @@ impl World {
             self.append();
             self.commit();
             if step == 1 {
-                self.move_on();
+                self.fail_over();
             }
         }
     }
@@ -101,18 +101,18 @@ fn a_new_topic_of_the_same_name_has_offsets_of_its_own() {
 }
 
 #[test]
-fn a_coordinator_that_has_missed_everything_moves_the_offsets_when_it_starts() {
+fn a_new_coordinator_moves_the_offsets_of_a_topic_restored_under_another_name() {
     let mut world = World::with_offset();
     let missed = [deletion(), creation(NEW), restoration("old")];
     world.image.apply_records(&missed).unwrap();
-    world.move_on();
+    world.fail_over();
     world.append();
     world.commit();
     world.assert_shows(&[("old", 7)]);
 }
 
 #[test]
-fn the_offsets_of_a_purged_topic_go_and_the_group_with_them() {
+fn purging_a_topic_deletes_its_offsets_and_the_emptied_group() {
     let mut world = World::with_offset();
     world.delete_topic();
     world.release_topic(Metadata::TopicPurge {
@@ -128,7 +128,7 @@ fn the_offsets_of_a_purged_topic_go_and_the_group_with_them() {
 fn the_offset_of_an_open_transaction_follows_its_outcome() {
     for (is_commit, expected) in [(true, 9), (false, 7)] {
         let mut world = World::with_offset();
-        world.carry_out(commit_in(1, 9, nobody()));
+        world.carry_out(commit_in(1, 9, anonymous()));
         world.delete_topic();
         world.carry_out(marker(1, is_commit));
         world.assert_shows(&[]);

@@ -3,7 +3,7 @@
 use ottla_metadata::mirror::Site;
 use ottla_metadata::record::Record as Metadata;
 
-use super::conversion::{hear, joining, with_both_kinds, with_classic};
+use super::conversion::{joining, send_heartbeat, with_both_kinds, with_classic};
 use super::share::{beat, call};
 use super::*;
 use crate::group::request::DeleteGroup;
@@ -29,12 +29,15 @@ fn a_read_only_cluster_removes_all_members_and_admits_none() {
             }));
             world.image.apply_records(&[site]).unwrap();
             if is_failover {
-                world.move_on();
+                world.fail_over();
             } else {
                 world.event(Event::Metadata(Vec::new()));
             }
             assert_eq!(call(world, join("g")).err(), Some(GroupError::ReadOnly));
-            assert_eq!(hear(world, joining("c")), Err(GroupError::ReadOnly));
+            assert_eq!(
+                send_heartbeat(world, joining("c")),
+                Err(GroupError::ReadOnly)
+            );
             assert_eq!(beat(world, "c", 0), Err(GroupError::ReadOnly));
             assert_eq!(call(world, delete()), Ok(()));
         }

@@ -84,14 +84,14 @@ fn a_group_gets_a_position_only_where_it_has_none() {
         call(world, restore(shared())),
         Err(GroupError::NotOfKind("share"))
     );
-    world.move_on();
+    world.fail_over();
     assert_eq!(call(world, restore(committed(7))), Ok(vec![first()]));
     assert_eq!(logged(world, topic()), Some(committed(60)));
     assert_eq!(logged(world, TopicId::from_wire([9; 16]).unwrap()), None);
 }
 
 #[test]
-fn a_running_queue_gets_its_finished_jobs_once() {
+fn a_running_share_groups_progress_is_restored_only_once() {
     let world = &mut restoring(Phase::Frozen(0));
     beat(world, "a", 0).unwrap();
     assert_eq!(call(world, restore(shared())), Ok(Vec::new()));
@@ -102,7 +102,7 @@ fn a_running_queue_gets_its_finished_jobs_once() {
         Err(GroupError::NotOfKind("consumer"))
     );
     assert_eq!(logged(world, topic()), Some(shared()));
-    world.move_on();
+    world.fail_over();
     let claim = Claim {
         serial: 1,
         ..Claim::default()
@@ -127,7 +127,7 @@ fn a_repeated_restore_is_not_confirmed_before_the_first_is_committed() {
 }
 
 #[test]
-fn a_consumer_waits_for_its_position_and_for_the_records() {
+fn an_offset_fetch_is_deferred_until_offsets_and_records_are_restored() {
     let promoted = Phase::Promoted(Promotion {
         at_ms: 0,
         forced: false,
@@ -156,9 +156,9 @@ fn a_consumer_waits_for_its_position_and_for_the_records() {
             };
             call(world, fetch).map(|it| it.offsets.iter().any(|one| one.is_unstable))
         };
-        assert_eq!(ask(Some(vec![of()]), true), Ok(is_held));
+        assert_eq!(ask(Some(vec![test_partition()]), true), Ok(is_held));
         let refusal = is_held.then_some(GroupError::LoadInProgress);
-        assert_eq!(ask(Some(vec![of()]), false).err(), refusal);
+        assert_eq!(ask(Some(vec![test_partition()]), false).err(), refusal);
         assert_eq!(ask(None, true), Ok(false));
     }
 }

@@ -55,7 +55,7 @@ fn members_outlast_a_failover_and_the_group_outlasts_its_members() {
         [Ok(2), Ok(3), Ok(3)]
     );
     assert_eq!(beat(world, "c", 0), Err(GroupError::GroupMaxSizeReached));
-    world.move_on();
+    world.fail_over();
     world.tick_after(Duration::from_secs(30));
     assert_eq!(
         beat(world, "a", 2),
@@ -83,7 +83,7 @@ fn members_outlast_a_failover_and_the_group_outlasts_its_members() {
         Err(GroupError::NotOfKind("classic"))
     );
     assert_eq!(call(world, DeleteGroup("g".into())), Ok(()));
-    world.move_on();
+    world.fail_over();
     assert_eq!(world.shard.group_count(), 0);
 }
 

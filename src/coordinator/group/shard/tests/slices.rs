@@ -3,7 +3,7 @@
 use ottla_metadata::mirror::Site;
 use ottla_metadata::record::Record as Metadata;
 
-use super::conversion::{hear, joining};
+use super::conversion::{joining, send_heartbeat};
 use super::kept::{NEW, OLD, creation, deletion, restoration};
 use super::transactions::{commit_in, marker};
 use super::*;
@@ -21,7 +21,10 @@ fn commit_many(group: &str, count: i32) -> Request {
     request
         .offsets
         .extend((0..count).map(|partition| NewOffset {
-            of: TopicPartition { partition, ..of() },
+            of: TopicPartition {
+                partition,
+                ..test_partition()
+            },
             ..one.clone()
         }));
     Request::CommitOffsets(request)
@@ -62,7 +65,7 @@ impl World {
     }
 
     /// Fetches the offsets of "g", and checks that fetching all topics gives the same result as naming them.
-    fn seen(&mut self) -> Vec<(String, i64)> {
+    fn visible_offsets(&mut self) -> Vec<(String, i64)> {
         let named = ["old", "t"].map(|topic| TopicPartition {
             topic: topic.into(),
             partition: 0,
@@ -73,7 +76,7 @@ impl World {
     }
 
     /// How many offsets the log holds under each name.
-    fn stored(&self) -> BTreeMap<String, usize> {
+    fn stored_offset_counts(&self) -> BTreeMap<String, usize> {
         let mut last = BTreeMap::new();
         for record in &self.log {
             if let Fact::Offset(of, value) = &record.fact {
@@ -107,7 +110,7 @@ fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
     }
     assert_eq!(sizes[..3], [64, 512, 512]);
     assert_eq!(sizes.iter().sum::<usize>(), 2 * 701);
-    let stored: Vec<_> = world.stored().into_iter().collect();
+    let stored: Vec<_> = world.stored_offset_counts().into_iter().collect();
     assert!(matches!(&stored[..], [(name, 701)] if name.starts_with('~')));
 }
 
@@ -127,7 +130,7 @@ enum Step {
     DeleteOffset,
 }
 
-fn take(world: &mut World, step: Step) {
+fn apply_step(world: &mut World, step: Step) {
     match step {
         Step::Delete => world.delete_topic(),
         Step::Drop => {
@@ -152,11 +155,13 @@ fn take(world: &mut World, step: Step) {
             purged_at: Some(1),
         }),
         Step::Commit(offset) => assert!(is_accepted(Some(&world.carry_out(commit("g", offset))))),
-        Step::CommitInTransaction(offset) => drop(world.carry_out(commit_in(1, offset, nobody()))),
+        Step::CommitInTransaction(offset) => {
+            drop(world.carry_out(commit_in(1, offset, anonymous())))
+        }
         Step::End(is_commit) => drop(world.carry_out(marker(1, is_commit))),
         Step::DeleteOffset => drop(world.carry_out(Request::DeleteOffsets(DeleteOffsets {
             group: "g".into(),
-            of: vec![of()],
+            of: vec![test_partition()],
         }))),
     }
 }
@@ -193,14 +198,14 @@ fn no_answer_depends_on_how_far_the_offsets_have_moved() {
             let case = format!("{steps:?}, variant {variant:b}");
             let mut world = World::with_many_offsets(variant & 1 == 0);
             for (position, step) in steps.iter().enumerate() {
-                take(&mut world, *step);
+                apply_step(&mut world, *step);
                 if variant & (2 << position) != 0 {
-                    world.finish();
+                    world.run_until_idle();
                 }
             }
-            assert_eq!(world.seen(), expected, "{case}");
-            world.finish();
-            assert_eq!(world.seen(), expected, "{case}, in the end");
+            assert_eq!(world.visible_offsets(), expected, "{case}");
+            world.run_until_idle();
+            assert_eq!(world.visible_offsets(), expected, "{case}, in the end");
         }
     }
 }
@@ -227,18 +232,18 @@ fn an_offset_with_its_own_retention_stays_with_its_topic_at_the_next_coordinator
             match *step {
                 Commit(offset) => commit_with_retention(&mut world, offset),
                 Delete => delete_now(&mut world),
-                other => take(&mut world, other),
+                other => apply_step(&mut world, other),
             }
-            world.finish();
+            world.run_until_idle();
             for record in &mut world.log {
                 if let Fact::Offset(_, Some(value)) = &mut record.fact {
                     value.topic = None;
                 }
             }
-            world.move_on();
-            world.finish();
+            world.fail_over();
+            world.run_until_idle();
         }
-        assert_eq!(world.seen(), expected, "{steps:?}");
+        assert_eq!(world.visible_offsets(), expected, "{steps:?}");
     }
 }
 
@@ -290,11 +295,11 @@ fn two_topics_that_swap_their_names_keep_their_offsets() {
         other_restoration,
     ];
     world.image.apply_records(&swap).unwrap();
-    world.move_on();
+    world.fail_over();
     let expected = [(named("old"), 7), (named("t"), 1)];
-    assert_eq!(world.seen(), expected);
-    world.finish();
-    assert_eq!(world.seen(), expected);
+    assert_eq!(world.visible_offsets(), expected);
+    world.run_until_idle();
+    assert_eq!(world.visible_offsets(), expected);
 }
 
 #[test]
@@ -303,28 +308,37 @@ fn the_next_coordinator_finishes_a_move_and_nothing_expires_on_the_way() {
         let mut world = World::with_many_offsets(has_ids);
         world.delete_topic();
         world.append();
-        world.move_on();
+        world.fail_over();
         world.tick_after(world.settings.offsets_retention * 2);
-        assert_eq!(world.seen(), []);
-        world.finish();
-        assert_eq!(world.stored().into_values().collect::<Vec<_>>(), [701]);
+        assert_eq!(world.visible_offsets(), []);
+        world.run_until_idle();
+        assert_eq!(
+            world
+                .stored_offset_counts()
+                .into_values()
+                .collect::<Vec<_>>(),
+            [701]
+        );
         world.settings.offsets_retention *= 10;
         world.release_topic(restoration("old"));
         world.append();
-        world.move_on();
+        world.fail_over();
         assert_eq!(world.fetched(fetch_of("a", None)).len(), 700);
-        world.finish();
-        assert_eq!(world.stored(), [("old".to_owned(), 701)].into());
+        world.run_until_idle();
+        assert_eq!(
+            world.stored_offset_counts(),
+            [("old".to_owned(), 701)].into()
+        );
     }
 }
 
 #[test]
-fn a_commit_in_the_middle_of_a_groups_expiry_stays() {
+fn an_offset_committed_during_its_groups_expiry_is_kept() {
     let mut world = World::with_many_offsets(true);
     world.tick_after(world.settings.offsets_retention);
     world.carry_out(commit("a", 8));
     assert_eq!(world.fetched(fetch_of("a", None)).len(), 700 - 256 + 1);
-    world.finish();
+    world.run_until_idle();
     assert_eq!(world.fetched(fetch_of("a", None)), [("t".to_owned(), 8)]);
     assert_eq!(world.shard.group_count(), 1);
 }
@@ -336,7 +350,10 @@ fn a_large_group_is_deleted_in_parts_and_is_closed_meanwhile() {
     let deletion = world.ask(Request::DeleteGroup("g".into()));
     let mut sizes = Vec::new();
     for _ in 0..2 {
-        assert_eq!(hear_now(&mut world), Some(GroupError::NotAvailable));
+        assert_eq!(
+            immediate_join_error(&mut world),
+            Some(GroupError::NotAvailable)
+        );
         let before = world.log.len();
         world.append();
         world.commit();
@@ -344,15 +361,15 @@ fn a_large_group_is_deleted_in_parts_and_is_closed_meanwhile() {
     }
     assert_eq!(sizes, [4096, 4096]);
     assert!(!world.answers.contains_key(&deletion));
-    world.finish();
+    world.run_until_idle();
     let answer = &world.answers[&deletion];
     assert!(matches!(answer, Response::DeleteGroup(Ok(()))));
     assert_eq!(world.shard.group_count(), 0);
-    assert!(hear(&mut world, joining("m")).is_ok());
+    assert!(send_heartbeat(&mut world, joining("m")).is_ok());
 }
 
 /// Sends a join, and returns its error if the shard rejects it without waiting for the log.
-fn hear_now(world: &mut World) -> Option<GroupError> {
+fn immediate_join_error(world: &mut World) -> Option<GroupError> {
     let ask = world.ask(Request::ConsumerHeartbeat(joining("m")));
     match world.answers.remove(&ask)? {
         Response::ConsumerHeartbeat(answer) => answer.err(),
@@ -373,7 +390,7 @@ fn many_members_are_dismissed_or_time_out_a_slice_at_a_time() {
                 group: format!("g{number}").into(),
                 ..joining("m")
             };
-            hear(&mut world, member).unwrap();
+            send_heartbeat(&mut world, member).unwrap();
         }
         if is_read_only {
             let site = Metadata::Site(Box::new(Site {
@@ -386,7 +403,7 @@ fn many_members_are_dismissed_or_time_out_a_slice_at_a_time() {
             world.tick_after(Duration::from_mins(2));
         }
         assert!((1..100).contains(&stable_count(&world)));
-        world.finish();
+        world.run_until_idle();
         assert_eq!(stable_count(&world), 0);
     }
 }

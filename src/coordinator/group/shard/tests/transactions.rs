@@ -65,8 +65,8 @@ impl World {
 }
 
 #[test]
-fn c3_of_the_offsets_that_count_the_last_in_the_log_wins() {
-    let pending = |producer, offset| commit_in(producer, offset, nobody());
+fn c3_the_last_committed_offset_in_log_order_wins() {
+    let pending = |producer, offset| commit_in(producer, offset, anonymous());
     let delete = || Request::DeleteGroup("g".into());
     #[rustfmt::skip]
     let table = [
@@ -93,7 +93,7 @@ fn c3_of_the_offsets_that_count_the_last_in_the_log_wins() {
 #[test]
 fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
     let mut world = World::new();
-    let zombie = world.ask(commit_in(1, 5, nobody()));
+    let zombie = world.ask(commit_in(1, 5, anonymous()));
     let plain = world.ask(commit("g", 3));
     let error = ProducerError::NotVerified { id: pid(1) };
     let refused = world.of_producers.pop().unwrap();
@@ -109,7 +109,7 @@ fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
 }
 
 #[test]
-fn c4_a_producer_that_names_its_consumer_is_held_to_the_generation() {
+fn c4_a_transactional_commit_with_a_member_id_needs_the_current_generation() {
     let mut world = World::new();
     world.ask(Request::Join(join("g")));
     world.tick_after(world.settings.initial_rebalance_delay);
@@ -120,7 +120,7 @@ fn c4_a_producer_that_names_its_consumer_is_held_to_the_generation() {
     };
     for (by, expected) in [
         (by("m", 1), None),
-        (nobody(), None),
+        (anonymous(), None),
         (by("m", 0), Some(GroupError::IllegalGeneration)),
         (by("gone", 1), Some(GroupError::UnknownMemberId)),
     ] {
