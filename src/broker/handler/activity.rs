@@ -21,7 +21,7 @@ use crate::context::Context;
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_IN_ROW: usize = 16;
-/// Leaders answer at different moments, so the ages of equally old records differ a little.
+/// Record ages that differ by at most this much count as equal, because the partitions' leaders report them at different moments.
 const SAME_AGE_MS: u64 = 1000;
 
 /// Returns the rows of one section. Each entry is named after its topic, group or client id. `names` selects the topics or groups, and an
@@ -109,7 +109,7 @@ pub(super) async fn entries(
         }
         Section::ClientMetrics => {
             for mut client in cx.broker.client_metrics.snapshot() {
-                // A single row with all of the client's metrics could exceed `ROW_BYTES_MAX`.
+                // Split the client's metrics over several rows, because a single row could exceed `ROW_BYTES_MAX`.
                 for some in std::mem::take(&mut client.metrics).chunks(METRICS_IN_ROW) {
                     client.metrics = some.to_vec();
                     entries.push(&client.client_id, &client);

@@ -1,6 +1,6 @@
 //! `AddRaftVoter`: an observer of the quorum becomes a voter (KIP-853).
 //!
-//! The response always waits for the commit, which also satisfies a client that has not set `ack_when_committed`.
+//! The broker ignores `ack_when_committed`: it reports success only after the change is committed.
 
 use ottla_raft::members::Order;
 use ottla_wire::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};

@@ -1,6 +1,6 @@
 //! `AlterShareGroupOffsets`: sets the start offsets of a share group without members, and creates the group if necessary.
 //!
-//! A mirror also sends the group's complete `Progress` in each partition, which is then used instead of the start offset.
+//! A request from a cluster mirror also carries the group's complete `Progress` in each partition, which replaces the start offset.
 
 use std::collections::BTreeMap;
 

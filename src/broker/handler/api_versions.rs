@@ -16,7 +16,7 @@ use crate::transactions;
 
 /// The first version that names the client's software.
 const SOFTWARE_NAME_SINCE: i16 = 3;
-/// The software name of ottla's own client. Other clients see only the APIs that Kafka has.
+/// The software name of ottla's own client. The response lists the ottla-specific APIs only to a client with this name.
 const OWN_SOFTWARE: &str = "ottla";
 /// The Kafka feature that tells clients that the producer epoch can be bumped with each transaction (KIP-890). It is enabled whenever
 /// transactions are, and cannot be set separately.

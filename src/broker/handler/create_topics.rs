@@ -111,7 +111,7 @@ fn partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
     }
 }
 
-/// A topic with the cluster's defaults.
+/// Builds the request to create a topic with the cluster's default partition count, replication factor and configs.
 pub(crate) fn with_defaults(name: &str) -> CreatableTopic<'_> {
     CreatableTopic {
         name: name.into(),

@@ -133,11 +133,12 @@ async fn find(
     if !image.is_tiered(replica.key().topic) {
         return Ok((replica, before));
     }
-    // The replica also rejects deletions from a mirrored log, but by then the new start offset would already be recorded.
+    // Reject a mirrored topic here. The replica would reject it too, but only after the new start offset was recorded in the metadata.
     if image.mirrors().writer_of(replica.key().topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
-    // First record the log start offset that covers both tiers. The caller then advances the local start, as for any other topic.
+    // Record the partition's new log start offset in the metadata first, because it also applies to the records in the object store. The
+    // caller then advances the start of the local log, as for any other topic.
     let led = partitions::find_led(cx, named, asked.partition_index, -1).await?;
     let (key, before) = (
         replica.key(),

@@ -1,4 +1,4 @@
-//! `DescribeAcls`: the ACLs that a filter matches, by resource pattern.
+//! `DescribeAcls`: returns the ACLs that match a filter, grouped by resource pattern.
 
 use ottla_metadata::acl::Acl;
 use ottla_wire::messages::delete_acls::DeleteAclsFilter;

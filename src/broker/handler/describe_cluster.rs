@@ -16,7 +16,7 @@ const ENDPOINTS_OF_BROKERS: i8 = 1;
 /// The `endpoint_type` that asks for controllers. Only the quorum's listener accepts it.
 const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 
-/// The active controller, and the nodes that were asked for.
+/// The id to report as the controller, and the brokers or controllers to list in the response.
 type Listing = (Option<BrokerId>, Vec<DescribeClusterBroker<'static>>);
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
@@ -69,7 +69,7 @@ fn refusal(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
             return Some((ErrorCode::UnsupportedEndpointType, message));
         }
     };
-    // A client of version 0 does not know the error code for endpoint types.
+    // Version 0 predates `MISMATCHED_ENDPOINT_TYPE`, so its clients get `INVALID_REQUEST` instead.
     let code = if cx.version == 0 {
         ErrorCode::InvalidRequest
     } else {
@@ -111,7 +111,7 @@ fn brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> Listin
     (Some(controller), brokers.collect())
 }
 
-/// The voters, and the observers that may become voters.
+/// Lists the quorum's voters, and the observers that may become voters.
 fn controllers(cx: &Context, image: &MetadataImage) -> Listing {
     let quorum = cx.broker.admin.quorum.metrics();
     let wanted = members::all(&quorum).filter(|(id, _)| {

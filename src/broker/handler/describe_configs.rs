@@ -192,7 +192,7 @@ fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     ))
 }
 
-/// The dynamic defaults of all brokers.
+/// Returns the broker configs that were set dynamically as defaults for the whole cluster.
 fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
     let image = cx.broker.metadata.image();
     let set = image.cluster_overrides();

@@ -20,7 +20,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::scrub::Pass;
 
-/// The maximum number of damaged or doubtful replicas that are listed when the request names no partitions.
+/// The maximum number of replicas listed for a request that names no partitions. It lists those that are damaged or may have lost records.
 const DAMAGED_REPLICAS_MAX: usize = 10_000;
 /// The most holes that are listed for one replica.
 const HOLES_MAX: usize = 100;
@@ -57,7 +57,8 @@ pub(crate) async fn handle(
             .keys()
             .filter_map(|key| replicas.find(key.topic, key.partition));
         let in_doubt = replicas.with_logs_in_doubt().chain(unreplicated);
-        // Clients take a listed log that cannot be described for one that is being salvaged.
+        // Of the logs that may have lost records, list only those that can be described now. A client would take an entry with an error
+        // for a damaged log that is being salvaged.
         let in_doubt = in_doubt
             .take(DAMAGED_REPLICAS_MAX + 1)
             .filter(|it| describe(broker, &image, it, false).is_ok());
@@ -76,7 +77,8 @@ pub(crate) async fn handle(
             let described =
                 find_replica(broker, &image, topic_id, partition_index).and_then(|replica| {
                     let mut log = describe(broker, &image, &replica, request.open)?;
-                    // This changes no election, because a partition's only replica is elected without a comparison of logs.
+                    // Also flag an unreplicated log that may have lost records. This affects no election, because a partition's only
+                    // replica is elected without a comparison of logs.
                     log.is_in_doubt |= possible_losses.contains_key(&replica.key());
                     Ok(log)
                 });

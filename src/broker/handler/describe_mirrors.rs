@@ -1,4 +1,5 @@
-//! `DescribeMirrors`: the status of mirrors, or this broker's part of it. Other clusters' mirrors also use it to ask about this cluster.
+//! `DescribeMirrors`: reports the status of mirrors, or this broker's part of that status. Mirrors on other clusters also use this API, to
+//! read this cluster's inventory and users.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -38,7 +38,7 @@ pub(crate) async fn handle<'r>(
     if metrics.leader != Some(metrics.node) {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
-    // Kafka's leader resigns when it loses its majority, and then answers with the same code.
+    // Reject the request if this leader has lost its majority. Kafka's leader would have resigned, and would return the same code.
     if let Some(silent) = metrics.lost_majority() {
         return DescribeQuorumResponse {
             error_message: Some(majority::describe(metrics.node, &silent).into()),
@@ -134,7 +134,7 @@ fn replica(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaState {
     }
 }
 
-/// Kafka lists only the voters here, and its tool prints whatever is listed. ottla's own client gets the observers too.
+/// Lists the voters' endpoints. Only ottla's own client also gets the observers, because Kafka omits them and its tool prints every entry.
 fn nodes(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
     let observers = metrics.observers.iter().filter(|_| cx.is_own_client());
     let nodes = metrics

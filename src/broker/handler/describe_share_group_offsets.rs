@@ -179,8 +179,8 @@ fn add_counts(
         fate == Fate::Delayed
     });
     if has_tally {
-        // The leader counts deleted records as expired only at the next fetch, so add them here. A member can still accept a deleted record
-        // that it has locked. While any record is locked, count only the records that were never delivered.
+        // The leader counts deleted records as expired only at the next fetch, so add them here. While any record is locked, add only those
+        // that were never delivered, because a member can still accept a deleted record that it has locked.
         let uncertain = progress.spans.last().filter(|_| log.lent > 0);
         let deleted = uncertain.map_or(0, |it| it.end)..log.log_start_offset;
         partition.expired = progress

@@ -57,7 +57,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Waits for the handovers that the elections have started, and replaces each successful result with the outcome of its handover.
+/// Waits for the old leaders to hand over to the elected leaders, and replaces each successful result with the outcome of that handover.
 async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeout_ms: i32) {
     // Wait for only half of the request's timeout, so that the response arrives before the client times out.
     let deadline = clock::mono().saturating_add(controller_timeout(timeout_ms) / 2);

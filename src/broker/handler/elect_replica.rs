@@ -1,4 +1,4 @@
-//! `ElectReplica`: an operator chooses the leader of a partition, and accepts the loss of the records that it lacks.
+//! `ElectReplica`: an operator makes a replica the leader of its partition, and accepts the loss of any records that this replica lacks.
 
 use ottla_controller::command::{ElectReplica, ElectReplicaError};
 use ottla_metadata::feature::Feature;
@@ -10,7 +10,7 @@ use crate::ToErrorCode;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// Whether the controller may run an older release, which does not know this API.
+/// Whether the cluster's feature level is too low for this API. The controller may then run an older release that does not know it.
 pub(crate) fn is_level_too_low(cx: &Context) -> bool {
     !cx.broker.metadata.load().supports(Feature::Repair)
 }

@@ -67,8 +67,8 @@ struct Fetch {
     max_bytes: u64,
     viewpoint: Viewpoint,
     session: SessionAsk,
-    /// The arrival time, if the fetch has a `Grant`. The response reports how long the leader held the fetch, which the follower needs to
-    /// measure its network link.
+    /// The arrival time, set only for a follower that pipelines its fetches (it sends a `Grant`). The response reports how long the leader
+    /// held the fetch, which the follower needs to measure its network link.
     arrived_at: Option<Duration>,
 }
 
@@ -95,13 +95,13 @@ struct Admitted {
     fetch: Fetch,
     mode: Mode,
     visit: Visit,
-    /// The awake partitions, in the order in which they are read.
+    /// The partitions that may have something new for the client (the awake partitions), in the order in which they are read.
     targets: Vec<Target>,
-    /// The number of resting partitions, which this fetch does not read.
+    /// The number of partitions that this fetch skips, because the client has read them to the end and they have not changed since.
     resting_count: usize,
     /// The version of the metadata from which `targets` was computed.
     judged_by: ImageVersion,
-    /// The number of fetches that the session had started when `targets` was computed.
+    /// The number of fetches that the session had started when `targets` was computed. It reveals whether a later fetch has arrived since.
     begun_count: u64,
     /// Gives access to tiered records, if the cluster has an object store.
     remote: Option<Arc<crate::remote::Remote>>,
@@ -155,8 +155,8 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
         return serve(cx, admitted);
     }
-    // Record the acknowledgements now. An earlier fetch may be answered during the wait and mark these partitions as resting, and this
-    // fetch would then skip them.
+    // Record a follower's fetch offsets before waiting for the metadata. An earlier fetch may be answered during the wait and mark these
+    // partitions as resting (fully read), and this fetch would then skip them.
     read::note_progress(&admitted);
     Reply::waiting(async move {
         partitions::catch_up(&cx.broker, admitted.judged_by).await;

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::partitions::endpoint;
 use crate::transactions;
 
-/// From this version on a request asks for several keys.
+/// The first version in which a request can name several keys.
 const KEYS_SINCE: i16 = 4;
 /// The values of `key_type`.
 const GROUP: i8 = 0;

@@ -67,7 +67,7 @@ pub(super) fn check(cx: &Context, operation: Operation, group: &str) -> Result<(
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     match read_only::refusal(cx) {
-        // The Java producer treats any unexpected code here as fatal, and could then not abort its transaction.
+        // The Java producer would treat `POLICY_VIOLATION` as fatal in these APIs, and could then not abort its transaction.
         Some(_) if matches!(cx.api, ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit) => {
             Err(ErrorCode::GroupAuthorizationFailed)
         }

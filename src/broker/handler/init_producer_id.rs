@@ -65,7 +65,7 @@ async fn producer(
     }
 }
 
-/// Maps the controller's errors, which producers do not expect, to an error that makes them retry at the same broker.
+/// Maps the controller's errors, which producers do not expect, to an error that they retry. Only `UNKNOWN_SERVER_ERROR` is passed on.
 fn retriable(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownServerError => code,

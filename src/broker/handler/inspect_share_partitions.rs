@@ -1,4 +1,4 @@
-//! `InspectSharePartitions`: a share group's coordinator asks this broker for the state of the group's partitions that it leads.
+//! `InspectSharePartitions`: a share group's coordinator asks for the group's state in the partitions that this broker leads.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::inspect_share_partitions::{

@@ -62,9 +62,9 @@ pub(crate) async fn handle<'r>(
     match group::ask(cx, &request.group_id, join).await {
         Ok(joined) => accepted(joined),
         Err(error @ GroupError::MemberIdRequired) => refused(cx, new_member, error.code()),
-        // Clients know this code as the answer to a join, and report it to the application.
+        // Use `GROUP_MAX_SIZE_REACHED`, because clients expect that code in a join response and report it to the application.
         Err(GroupError::TooLarge) => refused(cx, String::new(), ErrorCode::GroupMaxSizeReached),
-        // Kafka repeats the member's id only in these refusals.
+        // As in Kafka, the response echoes the request's member id for these coordinator errors, and has an empty id for the rest.
         Err(
             error @ (GroupError::InvalidSessionTimeout
             | GroupError::InconsistentGroupProtocol

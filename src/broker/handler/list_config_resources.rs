@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::partitions::is_advertised;
 
-/// Every type that can be asked for.
+/// The resource types that a request may name.
 const TYPES: [i8; 5] = [TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

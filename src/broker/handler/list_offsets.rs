@@ -177,8 +177,8 @@ async fn find(
         UpperBound::HighWatermark => led.high_watermark(),
         UpperBound::LastStable => led.last_stable_offset(),
     };
-    // The log's last epoch equals the leader epoch unless the log is mirrored. Clients order positions by epoch, so the reported epoch must
-    // not exceed the epoch of the next batch.
+    // Report the log's last epoch, which equals the leader epoch unless the log is mirrored. Clients order positions by epoch, so the
+    // reported epoch must not exceed the epoch of the next batch.
     let found = look_up(
         cx,
         &replica,

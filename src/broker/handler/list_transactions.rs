@@ -82,7 +82,7 @@ async fn list(
     Ok(all)
 }
 
-/// Asks for one page at a time, so that the coordinator serves producers in between.
+/// Lists the matching transactions of one `__transaction_state` partition, page by page so that the coordinator can serve producers too.
 async fn of_partition(
     cx: &Context,
     partition: PartitionIndex,
@@ -101,7 +101,8 @@ async fn of_partition(
         {
             Ok(Ok(Answer::Page(listed, next))) => (listed, next),
             Ok(other) => unreachable!("an answer to another question: {other:?}"),
-            // The metadata and the coordinator disagree about this partition. Make the client retry, because the list could be incomplete.
+            // The metadata say that this broker leads the partition, but its coordinator does not serve it. Make the client retry, because
+            // the list could be incomplete.
             Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
             Err(why) => return Err(TxnError::from(why).code()),
         };

@@ -370,7 +370,7 @@ fn partition(
         (None, _) => ErrorCode::LeaderNotAvailable,
     };
     if cx.version == 0 {
-        // Clients of version 0 assume that every listed replica is alive.
+        // Leave out the replicas on dead brokers, because clients of version 0 assume that every listed replica is alive.
         let is_named = |id: &i32| {
             let broker = BrokerId::from_wire(*id);
             broker.is_some_and(|broker| is_alive(image, broker))
@@ -393,8 +393,8 @@ fn partition(
     }
 }
 
-/// Whether the broker was alive a moment ago, and has an offline replica of a partition in `named` that has a leader. librdkafka switches
-/// to a new leader sooner if the old leader is still listed.
+/// Whether to keep listing a dead broker: it was alive a moment ago, and it has an offline replica of a partition in `named` that another
+/// broker leads. librdkafka switches to a new leader sooner if the old leader is still listed.
 fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<'_>]) -> bool {
     let mut partitions = named.iter().flat_map(|topic| &topic.partitions);
     cx.broker.recently_live.contains(clock::mono(), broker)
@@ -406,7 +406,7 @@ fn about_cluster(cx: &Context, named: &[MetadataResponseTopic<'_>]) -> MetadataR
     let listener = &cx.connection.listener;
     let is_live =
         |broker: &BrokerImage| is_advertised(broker) && broker.endpoint(listener).is_some();
-    // A client that receives an empty broker list forgets the brokers that it knew. To avoid that, this broker lists itself even if fenced.
+    // If no broker is live, this broker lists itself even if fenced. An empty list would make the client forget the brokers that it knew.
     let is_nobody_live = !image.brokers().iter().any(|broker| is_live(broker));
     let shown = image.brokers().iter().filter(|broker| {
         is_live(broker)

@@ -1,4 +1,5 @@
-//! Reports a node's diagnostics to `ottla doctor` and `ottla cluster health`, as an ottla-specific `DescribeConfigs` resource.
+//! Reports a node's diagnostics, its problems and its recent history, as an ottla-specific `DescribeConfigs` resource. Its clients include
+//! `ottla doctor` and `ottla cluster health`.
 
 mod fsync;
 mod history;

@@ -179,7 +179,7 @@ async fn ask(
     }
 }
 
-/// The topic's name, if the client may see it.
+/// Returns the topic's name. Fails if its id is unknown, or if the client may not describe the topic.
 fn name_of(cx: &Context, topic: &OffsetFetchRequestTopics<'_>) -> Result<Arc<str>, ErrorCode> {
     let name = if cx.version >= TOPIC_IDS_SINCE {
         let image = cx.broker.metadata.load();

@@ -26,7 +26,7 @@ struct Change {
     values: Vec<(String, Option<String>)>,
 }
 
-/// Returns a response that rejects the whole request, if the request names stores or directories that cannot be used.
+/// Returns a response that rejects the whole request, if the request names key stores, trust stores or directories that cannot be used.
 pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
     let changes = changes(cx, body)?;
     // Skip the checks for an unauthorized client, so that it learns nothing about this node's files. The controller denies its request.

@@ -8,8 +8,8 @@
 //! - A batch is validated before it enters the queue, so that the partition's other producers do not wait for the validation.
 //! - Each partition succeeds or fails independently. The response is sent when all have a result, or at the deadline. A batch that is still
 //!   waiting for its log to open is then dropped, so that the client's retry creates no duplicate.
-//! - A broker whose metadata are outdated appends nothing, and a broker whose process was paused first waits for the controller: see
-//!   [`contact`](crate::contact).
+//! - A broker whose metadata are outdated appends nothing. After a pause of its process, a broker waits to hear from the controller before
+//!   it appends: see [`contact`](crate::contact).
 //! - If a log's disk cannot keep up, the request is delayed before the append, and so are the later requests of its connection.
 //! - A request with `acks=0` gets no response. If any partition fails, the broker closes the connection, because nothing else would make
 //!   the client look up the leader again.
@@ -61,7 +61,7 @@ use checks::{Checks, ToCheck};
 /// The minimum timeout of a request whose log must first be opened or created. The client's timeout is meant for acknowledgements, and a
 /// short one would otherwise drop the first batch for such a log.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Shorter write pauses are skipped. Timers have a resolution of one millisecond, so such a pause would last many times too long.
+/// A log can ask to delay a write when its disk is behind. Delays below this are skipped, because a timer would stretch them to 1 ms.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 /// A request with more partitions than this yields to the data core's other connections after each [`APPEND_TIME`].
 const APPENDS_AT_ONCE: usize = 16;
@@ -416,7 +416,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     })
 }
 
-/// The client to which the ledger charges new producer ids. The connection caches the result, because the lookup takes the ledger's lock.
+/// Returns the client whose memory limit is charged for new producer ids. The connection caches it, because the lookup takes a shared lock.
 fn holder(cx: &Context) -> Option<Holder> {
     if cx.is_own_work() {
         return None;
@@ -555,8 +555,8 @@ fn accepted(index: i32, done: &Done, log_start_offset: i64) -> PartitionProduceR
     }
 }
 
-/// The error response for a batch that failed validation or was submitted to its replica. It always has a message. The HTTP listener relies
-/// on this: `NOT_LEADER_OR_FOLLOWER` without a message means that the batch was certainly not appended.
+/// The error response for a batch that failed in validation or in its replica. It always has a message. The HTTP listener relies on this:
+/// `NOT_LEADER_OR_FOLLOWER` without a message means that the batch was certainly not appended.
 fn failed(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(

@@ -8,7 +8,7 @@ use crate::client_metrics::Push;
 use crate::context::Context;
 use crate::handler::telemetry::client;
 
-/// Kafka reserves the ids 0 and 1.
+/// Kafka reserves the UUIDs 0 and 1, so they are not valid client instance ids.
 const RESERVED_ID_MAX: u128 = 1;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

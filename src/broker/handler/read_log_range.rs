@@ -1,4 +1,4 @@
-//! `ReadLogRange`: the batches that another replica needs to fill a hole in its log. A worker thread reads them.
+//! `ReadLogRange`: returns the batches that another replica has lost to disk damage and needs for its repair. A worker thread reads them.
 
 use ottla_replica::repair::Need;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -40,7 +40,7 @@ async fn read(
     replica.ask_open();
     let bytes_max = request.max_bytes.clamp(1, PIECE_BYTES_MAX).unsigned_abs();
     let lender = replica.clone();
-    // Only the threads for long work may wait for the disk.
+    // The read may block on the disk, so run it only on a thread for long jobs. Those threads pass an unlimited `work_max`.
     let read =
         move |work_max| (work_max == usize::MAX).then(|| lender.lend(&need, bytes_max.into()));
     let lent = cx.broker.workers.finish(read).await;

@@ -1,4 +1,4 @@
-//! `RepairLogs`: starts a scrub on this broker, or skips the lost offsets of partitions that it leads.
+//! `RepairLogs`: starts a verification (scrub) of this broker's logs, or makes a leader skip damaged offsets that no replica can supply.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::repair_logs::{
@@ -80,7 +80,7 @@ async fn skip_lost(
     partition: i32,
     force: bool,
 ) -> Result<RepairedLog<'static>, ErrorCode> {
-    // This waits for a closed log to be opened.
+    // Wait until the log is open.
     find_led(cx, Named::Id(topic), partition, -1).await?;
     let replica = find_leader_now(&cx.broker, Named::Id(topic), partition).await?;
     let mut log = RepairedLog::default();

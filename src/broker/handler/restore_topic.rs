@@ -1,4 +1,4 @@
-//! `RestoreTopic`: brings a kept topic back, under its old name or another.
+//! `RestoreTopic`: restores a deleted topic whose data are still kept, under its old name or a new one.
 
 use std::time::Duration;
 

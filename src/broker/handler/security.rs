@@ -47,7 +47,7 @@ impl From<SecurityError> for Failure {
     }
 }
 
-/// The fields `error_code` and `error_message` of a result.
+/// Converts a result into the `error_code` and `error_message` fields of a response.
 pub(super) fn fields<T>(result: &Result<T, Failure>) -> (ErrorCode, Option<Cow<'static, str>>) {
     match result {
         Ok(_) => (ErrorCode::None, None),

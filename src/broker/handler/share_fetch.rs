@@ -132,7 +132,7 @@ fn begin(cx: &Context, request: &ShareFetchRequest<'_>) -> Result<Begun, Refusal
 }
 
 async fn refuse(cx: Context, refusal: Refusal, max_wait: Duration) -> Reply {
-    // Clients try again at once, and rely on the broker to slow them down.
+    // At the session limit, delay the error by `max_wait`. Clients retry at once, and rely on the broker to slow them down.
     if refusal.code == ErrorCode::ShareSessionLimitReached
         && let Some(mut place) = cx.broker.purgatory.park()
     {

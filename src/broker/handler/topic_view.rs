@@ -24,7 +24,7 @@ pub(crate) fn offline_replicas(image: &MetadataImage, partition: &PartitionImage
     offline.map(|(id, _)| id.get()).collect()
 }
 
-/// Whether a broker is shown to clients.
+/// Whether the broker is registered and is advertised to clients as live.
 pub(crate) fn is_alive(image: &MetadataImage, id: BrokerId) -> bool {
     image
         .brokers()

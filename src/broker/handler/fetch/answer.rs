@@ -1,7 +1,7 @@
 //! Builds the response to a fetch from the results of its reads.
 //!
-//! An incremental response lists only the partitions that have changed. A full response lists every partition of the request. For a resting
-//! partition, it repeats the offsets that were last sent to the client.
+//! An incremental response lists only the partitions that have changed. A full response lists every partition of the request. For an
+//! unchanged partition that the fetch has skipped, it repeats the offsets that were last sent to the client.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -100,7 +100,7 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Adds a partition to the response. `target` is `None` for a resting partition.
+    /// Adds a partition to the response. `target` is `None` for an unchanged partition that the fetch has skipped.
     fn add(
         &mut self,
         cx: &Context,

@@ -1,7 +1,8 @@
 //! Makes a fetch wait for its turn in the session, or for more records.
 //!
-//! The session already watches the fetch's partitions. The fetch first collects their change notifications, and then reads every awake
-//! partition. No change is missed: the read sees earlier changes, and later changes count towards the next wake-up.
+//! The session already watches the fetch's partitions. The fetch first collects their change notifications, and then reads every partition
+//! that has changed or has unread records. No change is missed: the read sees earlier changes, and later changes count towards the next
+//! wake-up.
 //!
 //! The client chooses how long the fetch waits. Topic ACLs are therefore checked again after the wait, in case a permission was revoked.
 
@@ -24,7 +25,7 @@ use crate::reply::Reply;
 /// The minimum time that a consumer's fetch waits for a log to open, if the response would otherwise be empty.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// Waits until the follower's earlier fetches are answered and its window has room.
+/// Waits until the follower's earlier fetches are answered and its limit on bytes in flight allows a response, and then serves the fetch.
 pub(super) async fn wait_in_line(cx: Context, mut admitted: Admitted) -> Reply {
     admitted.targets = Vec::new();
     let has_turn = tokio::select! {
@@ -108,7 +109,7 @@ async fn sleep(
             task.waker().wake_by_ref();
         }
         let next = if reading.is_opening {
-            // A log that could not be opened wakes no reader, so look again after a while.
+            // Poll while a log is opening, because a failure to open it does not wake the fetch.
             now.saturating_add(OPEN_PAUSE).min(until)
         } else {
             until
@@ -119,7 +120,7 @@ async fn sleep(
     .await
 }
 
-/// Reads all awake partitions again, including any that have woken since the last read.
+/// Reads the fetch's partitions again, including any that were skipped before and have changed since the last read.
 async fn read_again(cx: &Context, admitted: &mut Admitted) -> Reading {
     let unknown = |admitted: &Admitted| admitted.targets.iter().filter(|it| it.is_unknown).count();
     let unknown_before = unknown(admitted);

@@ -37,7 +37,7 @@ pub struct PartitionRead {
     is_at_end: bool,
     /// The end of the returned records, at which a follower's next in-flight fetch continues. It is set only if the fetch has a stream id.
     sent: Option<Sent>,
-    /// Whether the read was deferred, although the partition has records for the client.
+    /// Whether the read was postponed because it may need the disk. The partition has records for the client, but `range` is `None`.
     pub(super) is_deferred: bool,
 }
 
@@ -88,19 +88,19 @@ pub struct Reader {
     pub is_one_batch_due: bool,
 }
 
-/// The results of one pass over the awake partitions of a fetch.
+/// The results of reading each of a fetch's target partitions once.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) partitions: Vec<PartitionRead>,
     pub(super) bytes: u64,
-    /// The number of partitions that may receive records while the fetch waits, including the resting partitions.
+    /// The number of partitions that may receive records while the fetch waits, including the unchanged partitions that it has skipped.
     awaited_count: usize,
     /// Whether the fetch must be answered at once, because waiting cannot improve some partition's result.
     pub(super) is_urgent: bool,
     /// Some partition's log is not open yet.
     pub(super) is_opening: bool,
     /// Set if some partition waits for a download from the object store. The value is the number of downloads that had finished before the
-    /// first cache miss.
+    /// first cache miss, so the fetch can wake up when another one finishes.
     pub(super) missed_at: Option<u64>,
     /// Some read has waited for the disk.
     pub(super) has_needed_disk: bool,
@@ -137,7 +137,7 @@ impl Reading {
         if !target.is_unknown {
             self.awaited_count += 1;
             self.bytes += found.range.as_ref().map_or(0, FileRange::len);
-            // If the read had to leave records behind, waiting for new records cannot add anything to this partition's result.
+            // Answer at once if the read left records behind, because waiting cannot add anything to this partition's result.
             self.is_urgent |=
                 found.is_deferred || found.range.as_ref().is_some_and(FileRange::has_more);
             self.is_urgent |= found.error_code.is_error() && !is_opening(&found)
@@ -260,8 +260,8 @@ pub(super) fn read_target(
     match &**replica.view() {
         View::Led(led) => {
             let mut read = read_tiers(led.into());
-            // Redirect the consumer only for an offset that every in-sync replica has. They all have the committed records, but some may
-            // have advanced their log start earlier than others.
+            // Redirect the consumer to the replica in its rack only if every in-sync replica has the fetch offset. They all have the
+            // committed records, but some may have advanced their log start earlier than others.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
             if target.nearby.is_some() && is_there && !read.error_code.is_error() {
@@ -346,14 +346,14 @@ fn read_moment(
         }
         Ok(Some(range))
     });
-    // A follower that reaches a hole in the leader's log gets an empty response and waits. The response confirms that the two logs agree up
-    // to this offset, which allows the follower to supply records for repairs.
+    // A follower that reaches offsets that the leader has lost to disk damage gets an empty response and waits. The response confirms that
+    // the two logs agree up to this offset, which allows the follower to supply records for repairs.
     if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
         return Ok(read);
     }
     let range = found.map_err(|error| {
         let code = error.code();
-        // Damage is logged once, by the log that finds it.
+        // Do not report damage here: the storage layer has already reported it once, when it found the damage.
         if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. })
             && !log.is_suspect()
         {
@@ -367,8 +367,8 @@ fn read_moment(
     Ok(read)
 }
 
-/// Reports a follower's fetch offsets to the leader replicas, before the fetch reads anything. Resting partitions are skipped, because
-/// their leaders already know the follower's offset.
+/// Reports a follower's fetch offsets to the leader replicas, before the fetch reads anything. Unchanged partitions that the follower has
+/// read to the end are skipped, because their leaders already know the follower's offset.
 ///
 /// Nothing is reported for a partition if the offset is outside the leader's log, or if the follower's log has diverged.
 pub(super) fn note_progress(admitted: &Admitted) {

@@ -31,7 +31,7 @@ pub(super) enum Progress {
     NeedsDisk,
 }
 
-/// Reads the current state of every awake partition, within the request's byte limit.
+/// Reads the current state of every partition in `admitted.targets`, within the request's byte limit.
 pub(super) async fn read(cx: &Context, admitted: &mut Admitted) -> Reading {
     let mut reading = Reading::new(admitted);
     let progress = on_core(cx, admitted, &mut reading);
@@ -150,7 +150,7 @@ fn load(log: &LogView, offset: Offset, limits: ReadLimits) -> Result<Option<File
     cold_reads::load(log, offset, limits).map(Some)
 }
 
-/// Defers every read that would open a file.
+/// Reads only if `offset` is at the end of the readable range, which needs no file access. Otherwise returns `None` to defer the read.
 fn read_if_at_end(
     log: &LogView,
     offset: Offset,

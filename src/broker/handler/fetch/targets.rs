@@ -54,7 +54,7 @@ impl Admitted {
                 .is_some_and(|it| it.partitions.begun_count() != self.begun_count)
     }
 
-    /// Finds the replicas of the awake partitions. Returns true if this broker has not yet applied the metadata of one of them.
+    /// Fills `targets` with the partitions to read. Returns true if this broker has not yet applied the metadata of one of them.
     pub(super) fn find_targets(&mut self, cx: &Context) -> bool {
         let Some(mut session) = self.visit.open() else {
             // A later fetch of the same client has superseded this fetch.
@@ -73,7 +73,7 @@ impl Admitted {
         let mut is_behind = false;
         let (follower, is_refused) = (viewpoint.follower, viewpoint.is_refused);
         let (reads_anywhere, rack) = (viewpoint.reads_anywhere, viewpoint.rack.as_str());
-        // The feature level is required because followers of older releases send consumers back to the leader.
+        // Redirect consumers to their rack only from this feature level on. Followers of older releases would send them back to the leader.
         let sends_nearby = cx.broker.config.broker.reads_nearby
             && !rack.is_empty()
             && image.supports(Feature::Reassignments);

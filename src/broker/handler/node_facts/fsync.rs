@@ -1,7 +1,7 @@
 //! Times the sync of a small file in a data directory.
 //!
 //! - The fastest of several syncs counts, so a disk that is only busy for a moment does not look slow.
-//! - One probe runs at a time, on a thread of its own. A disk that hangs therefore holds one thread, however often it is asked.
+//! - One probe runs at a time, on a thread of its own. A hanging disk therefore blocks only one thread, however many requests arrive.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// The name of the probe's file, which is unlinked as soon as it is open.
 const NAME: &str = ".fsync-probe";
 const SYNCS_MAX: usize = 10;
-/// No further sync starts after this time.
+/// A probe starts no further sync once it has run for this long.
 const BUDGET: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
@@ -36,7 +36,7 @@ pub(super) async fn time(directory: &Path) -> Result<Duration, String> {
     match timeout(ANSWER_WITHIN, receiver).await {
         Ok(Ok(timed)) => timed.map_err(|error| error.to_string()),
         Ok(Err(error)) => Err(error.to_string()),
-        // The sync takes at least this long.
+        // The probe has not finished, so report the timeout as a lower bound of the sync time.
         Err(_) => Ok(ANSWER_WITHIN),
     }
 }

@@ -1,4 +1,4 @@
-//! Reports this broker's part of the recent history. The current ACLs decide what the caller sees of it.
+//! Reports the recent metrics and events that this broker has recorded. The current ACLs decide which of them the caller sees.
 
 use std::sync::Weak;
 
@@ -46,7 +46,7 @@ fn check_access(cx: &Context, scope: &Scope) -> Result<(), ErrorCode> {
         .ok_or(refusal)
 }
 
-/// A problem that names no topic or group concerns all of them.
+/// Whether the problem is relevant to `scope`. A problem that names no topic or group is relevant to every scope.
 fn concerns(problem: &Problem, scope: &Scope) -> bool {
     let mut affected = affected_resources(problem).peekable();
     affected.peek().is_none()

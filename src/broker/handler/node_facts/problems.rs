@@ -77,7 +77,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
 
 pub(super) fn may_see(cx: &Context, problem: &Problem) -> bool {
     let operation = match problem.known_code() {
-        // These problems quote config values. A problem with an unknown code, from a newer controller, may do so too.
+        // Require `DescribeConfigs`, because these problems quote config values. An unknown problem from a newer controller may do so too.
         None
         | Some(
             Code::SettingUnsafe

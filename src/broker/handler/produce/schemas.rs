@@ -108,7 +108,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
         } else if topic.schemas == [None, None] {
             continue;
         } else if let Some(reason) = &outage {
-            // A request waits for an unavailable registry only once.
+            // The registry was unavailable for an earlier batch of this request, so fail at once instead of waiting for it again.
             Err(unavailable(reason))
         } else {
             check(cx, &topic.name, topic.schemas, &mut batch.bytes).await
@@ -188,7 +188,7 @@ async fn check(
     Ok(())
 }
 
-/// The ids in a batch, or `None` if finding them takes more than `work_max`.
+/// Returns the schema ids that a batch uses, or `None` if finding them means reading more than `work_max` bytes.
 fn uses(bytes: &[u8], required: Required, work_max: usize) -> Option<Result<Vec<Use>, Rejection>> {
     let batch = BatchView::parse(bytes)
         .ok()
@@ -223,7 +223,7 @@ fn add_uses(
         let Some((strategy, bytes)) = strategy.zip(bytes) else {
             continue;
         };
-        // Deserializers prefer the last header of that name.
+        // As deserializers do, take the schema id from the last header of that name, or else from the start of the key or value.
         let header = record
             .headers
             .into_iter()

@@ -34,8 +34,8 @@ use crate::wait::Wait;
 const ABORTABLE_SINCE: i16 = 11;
 /// The first API version that uses transaction version 2, in which a batch implicitly adds its partition to the transaction.
 const VERSION_2_SINCE: i16 = 12;
-/// How often a waiting batch checks whether the first batch was rejected. It has to poll, because a rejection does not change the
-/// partition's view and so wakes no watcher.
+/// How often a batch that waits for its transaction's first batch checks whether that batch was rejected. It has to poll, because a
+/// rejection does not change the partition and so wakes no watcher.
 const REFUSAL_CHECK: Duration = Duration::from_millis(20);
 
 /// Returns the batch's header if the batch is transactional.
@@ -150,7 +150,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
     }
 }
 
-/// Waits until the first batch that this connection has submitted to the partition is in the log or has failed.
+/// If this connection has a batch in flight that opens the transaction in the partition, waits for its outcome, at most until `deadline`.
 async fn await_first_batch(
     cx: &Context,
     replica: &Arc<Replica>,

@@ -357,7 +357,7 @@ fn a_failed_directory_is_reported_at_once() {
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
         world.disk.fail_next_syncs(1);
-        // The first record makes the directory sync something.
+        // The first append below makes the directory sync, which triggers the injected failure.
         world.create("t", 1).await;
         let told = async {
             loop {

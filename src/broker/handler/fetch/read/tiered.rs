@@ -1,7 +1,7 @@
 //! Reads a partition that may have records in the object store.
 //!
-//! Consumers see the log start offset that covers both tiers, while followers see the local start. If a chunk is not cached yet, its
-//! partition returns no records and no error, so the other partitions of the fetch do not wait for the store.
+//! Consumers see a log start offset that includes the object store, while followers see the start of the local log. If the records have not
+//! been downloaded yet, the partition returns no records and no error, so the other partitions of the fetch do not wait for the store.
 
 use ottla_replica::Replica;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -25,7 +25,7 @@ pub(super) fn read(
     let is_local = offset >= moment.log.log_start();
     let Some(log) = remote.log(replica.key()) else {
         if !is_local && moment.led.is_none() && replica.is_tiered() {
-            // This follower may have learned its leader's local start before its metadata show the upload.
+            // Send the consumer to the leader. This follower may have dropped uploaded records before its metadata show the upload.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return read_moment(moment, ask, reader, look);
@@ -44,10 +44,10 @@ pub(super) fn read(
     } else {
         let arrivals = remote.arrivals();
         if let Some(chunk) = remote.view_at(replica.key(), offset) {
-            // More records follow the chunk, so waiting would only slow the reader down.
+            // Answer at once: more records follow this downloaded chunk, so waiting for `min_bytes` would only slow the consumer down.
             reading.is_urgent = true;
-            // A chunk has only its own leader epochs, so the full divergence check is impossible. Run the check only if the client's last
-            // epoch is too old, which shows that a mirror has copied a record that was replaced before the upload.
+            // A chunk knows only its own leader epochs, so it cannot detect every divergence. Check for divergence only if the client's
+            // last epoch is older than that of the record before `offset`. A mirror has then copied a record that was later replaced.
             let before = chunk.epoch_at(offset.saturating_sub(1));
             let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
             read_moment(

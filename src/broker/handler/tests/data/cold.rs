@@ -22,7 +22,7 @@ async fn write(world: &World, index: i32, batch: &[u8]) {
     );
 }
 
-/// Has the same effect as ten seconds without a write.
+/// Makes a partition of "t" treat its records as not recently written, as it does after ten seconds without a write.
 fn cool(world: &World, index: i32) {
     let topic = TopicId::new(world.topic_id("t"));
     let index = PartitionIndex::from_wire(index).unwrap();

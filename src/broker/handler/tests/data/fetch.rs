@@ -381,7 +381,7 @@ fn a_deleted_topic_ends_the_wait() {
     });
 }
 
-/// The partitions that an answer names, as (partition, bytes).
+/// The index and the size of the records, in bytes, of each partition in a response.
 pub(super) fn named(response: &FetchResponse<'_>) -> Vec<(i32, usize)> {
     let partitions = response
         .responses

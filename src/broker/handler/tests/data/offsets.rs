@@ -294,7 +294,7 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
     });
 }
 
-/// As in Kafka, a follower compares the epochs first, and it answers a tool that asks with replica id -2.
+/// As in Kafka, a follower checks the leader epoch before it rejects a client. It serves a debugging tool, which sends replica id -2.
 #[test]
 fn a_follower_checks_the_epoch_and_tells_a_debugger_where_its_log_ends() {
     with_world(&[], |world| async move {

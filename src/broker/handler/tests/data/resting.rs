@@ -1,4 +1,4 @@
-//! Tests that a fetch skips resting partitions, and yet misses no change to them.
+//! Tests that a fetch skips resting partitions (fully read and unchanged since), and yet misses no change to them.
 
 use std::pin::pin;
 
@@ -9,7 +9,7 @@ use super::fetch::{is_waiting, named, partition, request};
 use super::produce::produce;
 use super::*;
 
-/// The number of fetches after which the logs are open, and the partitions are watched and resting.
+/// The number of fetches after which the logs are open, and further fetches skip the unchanged partitions.
 const SETTLING_COUNT: usize = 4;
 
 /// A consumer of the three partitions of `t`, with or without a session.
