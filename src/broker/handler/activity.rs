@@ -20,9 +20,9 @@ use crate::context::Context;
 /// The protocol's maximum string length. A group id alone can be this long, so it appears only in the entry's name and not in the row.
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
-const METRICS_IN_ROW: usize = 16;
+const METRICS_PER_ROW_MAX: usize = 16;
 /// Record ages that differ by at most this much count as equal, because the partitions' leaders report them at different moments.
-const SAME_AGE_MS: u64 = 1000;
+const AGE_TOLERANCE_MS: u64 = 1000;
 
 /// Returns the rows of one section. Each entry is named after its topic, group or client id. `names` selects the topics or groups, and an
 /// empty set selects all of them.
@@ -45,9 +45,10 @@ pub(super) async fn entries(
                 let topic = &rows[0].topic;
                 match section {
                     _ if !is_wanted(topic) || !sees_topic(topic) => {}
-                    Section::Topics => {
-                        entries.push(topic, &with_topic_status(&image, sum(topic, rows)))
-                    }
+                    Section::Topics => entries.push(
+                        topic,
+                        &with_topic_status(&image, sum_partitions(topic, rows)),
+                    ),
                     _ => rows.iter().for_each(|row| {
                         entries.push(topic, &with_topic_status(&image, row.clone()))
                     }),
@@ -91,7 +92,10 @@ pub(super) async fn entries(
                     .filter(|row| sees_topic(&row.topic))
                     .collect();
                 if section == Section::Groups {
-                    entries.push(group, &summary(&image, sample, &seen, !names.is_empty()));
+                    entries.push(
+                        group,
+                        &summarize_group(&image, sample, &seen, !names.is_empty()),
+                    );
                 } else {
                     for row in seen {
                         entries.push(group, &without_group_id(row));
@@ -110,7 +114,7 @@ pub(super) async fn entries(
         Section::ClientMetrics => {
             for mut client in cx.broker.client_metrics.snapshot() {
                 // Split the client's metrics over several rows, because a single row could exceed `ROW_BYTES_MAX`.
-                for some in std::mem::take(&mut client.metrics).chunks(METRICS_IN_ROW) {
+                for some in std::mem::take(&mut client.metrics).chunks(METRICS_PER_ROW_MAX) {
                     client.metrics = some.to_vec();
                     entries.push(&client.client_id, &client);
                 }
@@ -176,7 +180,7 @@ impl Entries {
     }
 }
 
-fn sum(topic: &str, partitions: &[LogRow]) -> LogRow {
+fn sum_partitions(topic: &str, partitions: &[LogRow]) -> LogRow {
     let mut sum = LogRow {
         topic: topic.to_owned(),
         ..LogRow::default()
@@ -200,7 +204,7 @@ fn without_group_id(row: &LagRow) -> LagRow {
 
 /// Summarizes a group over `seen`, the partitions that the caller may describe. The rate and the history cover the whole group, so they are
 /// included only if the caller may describe all of its partitions.
-fn summary(
+fn summarize_group(
     image: &MetadataImage,
     (group, all): &GroupSample,
     seen: &[&LagRow],
@@ -222,7 +226,11 @@ fn summary(
         unknown_partitions: seen.iter().filter(|row| is_unknown(row)).count(),
         records_out: group.records_out.filter(|_| is_whole),
         worst: behind
-            .filter(|row| row.behind_ms.map(|age| age.saturating_add(SAME_AGE_MS)) >= oldest)
+            .filter(|row| {
+                row.behind_ms
+                    .map(|age| age.saturating_add(AGE_TOLERANCE_MS))
+                    >= oldest
+            })
             .max_by_key(|row| row.lag)
             .map(|row| without_group_id(row)),
         history: if is_whole && has_history {

@@ -18,14 +18,20 @@ pub(crate) async fn handle(
     request: AddOffsetsToTxnRequest<'_>,
 ) -> AddOffsetsToTxnResponse {
     AddOffsetsToTxnResponse {
-        error_code: add(cx, &request).await.err().unwrap_or_default(),
+        error_code: add_offsets_partition(cx, &request)
+            .await
+            .err()
+            .unwrap_or_default(),
         ..AddOffsetsToTxnResponse::default()
     }
 }
 
-async fn add(cx: &Context, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ErrorCode> {
-    transaction::check(cx, Operation::Write, &request.transactional_id)?;
-    group::check(cx, Operation::Read, &request.group_id)?;
+async fn add_offsets_partition(
+    cx: &Context,
+    request: &AddOffsetsToTxnRequest<'_>,
+) -> Result<(), ErrorCode> {
+    transaction::check_access(cx, Operation::Write, &request.transactional_id)?;
+    group::check_access(cx, Operation::Read, &request.group_id)?;
     // The offsets topic may not exist yet, because a producer looks up the group's coordinator only after this request.
     coordinator_topic::make_for_groups(cx).await;
     let partition =
@@ -45,5 +51,5 @@ async fn add(cx: &Context, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), E
     let added = transactions::ask(&cx.broker, &request.transactional_id, add).await;
     added
         .map(drop)
-        .map_err(|error| transaction::code(cx, error))
+        .map_err(|error| transaction::code_for_version(cx, error))
 }

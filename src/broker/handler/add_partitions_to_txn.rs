@@ -40,12 +40,12 @@ pub(crate) async fn handle<'r>(
             verify_only: false,
             topics: request.v3_and_below_topics,
         };
-        response.results_by_topic_v3_and_below = answer(cx, asked).await.topic_results;
+        response.results_by_topic_v3_and_below = transaction_result(cx, asked).await.topic_results;
     } else if authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         for asked in request.transactions {
             response
                 .results_by_transaction
-                .push(answer(cx, asked).await);
+                .push(transaction_result(cx, asked).await);
         }
     } else {
         response.error_code = ErrorCode::ClusterAuthorizationFailed;
@@ -54,13 +54,13 @@ pub(crate) async fn handle<'r>(
 }
 
 /// A default error code, and the codes of the partitions that differ from the default.
-type Codes = (ErrorCode, BTreeMap<TopicPartition, ErrorCode>);
+type PartitionErrorCodes = (ErrorCode, BTreeMap<TopicPartition, ErrorCode>);
 
-async fn answer<'r>(
+async fn transaction_result<'r>(
     cx: &Context,
     asked: AddPartitionsToTxnTransaction<'r>,
 ) -> AddPartitionsToTxnResult<'r> {
-    let (usual, own) = decide(cx, &asked).await;
+    let (usual, own) = add_or_verify_partitions(cx, &asked).await;
     let topics = asked.topics.into_iter();
     let topics = topics.filter(|topic| !asked.verify_only || !topic.partitions.is_empty());
     let topics = topics.map(|asked| {
@@ -86,14 +86,17 @@ async fn answer<'r>(
     }
 }
 
-async fn decide(cx: &Context, asked: &AddPartitionsToTxnTransaction<'_>) -> Codes {
+async fn add_or_verify_partitions(
+    cx: &Context,
+    asked: &AddPartitionsToTxnTransaction<'_>,
+) -> PartitionErrorCodes {
     let is_of_client = cx.version < SENT_BY_BROKERS_SINCE;
     if is_of_client
-        && let Err(code) = transaction::check(cx, Operation::Write, &asked.transactional_id)
+        && let Err(code) = transaction::check_access(cx, Operation::Write, &asked.transactional_id)
     {
         return (code, BTreeMap::new());
     }
-    let partitions = match existing(cx, asked, is_of_client) {
+    let partitions = match check_partitions(cx, asked, is_of_client) {
         Ok(partitions) => partitions,
         Err(refused) => return (ErrorCode::OperationNotAttempted, refused),
     };
@@ -118,12 +121,12 @@ async fn decide(cx: &Context, asked: &AddPartitionsToTxnTransaction<'_>) -> Code
             (ErrorCode::None, missing.collect_tree())
         }
         Ok(_) => (ErrorCode::None, BTreeMap::new()),
-        Err(error) => (transaction::code(cx, error), BTreeMap::new()),
+        Err(error) => (transaction::code_for_version(cx, error), BTreeMap::new()),
     }
 }
 
 /// Returns the requested partitions if all of them exist and are authorized. Otherwise returns the rejected partitions with their errors.
-fn existing(
+fn check_partitions(
     cx: &Context,
     asked: &AddPartitionsToTxnTransaction<'_>,
     is_of_client: bool,

@@ -5,7 +5,7 @@
 use ottla_raft::members::Order;
 use ottla_wire::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 
-use super::quorum_order::{carry_out, voter};
+use super::quorum_order::{change_quorum, parse_voter};
 use crate::context::Context;
 
 pub(crate) async fn handle<'r>(
@@ -13,8 +13,13 @@ pub(crate) async fn handle<'r>(
     request: AddRaftVoterRequest<'r>,
 ) -> AddRaftVoterResponse<'r> {
     let cluster_id = request.cluster_id.as_deref();
-    let (error_code, error_message) =
-        carry_out(cx, cluster_id, order(cx, &request), request.timeout_ms).await;
+    let (error_code, error_message) = change_quorum(
+        cx,
+        cluster_id,
+        parse_add_order(cx, &request),
+        request.timeout_ms,
+    )
+    .await;
     AddRaftVoterResponse {
         throttle_time_ms: 0,
         error_code,
@@ -24,8 +29,8 @@ pub(crate) async fn handle<'r>(
 
 /// Validates the request. As in Kafka, it must name an endpoint for the quorum's listener. The endpoint's address is not used, because the
 /// leader already replicates to the observer.
-fn order(cx: &Context, request: &AddRaftVoterRequest<'_>) -> Result<Order, String> {
-    let (node, directory) = voter(request.voter_id, request.voter_directory_id)?;
+fn parse_add_order(cx: &Context, request: &AddRaftVoterRequest<'_>) -> Result<Order, String> {
+    let (node, directory) = parse_voter(request.voter_id, request.voter_directory_id)?;
     let name = &cx.broker.config.security.quorum.name;
     let mut listeners = request.listeners.iter();
     if !listeners.any(|listener| listener.name.eq_ignore_ascii_case(name)) {

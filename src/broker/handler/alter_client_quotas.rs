@@ -12,7 +12,7 @@ use ottla_wire::messages::alter_client_quotas::{
     RequestedEntityData, RequestedEntryData,
 };
 
-use super::security::{Failure, ask, check_cluster, fields};
+use super::security::{Failure, ask, check_cluster, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -24,16 +24,17 @@ pub(crate) async fn handle<'r>(
 ) -> AlterClientQuotasResponse<'r> {
     let access = check_cluster(cx, Operation::AlterConfigs);
     let mut named = BTreeSet::new();
-    let checked = request
-        .entries
-        .iter()
-        .map(|entry| access.clone().and_then(|()| changes(entry, &mut named)));
+    let checked = request.entries.iter().map(|entry| {
+        access
+            .clone()
+            .and_then(|()| parse_changes(entry, &mut named))
+    });
     let checked: Vec<Result<Vec<Change>, Failure>> = checked.collect();
     let command = AlterQuotas {
         changes: checked.iter().flatten().flatten().cloned().collect(),
         validate_only: request.validate_only,
     };
-    let altered = alter(cx, command).await;
+    let altered = alter_quotas(cx, command).await;
     // As in Kafka, the response has no duplicates: if an entity, or a type within an entity, is named twice, the last occurrence wins.
     let (mut answered, mut entries) = (BTreeSet::new(), Vec::new());
     for (entry, checked) in request.entries.into_iter().zip(checked).rev() {
@@ -42,7 +43,7 @@ pub(crate) async fn handle<'r>(
             .map(|part| (part.entity_type, part.entity_name))
             .collect_tree();
         if answered.insert(parts.clone()) {
-            let (error_code, error_message) = fields(&checked.and_then(|_| altered.clone()));
+            let (error_code, error_message) = error_fields(&checked.and_then(|_| altered.clone()));
             let entity = parts
                 .into_iter()
                 .map(|(entity_type, entity_name)| EntityData {
@@ -63,7 +64,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn alter(cx: &Context, command: AlterQuotas) -> Result<(), Failure> {
+async fn alter_quotas(cx: &Context, command: AlterQuotas) -> Result<(), Failure> {
     if !command.changes.is_empty() {
         ask(cx, cx.broker.admin.controller.alter_quotas(command)).await??;
     }
@@ -71,11 +72,11 @@ async fn alter(cx: &Context, command: AlterQuotas) -> Result<(), Failure> {
 }
 
 /// Validates the changes to one entity. `named` collects the entities seen so far in the request, to detect duplicates.
-fn changes(
+fn parse_changes(
     entry: &RequestedEntryData<'_>,
     named: &mut BTreeSet<QuotaEntity>,
 ) -> Result<Vec<Change>, Failure> {
-    let entity = entity(&entry.entity)?;
+    let entity = parse_entity(&entry.entity)?;
     if !named.insert(entity.clone()) {
         return Err(Failure::invalid("Ignoring duplicate entity"));
     }
@@ -88,7 +89,7 @@ fn changes(
             |key: &QuotaKey| (*key == QuotaKey::ConnectionCreationRate) == entity.ip.is_some();
         match QuotaKey::from_name(&op.key).filter(is_of_entity) {
             Some(key) if op.remove => changes.push((entity.clone(), key, None)),
-            Some(key) => changes.push((entity.clone(), key, Some(value(key, op)?))),
+            Some(key) => changes.push((entity.clone(), key, Some(parse_quota_value(key, op)?))),
             None if op.remove => {}
             None => {
                 return Err(Failure::invalid(format!(
@@ -101,7 +102,7 @@ fn changes(
     Ok(changes)
 }
 
-fn entity(parts: &[RequestedEntityData<'_>]) -> Result<QuotaEntity, Failure> {
+fn parse_entity(parts: &[RequestedEntityData<'_>]) -> Result<QuotaEntity, Failure> {
     let mut entity = QuotaEntity::default();
     for RequestedEntityData {
         entity_type: kind,
@@ -130,7 +131,7 @@ fn entity(parts: &[RequestedEntityData<'_>]) -> Result<QuotaEntity, Failure> {
     }
 }
 
-fn value(key: QuotaKey, op: &OpData<'_>) -> Result<QuotaValue, Failure> {
+fn parse_quota_value(key: QuotaKey, op: &OpData<'_>) -> Result<QuotaValue, Failure> {
     let name = key.name();
     let value = QuotaValue::new(op.value)
         .ok_or_else(|| Failure::invalid(format!("Quota {name} must be greater than 0")))?;

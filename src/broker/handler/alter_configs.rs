@@ -17,7 +17,7 @@ pub(crate) async fn handle<'r>(
     let checked: Vec<_> = request
         .resources
         .iter()
-        .map(|resource| check(cx, resource))
+        .map(|resource| authorize_and_parse(cx, resource))
         .collect();
     let results = alter_checked(cx, checked, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(
@@ -34,7 +34,10 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn check(cx: &Context, resource: &AlterConfigsResource<'_>) -> Result<AlterResource, CodeAndText> {
+fn authorize_and_parse(
+    cx: &Context,
+    resource: &AlterConfigsResource<'_>,
+) -> Result<AlterResource, CodeAndText> {
     let target = named(resource.resource_type, &resource.resource_name);
     check_access(cx, Operation::AlterConfigs, &target).map_err(|code| (code, None))?;
     let values = resource.configs.iter().map(|config| {

@@ -16,7 +16,7 @@ pub(crate) async fn handle<'r>(
     request: AlterPartitionReassignmentsRequest<'r>,
 ) -> AlterPartitionReassignmentsResponse<'r> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
-        return denied(request.topics);
+        return unauthorized_response(request.topics);
     }
     let command = AlterReassignments {
         partitions: request.topics.iter().flat_map(reassignments).collect(),
@@ -25,13 +25,13 @@ pub(crate) async fn handle<'r>(
     let altered = cx.broker.admin.controller.alter_reassignments(command);
     let mut results = match cx.ask(request.timeout_ms, altered).await {
         Ok(results) => results.into_iter(),
-        Err(error) => return refused(error.code, error.message),
+        Err(error) => return error_response(error.code, error.message),
     };
     cx.broker.caught_up().await;
     let responses = request.topics.into_iter().map(|topic| {
         let results = topic.partitions.iter().zip(results.by_ref());
-        let partitions =
-            results.map(|(partition, result)| response(partition.partition_index, result));
+        let partitions = results
+            .map(|(partition, result)| partition_response(partition.partition_index, result));
         ReassignableTopicResponse {
             partitions: partitions.collect(),
             name: topic.name,
@@ -54,7 +54,7 @@ fn reassignments(topic: &ReassignableTopic<'_>) -> Vec<Reassignment> {
     partitions.collect()
 }
 
-fn response<'r>(
+fn partition_response<'r>(
     partition_index: i32,
     result: Result<(), ReassignError>,
 ) -> ReassignablePartitionResponse<'r> {
@@ -67,7 +67,9 @@ fn response<'r>(
 }
 
 /// The response to an unauthorized request. As in Kafka, it repeats the error for each partition.
-fn denied(topics: Vec<ReassignableTopic<'_>>) -> AlterPartitionReassignmentsResponse<'_> {
+fn unauthorized_response(
+    topics: Vec<ReassignableTopic<'_>>,
+) -> AlterPartitionReassignmentsResponse<'_> {
     let error_code = ErrorCode::ClusterAuthorizationFailed;
     let responses = topics.into_iter().map(|topic| {
         let partitions = topic
@@ -85,11 +87,14 @@ fn denied(topics: Vec<ReassignableTopic<'_>>) -> AlterPartitionReassignmentsResp
     });
     AlterPartitionReassignmentsResponse {
         responses: responses.collect(),
-        ..refused(error_code, error_code.message().to_owned())
+        ..error_response(error_code, error_code.message().to_owned())
     }
 }
 
-fn refused<'r>(error_code: ErrorCode, message: String) -> AlterPartitionReassignmentsResponse<'r> {
+fn error_response<'r>(
+    error_code: ErrorCode,
+    message: String,
+) -> AlterPartitionReassignmentsResponse<'r> {
     AlterPartitionReassignmentsResponse {
         error_code,
         error_message: Some(message.into()),

@@ -24,11 +24,11 @@ pub(crate) async fn handle<'r>(
     let is_allowed = authorize(cx, Operation::Alter, Resource::Cluster);
     let mut results: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for dir in request.dirs {
-        let directory = find(cx, &dir.path);
+        let directory = find_directory(cx, &dir.path);
         for topic in dir.topics {
             let partitions = topic.partitions.iter().map(|partition_index| {
                 let error_code = if is_allowed {
-                    begin(cx, directory, &topic.name, *partition_index)
+                    start_move(cx, directory, &topic.name, *partition_index)
                 } else {
                     ErrorCode::ClusterAuthorizationFailed
                 };
@@ -53,7 +53,7 @@ pub(crate) async fn handle<'r>(
 }
 
 /// Finds a data directory by its configured path, or by the absolute path that `DescribeLogDirs` reports.
-fn find(cx: &Context, wanted: &str) -> Option<DirectoryId> {
+fn find_directory(cx: &Context, wanted: &str) -> Option<DirectoryId> {
     let wanted = Path::new(wanted);
     let is_it = |path: &Path| {
         path == wanted || path::absolute(path).is_ok_and(|absolute| absolute == wanted)
@@ -62,7 +62,7 @@ fn find(cx: &Context, wanted: &str) -> Option<DirectoryId> {
     dirs.find(|dir| is_it(dir.path())).map(|dir| dir.id())
 }
 
-fn begin(cx: &Context, to: Option<DirectoryId>, topic: &str, partition: i32) -> ErrorCode {
+fn start_move(cx: &Context, to: Option<DirectoryId>, topic: &str, partition: i32) -> ErrorCode {
     let Some(to) = to else {
         return ErrorCode::LogDirNotFound;
     };

@@ -24,7 +24,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: AlterShareGroupOffsetsRequest<'r>,
 ) -> AlterShareGroupOffsetsResponse<'r> {
-    let (responses, refusal) = match alter(cx, request).await {
+    let (responses, refusal) = match alter_offsets(cx, request).await {
         Ok(responses) => (responses, Refusal::default()),
         Err(refusal) => (Vec::new(), refusal.with_default_message()),
     };
@@ -36,7 +36,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn alter<'r>(
+async fn alter_offsets<'r>(
     cx: &Context,
     request: AlterShareGroupOffsetsRequest<'r>,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
@@ -52,7 +52,7 @@ async fn alter<'r>(
     for asked in request.topics {
         let topic = find_allowed_topic(cx, &image, Operation::Read, Named::Name(&asked.topic_name))
             .map_err(|it| it.error_code());
-        let mut copied = decode(&asked.copies)?;
+        let mut copied = decode_copied_progress(&asked.copies)?;
         let mut note = |index, start: i64| -> Result<(), Refusal> {
             let (index, _) = find_partition(topic?, index).map_err(|it| it.error_code())?;
             if start < -1 {
@@ -104,7 +104,9 @@ async fn alter<'r>(
 }
 
 /// Decodes the progress that a mirror has sent, keyed by partition index.
-fn decode(copies: &[CopiedProgress<'_>]) -> Result<BTreeMap<i32, Progress>, ErrorCode> {
+fn decode_copied_progress(
+    copies: &[CopiedProgress<'_>],
+) -> Result<BTreeMap<i32, Progress>, ErrorCode> {
     let mut decoded = BTreeMap::new();
     for copy in copies {
         let progress = store::decode(&copy.progress)?.progress;

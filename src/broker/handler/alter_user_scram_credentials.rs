@@ -15,11 +15,11 @@ use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
 };
 
-use super::security::{Failure, ask, check_cluster, fields};
+use super::security::{Failure, ask, check_cluster, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
-type Checked<'r> = (Cow<'r, str>, Result<CredentialChange, Failure>);
+type CheckedUserChange<'r> = (Cow<'r, str>, Result<CredentialChange, Failure>);
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -29,12 +29,12 @@ pub(crate) async fn handle<'r>(
     let deletions = request
         .deletions
         .iter()
-        .map(|one| (one.name.clone(), deletion(&one.name, one.mechanism)));
+        .map(|one| (one.name.clone(), parse_deletion(&one.name, one.mechanism)));
     let upsertions = request
         .upsertions
         .iter()
-        .map(|one| (one.name.clone(), upsertion(one)));
-    let mut checked: Vec<Checked<'r>> = deletions.chain(upsertions).collect();
+        .map(|one| (one.name.clone(), parse_upsertion(one)));
+    let mut checked: Vec<CheckedUserChange<'r>> = deletions.chain(upsertions).collect();
     let is_first_administrator = &*cx.connection.principal == FIRST_START;
     let are_first_users = &*cx.connection.principal == FIRST_USERS;
     if !is_first_administrator && !are_first_users {
@@ -58,7 +58,7 @@ pub(crate) async fn handle<'r>(
             Ok(results) => Ok(results.next().transpose()?),
             Err(failure) => Err(failure.clone()),
         });
-        let (error_code, error_message) = fields(&result);
+        let (error_code, error_message) = error_fields(&result);
         AlterUserScramCredentialsResult {
             user,
             error_code,
@@ -72,7 +72,7 @@ pub(crate) async fn handle<'r>(
 }
 
 /// Keeps only the first entry of each user, and turns it into an error if the user had several entries.
-fn refuse_repeated(checked: &mut Vec<Checked<'_>>) {
+fn refuse_repeated(checked: &mut Vec<CheckedUserChange<'_>>) {
     let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
     checked.retain(|(user, _)| {
         let is_first = seen.insert(user.clone());
@@ -92,7 +92,7 @@ fn refuse_repeated(checked: &mut Vec<Checked<'_>>) {
     }
 }
 
-fn deletion(user: &str, mechanism: i8) -> Result<CredentialChange, Failure> {
+fn parse_deletion(user: &str, mechanism: i8) -> Result<CredentialChange, Failure> {
     if user.is_empty() {
         return Err(unacceptable("Username must not be empty"));
     }
@@ -109,8 +109,8 @@ fn deletion(user: &str, mechanism: i8) -> Result<CredentialChange, Failure> {
     })
 }
 
-fn upsertion(upsertion: &ScramCredentialUpsertion<'_>) -> Result<CredentialChange, Failure> {
-    let mut change = deletion(&upsertion.name, upsertion.mechanism)?;
+fn parse_upsertion(upsertion: &ScramCredentialUpsertion<'_>) -> Result<CredentialChange, Failure> {
+    let mut change = parse_deletion(&upsertion.name, upsertion.mechanism)?;
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     if iterations < *ITERATIONS.start() {
         return Err(unacceptable("Too few iterations"));

@@ -74,7 +74,7 @@ pub(crate) async fn handle<'r>(
         _ => !api.is_own() || request.client_software_name == OWN_SOFTWARE,
     };
     let shown = ApiKey::ALL.iter().copied().filter(is_shown);
-    let api_keys = shown.map(advertised).collect();
+    let api_keys = shown.map(advertised_versions).collect();
     let level = level(image.feature_level());
     let mut response = ApiVersionsResponse {
         api_keys,
@@ -130,13 +130,13 @@ fn level(level: u16) -> i16 {
 pub(crate) fn unsupported_version(cx: &Context) -> Reply {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion,
-        api_keys: vec![advertised(ApiKey::ApiVersions)],
+        api_keys: vec![advertised_versions(ApiKey::ApiVersions)],
         ..ApiVersionsResponse::default()
     };
     cx.respond_in_version(0, Vec::new(), |writer| response.encode(writer, 0))
 }
 
-fn advertised(api: ApiKey) -> ApiVersion {
+fn advertised_versions(api: ApiKey) -> ApiVersion {
     let versions = api.advertised();
     ApiVersion {
         api_key: api.code(),

@@ -27,7 +27,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: ConsumerGroupDescribeRequest<'r>,
 ) -> ConsumerGroupDescribeResponse<'r> {
-    let names = group::distinct(request.group_ids);
+    let names = group::distinct_ids(request.group_ids);
     let mut groups = Vec::with_capacity(names.len());
     for id in names {
         let mut described = describe(cx, id).await;
@@ -53,7 +53,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     if !cx.broker.coordinators.config().consumer.is_enabled {
         return refused(id, ErrorCode::UnsupportedVersion, None);
     }
-    if let Err(code) = group::check(cx, Operation::Describe, &id) {
+    if let Err(code) = group::check_access(cx, Operation::Describe, &id) {
         return refused(id, code, None);
     }
     if id.is_empty() {
@@ -61,7 +61,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     }
     match group::ask(cx, &id, DescribeConsumer((&*id).into())).await {
         Ok(described) => {
-            let group = shown(id, described, &cx.broker.metadata.load());
+            let group = group_response(id, described, &cx.broker.metadata.load());
             if may_see_topics(cx, &group) {
                 return group;
             }
@@ -90,7 +90,7 @@ fn may_see_topics(cx: &Context, group: &DescribedGroup<'_>) -> bool {
         .all(|name| authorize(cx, Operation::Describe, Resource::Topic(name)))
 }
 
-fn shown<'r>(
+fn group_response<'r>(
     group_id: Cow<'r, str>,
     described: ConsumerDescribed,
     image: &MetadataImage,
@@ -102,12 +102,14 @@ fn shown<'r>(
         group_epoch: described.epoch,
         assignment_epoch: described.assignment_epoch,
         assignor_name: described.assignor.to_string().into(),
-        members: members.map(|member| shown_member(member, image)).collect(),
+        members: members
+            .map(|member| member_response(member, image))
+            .collect(),
         ..DescribedGroup::default()
     }
 }
 
-fn shown_member(member: ConsumerDescribedMember, image: &MetadataImage) -> Member<'static> {
+fn member_response(member: ConsumerDescribedMember, image: &MetadataImage) -> Member<'static> {
     let topics = member.topics.iter().map(|topic| topic.to_string().into());
     // Kafka reports an empty string, not null, for a member that has no regular expression.
     let regex = member.topics_regex.as_deref().unwrap_or_default();

@@ -21,25 +21,25 @@ use crate::authorize::{Operation, Resource, authorize, sight};
 use crate::context::Context;
 
 /// The first version in which the client generates its own member id.
-const OWN_ID_SINCE: i16 = 1;
+const CLIENT_MEMBER_ID_SINCE: i16 = 1;
 /// The member epoch that a client sends to join the group.
-const JOIN: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: ConsumerGroupHeartbeatRequest<'r>,
 ) -> ConsumerGroupHeartbeatResponse<'r> {
     if !cx.broker.coordinators.config().consumer.is_enabled {
-        return refused(ErrorCode::UnsupportedVersion, None);
+        return error_response(ErrorCode::UnsupportedVersion, None);
     }
-    if let Err(code) = group::check(cx, Operation::Read, &request.group_id) {
-        return refused(code, None);
+    if let Err(code) = group::check_access(cx, Operation::Read, &request.group_id) {
+        return error_response(code, None);
     }
     let mut names = request.subscribed_topic_names.iter().flatten();
     if !names.all(|name| authorize(cx, Operation::Describe, Resource::Topic(name))) {
-        return refused(ErrorCode::TopicAuthorizationFailed, None);
+        return error_response(ErrorCode::TopicAuthorizationFailed, None);
     }
-    let needs_id = cx.version < OWN_ID_SINCE && request.member_epoch == JOIN;
+    let needs_id = cx.version < CLIENT_MEMBER_ID_SINCE && request.member_epoch == JOIN_EPOCH;
     let member = if request.member_id.is_empty() && needs_id {
         MemberId::from(Uuid::new_v4().to_string())
     } else {
@@ -66,17 +66,17 @@ pub(crate) async fn handle<'r>(
             .as_deref()
             .map(group::owned_str),
         assignor: request.server_assignor.as_deref().map(group::owned_str),
-        owned: request.topic_partitions.as_deref().map(partitions),
+        owned: request.topic_partitions.as_deref().map(owned_partitions),
         client: group::client(cx),
         sight: sight(cx),
     };
     match group::ask(cx, &request.group_id, heartbeat).await {
-        Ok(heard) => accepted(&heard),
-        Err(error) => refused(error.code(), Some(message(cx, &request, &error))),
+        Ok(heard) => success_response(&heard),
+        Err(error) => error_response(error.code(), Some(error_message(cx, &request, &error))),
     }
 }
 
-fn message(
+fn error_message(
     cx: &Context,
     request: &ConsumerGroupHeartbeatRequest<'_>,
     error: &GroupError,
@@ -104,7 +104,7 @@ fn message(
 }
 
 /// Collects the partitions that a member owns. If the request names a topic more than once, its entries are merged.
-fn partitions(topics: &[RequestedTopicPartitions]) -> Partitions {
+fn owned_partitions(topics: &[RequestedTopicPartitions]) -> Partitions {
     let mut partitions = Partitions::new();
     for topic in topics {
         let indexes = topic.partitions.iter();
@@ -115,7 +115,7 @@ fn partitions(topics: &[RequestedTopicPartitions]) -> Partitions {
     partitions
 }
 
-fn accepted(heard: &ConsumerHeard) -> ConsumerGroupHeartbeatResponse<'static> {
+fn success_response(heard: &ConsumerHeard) -> ConsumerGroupHeartbeatResponse<'static> {
     let assignment = heard.assignment.as_ref().map(|assignment| {
         let topics = assignment.iter();
         let topics = topics.map(|(id, partitions)| TopicPartitions {
@@ -136,7 +136,7 @@ fn accepted(heard: &ConsumerHeard) -> ConsumerGroupHeartbeatResponse<'static> {
     }
 }
 
-fn refused(
+fn error_response(
     error_code: ErrorCode,
     message: Option<String>,
 ) -> ConsumerGroupHeartbeatResponse<'static> {
@@ -157,7 +157,7 @@ mod tests {
             topic_id: Uuid::from_u128(7),
             partitions: partitions.to_vec(),
         };
-        let all = partitions(&[named(&[0, 1]), named(&[2])]);
-        assert_eq!(all, partitions(&[named(&[0, 1, 2])]));
+        let all = owned_partitions(&[named(&[0, 1]), named(&[2])]);
+        assert_eq!(all, owned_partitions(&[named(&[0, 1, 2])]));
     }
 }

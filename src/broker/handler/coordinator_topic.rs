@@ -11,7 +11,7 @@ use crate::context::Context;
 /// Creates `__consumer_offsets` if it does not exist.
 pub(super) async fn make_for_groups(cx: &Context) {
     let more = vec![("compression.type", "producer".to_owned())];
-    make(cx, GROUP_TOPIC, cx.broker.config.group.topic, more).await;
+    create_if_missing(cx, GROUP_TOPIC, cx.broker.config.group.topic, more).await;
 }
 
 /// Creates `__transaction_state` if it does not exist.
@@ -22,10 +22,10 @@ pub(super) async fn make_for_transactions(cx: &Context) {
         ("min.insync.replicas", config.topic_min_isr.to_string()),
         ("unclean.leader.election.enable", "false".to_owned()),
     ];
-    make(cx, TRANSACTION_TOPIC, config.topic, more).await;
+    create_if_missing(cx, TRANSACTION_TOPIC, config.topic, more).await;
 }
 
-async fn make(
+async fn create_if_missing(
     cx: &Context,
     name: &'static str,
     wanted: CoordinatorTopicConfig,

@@ -4,7 +4,7 @@ use ottla_metadata::acl::Acl;
 use ottla_wire::messages::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
 use super::acl_fields;
-use super::security::{Failure, ask, check_acl_access, fields};
+use super::security::{Failure, ask, check_acl_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -20,7 +20,7 @@ pub(crate) async fn handle<'r>(
     let checked: Vec<Result<Acl, Failure>> = checked.collect();
     let created = create(cx, checked.iter().flatten().cloned().collect()).await;
     let results = checked.into_iter().map(|acl| {
-        let (error_code, error_message) = fields(&acl.and_then(|_| created.clone()));
+        let (error_code, error_message) = error_fields(&acl.and_then(|_| created.clone()));
         AclCreationResult {
             error_code,
             error_message,

@@ -58,7 +58,9 @@ pub(crate) async fn handle<'r>(
                     .sum();
             }
             let results = allowed.into_iter().zip(outcome);
-            topics.extend(results.map(|(topic, result)| answer(cx, topic.name.clone(), result)));
+            topics.extend(
+                results.map(|(topic, result)| topic_result(cx, topic.name.clone(), result)),
+            );
         }
         Err(error) => topics.extend(allowed.into_iter().map(|topic| CreatableTopicResult {
             name: topic.name.clone(),
@@ -71,7 +73,7 @@ pub(crate) async fn handle<'r>(
     topics.extend(
         twice
             .into_iter()
-            .map(|topic| answer(cx, topic.name.clone(), Err(CreateTopicError::Duplicate))),
+            .map(|topic| topic_result(cx, topic.name.clone(), Err(CreateTopicError::Duplicate))),
     );
     topics.extend(throttled.into_iter().map(|topic| CreatableTopicResult {
         name: topic.name.clone(),
@@ -141,7 +143,7 @@ pub(crate) async fn create_needed(
     let dispatcher = Dispatcher::new(cx.broker.clone(), cx.core.clone(), connection);
     let answer = dispatcher.ask(&request).await.unwrap_or_default();
     let mut refusals = BTreeMap::new();
-    match read(&answer) {
+    match decode_response(&answer) {
         Ok(response) => {
             for topic in response.topics {
                 match topic.error_code {
@@ -167,7 +169,7 @@ pub(crate) async fn create_needed(
     refusals
 }
 
-fn read(answer: &[u8]) -> Result<CreateTopicsResponse<'_>, DecodeError> {
+fn decode_response(answer: &[u8]) -> Result<CreateTopicsResponse<'_>, DecodeError> {
     let (api, version) = (ApiKey::CreateTopics, ApiKey::CreateTopics.served().max);
     let mut reader = Reader::new(answer);
     decode_response_header(&mut reader, api, version)?;
@@ -194,7 +196,7 @@ fn new_topic(topic: &CreatableTopic<'_>) -> NewTopic {
     }
 }
 
-fn answer<'r>(
+fn topic_result<'r>(
     cx: &Context,
     name: Cow<'r, str>,
     result: Result<CreatedTopic, CreateTopicError>,

@@ -7,7 +7,7 @@ use ottla_wire::messages::delete_acls::{
 };
 
 use super::acl_fields;
-use super::security::{Failure, ask, check_acl_access, fields};
+use super::security::{Failure, ask, check_acl_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -33,14 +33,14 @@ pub(crate) async fn handle<'r>(
             Ok(lists) => Ok(lists.next().unwrap_or_default()),
             Err(failure) => Err(failure.clone()),
         });
-        let (error_code, error_message) = fields(&matched);
+        let (error_code, error_message) = error_fields(&matched);
         DeleteAclsFilterResult {
             error_code,
             error_message,
             matching_acls: matched
                 .unwrap_or_default()
                 .into_iter()
-                .map(matching)
+                .map(to_matching_acl)
                 .collect(),
         }
     });
@@ -50,7 +50,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn matching<'r>(acl: Acl) -> DeleteAclsMatchingAcl<'r> {
+fn to_matching_acl<'r>(acl: Acl) -> DeleteAclsMatchingAcl<'r> {
     DeleteAclsMatchingAcl {
         error_code: ErrorCode::None,
         error_message: None,

@@ -16,15 +16,15 @@ use crate::context::Context;
 
 /// The number of groups that are deleted concurrently, so that their records can share log batches. The limit leaves room in the
 /// coordinator's queues for other clients.
-const AT_ONCE: usize = 64;
+const CONCURRENT_DELETIONS_MAX: usize = 64;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DeleteGroupsRequest<'r>,
 ) -> DeleteGroupsResponse<'r> {
     let begin = |id: Cow<'r, str>| {
-        let may = group::check(cx, Operation::Delete, &id);
-        let pending = may.map(|()| group::begin(cx, &id, DeleteGroup((&*id).into())));
+        let may = group::check_access(cx, Operation::Delete, &id);
+        let pending = may.map(|()| group::submit(cx, &id, DeleteGroup((&*id).into())));
         (id, pending)
     };
     let mut results = Vec::with_capacity(request.groups_names.len());
@@ -32,7 +32,7 @@ pub(crate) async fn handle<'r>(
     let mut begun = VecDeque::new();
     loop {
         if begun.is_empty() {
-            begun.extend(ids.by_ref().take(AT_ONCE).map(&begin));
+            begun.extend(ids.by_ref().take(CONCURRENT_DELETIONS_MAX).map(&begin));
         }
         let Some((group_id, pending)) = begun.pop_front() else {
             break;

@@ -37,7 +37,7 @@ pub(crate) async fn handle<'r>(
     let mut parts = Vec::new();
     for topic in &request.topics {
         for asked in &topic.partitions {
-            parts.push(find(cx, &topic.name, asked, deadline).await);
+            parts.push(prepare_deletion(cx, &topic.name, asked, deadline).await);
         }
     }
     let wait = Wait::new(parts.len());
@@ -102,7 +102,7 @@ pub(crate) async fn handle<'r>(
 
 /// Validates the request for one partition, and returns its leader replica and the first offset to keep (`None` for the high watermark).
 /// For a tiered partition, this also records the new log start offset in the metadata.
-async fn find(
+async fn prepare_deletion(
     cx: &Context,
     topic: &str,
     asked: &DeleteRecordsPartition,

@@ -44,12 +44,12 @@ pub(crate) async fn handle<'r>(
     );
     let mut responses: Vec<_> = twice
         .into_iter()
-        .map(|state| refused(state, duplicate))
+        .map(|state| error_result(state, duplicate))
         .collect();
     let mut asked = Vec::with_capacity(states.len());
     let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
     for mut state in states {
-        let checked = check(cx, &image, &mut state).and_then(|topic| {
+        let checked = check_deletion(cx, &image, &mut state).and_then(|topic| {
             let code = ErrorCode::ThrottlingQuotaExceeded;
             let is_admitted = mutations.admit(partition_count(&image, &topic));
             is_admitted
@@ -58,7 +58,7 @@ pub(crate) async fn handle<'r>(
         });
         match checked {
             Ok(topic) => asked.push((state, topic)),
-            Err(refusal) => responses.push(refused(state, refusal)),
+            Err(refusal) => responses.push(error_result(state, refusal)),
         }
     }
     let topics = asked.iter().map(|(_, topic)| topic.clone()).collect();
@@ -94,7 +94,7 @@ pub(crate) async fn handle<'r>(
                 error_code: ErrorCode::None,
                 error_message: None,
             },
-            Err(refusal) => refused(state, refusal),
+            Err(refusal) => error_result(state, refusal),
         });
     }
     DeleteTopicsResponse {
@@ -103,7 +103,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn refused<'r>(
+fn error_result<'r>(
     state: DeleteTopicState<'r>,
     (error_code, message): (ErrorCode, impl Into<Cow<'r, str>>),
 ) -> DeletableTopicResult<'r> {
@@ -125,7 +125,7 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
 
 /// Validates and authorizes the deletion of one topic. If a deletion by id is denied but the principal may describe the topic, the topic's
 /// name is added to `state` for the response.
-fn check(
+fn check_deletion(
     cx: &Context,
     image: &MetadataImage,
     state: &mut DeleteTopicState<'_>,

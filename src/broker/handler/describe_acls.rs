@@ -7,7 +7,7 @@ use ottla_wire::messages::describe_acls::{
 };
 
 use super::acl_fields;
-use super::security::{Failure, check_acl_access, fields};
+use super::security::{Failure, check_acl_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -17,7 +17,7 @@ pub(crate) async fn handle<'r>(
     request: DescribeAclsRequest<'r>,
 ) -> DescribeAclsResponse<'r> {
     let found = describe(cx, request);
-    let (error_code, error_message) = fields(&found);
+    let (error_code, error_message) = error_fields(&found);
     DescribeAclsResponse {
         throttle_time_ms: 0,
         error_code,
@@ -49,10 +49,10 @@ fn describe<'r>(
     let patterns = matched.chunk_by(|a, b| {
         (a.resource_type, a.pattern_type, &a.name) == (b.resource_type, b.pattern_type, &b.name)
     });
-    Ok(patterns.filter_map(resource).collect())
+    Ok(patterns.filter_map(resource_response).collect())
 }
 
-fn resource<'r>(acls: &[&Acl]) -> Option<DescribeAclsResource<'r>> {
+fn resource_response<'r>(acls: &[&Acl]) -> Option<DescribeAclsResource<'r>> {
     let described = acls.iter().map(|acl| AclDescription {
         principal: acl.principal.clone().into(),
         host: acl.host.clone().into(),

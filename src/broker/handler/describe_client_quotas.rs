@@ -9,7 +9,7 @@ use ottla_wire::messages::describe_client_quotas::{
     EntryData, ValueData,
 };
 
-use super::security::{Failure, check_cluster, fields};
+use super::security::{Failure, check_cluster, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -27,7 +27,7 @@ pub(crate) async fn handle<'r>(
     request: DescribeClientQuotasRequest<'r>,
 ) -> DescribeClientQuotasResponse<'r> {
     let found = describe(cx, &request);
-    let (error_code, error_message) = fields(&found);
+    let (error_code, error_message) = error_fields(&found);
     DescribeClientQuotasResponse {
         throttle_time_ms: 0,
         error_code,
@@ -41,7 +41,7 @@ fn describe<'r>(
     request: &DescribeClientQuotasRequest<'r>,
 ) -> Result<Vec<EntryData<'r>>, Failure> {
     check_cluster(cx, Operation::DescribeConfigs)?;
-    let filter = filter(&request.components)?;
+    let filter = parse_filter(&request.components)?;
     let image = cx.broker.metadata.image();
     let mut matched: BTreeMap<&QuotaEntity, Vec<ValueData<'r>>> = BTreeMap::new();
     for (entity, key, value) in image.quotas().iter() {
@@ -72,7 +72,7 @@ fn describe<'r>(
     Ok(entries.collect())
 }
 
-fn filter<'a>(components: &'a [ComponentData<'_>]) -> Result<Filter<'a>, Failure> {
+fn parse_filter<'a>(components: &'a [ComponentData<'_>]) -> Result<Filter<'a>, Failure> {
     let mut filter = Filter::new();
     for component in components {
         let kind = &*component.entity_type;

@@ -17,14 +17,14 @@ const ENDPOINTS_OF_BROKERS: i8 = 1;
 const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 
 /// The id to report as the controller, and the brokers or controllers to list in the response.
-type Listing = (Option<BrokerId>, Vec<DescribeClusterBroker<'static>>);
+type NodeListing = (Option<BrokerId>, Vec<DescribeClusterBroker<'static>>);
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle(
     cx: &Context,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse<'static> {
-    if let Some((error_code, message)) = refusal(cx, request.endpoint_type) {
+    if let Some((error_code, message)) = request_error(cx, request.endpoint_type) {
         return DescribeClusterResponse {
             error_code,
             error_message: Some(message.into()),
@@ -34,9 +34,9 @@ pub(crate) async fn handle(
     }
     let image = cx.broker.metadata.image();
     let (controller, brokers) = if cx.connection.is_to_quorum {
-        controllers(cx, &image)
+        list_controllers(cx, &image)
     } else {
-        brokers(cx, &image, request.include_fenced_brokers)
+        list_brokers(cx, &image, request.include_fenced_brokers)
     };
     let cluster_authorized_operations = if request.include_cluster_authorized_operations {
         cluster_operations(cx)
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
     }
 }
 
-fn refusal(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
+fn request_error(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
     let is_to_quorum = cx.connection.is_to_quorum;
     // As in Kafka, a controller requires the Alter permission for this request, while a broker requires no permission.
     if is_to_quorum && !authorize(cx, Operation::Alter, Resource::Cluster) {
@@ -83,7 +83,7 @@ fn refusal(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
     ))
 }
 
-fn brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> Listing {
+fn list_brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> NodeListing {
     let wanted = image
         .brokers()
         .iter()
@@ -112,7 +112,7 @@ fn brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> Listin
 }
 
 /// Lists the quorum's voters, and the observers that may become voters.
-fn controllers(cx: &Context, image: &MetadataImage) -> Listing {
+fn list_controllers(cx: &Context, image: &MetadataImage) -> NodeListing {
     let quorum = cx.broker.admin.quorum.metrics();
     let wanted = members::all(&quorum).filter(|(id, _)| {
         quorum.voters.contains_key(&members::node_id(*id))

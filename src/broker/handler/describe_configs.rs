@@ -41,7 +41,7 @@ pub(crate) async fn handle<'r>(
             let found = node_facts::entries(cx, &resource.resource_name).await;
             found.map_err(|code| (code, None))
         } else if !is_activity {
-            entries(cx, &named(resource.resource_type, &resource.resource_name))
+            resource_entries(cx, &named(resource.resource_type, &resource.resource_name))
         } else if std::mem::replace(&mut has_activity, true) {
             Err((
                 ErrorCode::InvalidRequest,
@@ -57,7 +57,7 @@ pub(crate) async fn handle<'r>(
             let found = activity::entries(cx, &resource.resource_name, &names).await;
             found.map_err(|code| (code, None))
         };
-        let mut result = describe(resource, found, shape);
+        let mut result = resource_result(resource, found, shape);
         if is_activity && !result.error_code.is_error() {
             result.error_message =
                 activity::missing_groups_reason(cx, &result.resource_name).map(Into::into);
@@ -77,7 +77,7 @@ struct IncludedFields {
     documentation: bool,
 }
 
-fn describe(
+fn resource_result(
     resource: DescribeConfigsResource<'_>,
     found: Result<Vec<ConfigEntry>, Refusal>,
     shape: IncludedFields,
@@ -93,7 +93,7 @@ fn describe(
     let configs = entries
         .into_iter()
         .filter(is_wanted)
-        .map(|entry| shown(entry, shape));
+        .map(|entry| config_response(entry, shape));
     DescribeConfigsResult {
         error_code,
         error_message,
@@ -105,14 +105,14 @@ fn describe(
 
 type Refusal = (ErrorCode, Option<Cow<'static, str>>);
 
-fn entries(cx: &Context, resource: &NamedResource) -> Result<Vec<ConfigEntry>, Refusal> {
+fn resource_entries(cx: &Context, resource: &NamedResource) -> Result<Vec<ConfigEntry>, Refusal> {
     check_access(cx, Operation::DescribeConfigs, resource).map_err(|code| (code, None))?;
     match resource {
-        NamedResource::Topic(name) => topic(cx, name),
+        NamedResource::Topic(name) => describe_topic(cx, name),
         NamedResource::Broker(name) if name.is_empty() => Ok(cluster_defaults(cx)),
-        NamedResource::Broker(name) => broker(cx, name),
-        NamedResource::Group(name) => group(cx, name),
-        NamedResource::ClientMetrics(name) => subscription(cx, name),
+        NamedResource::Broker(name) => describe_broker(cx, name),
+        NamedResource::Group(name) => describe_group(cx, name),
+        NamedResource::ClientMetrics(name) => describe_subscription(cx, name),
         NamedResource::Loggers(broker) => loggers::entries(cx, broker),
         NamedResource::Other {
             kind: STATUS_RESOURCE,
@@ -125,7 +125,7 @@ fn entries(cx: &Context, resource: &NamedResource) -> Result<Vec<ConfigEntry>, R
     }
 }
 
-fn topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     if let Err(error) = check_name(name) {
         let message = format!("Topic name is invalid: {error}");
         return Err((ErrorCode::InvalidTopicException, Some(message.into())));
@@ -141,7 +141,7 @@ fn topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     Ok(holders.topic_entries(&layers, &image, topic.replication_factor()))
 }
 
-fn group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     if name.is_empty() {
         let message = AlterConfigsError::GroupName.to_string();
         return Err((ErrorCode::InvalidRequest, Some(message.into())));
@@ -154,7 +154,7 @@ fn group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     ))
 }
 
-fn subscription(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_subscription(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     if name.is_empty() {
         let message = "Client metrics subscription name must not be empty";
         return Err((ErrorCode::InvalidRequest, Some(message.into())));
@@ -166,7 +166,7 @@ fn subscription(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     ))
 }
 
-fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn describe_broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     let own = cx.broker.id;
     let image = cx.broker.metadata.image();
     if name.parse::<i32>() != Ok(own.get()) {
@@ -223,7 +223,10 @@ fn dynamic_entries(layers: Layers<'_>) -> Vec<ConfigEntry> {
     entries
 }
 
-fn shown(entry: ConfigEntry, shape: IncludedFields) -> DescribeConfigsResourceResult<'static> {
+fn config_response(
+    entry: ConfigEntry,
+    shape: IncludedFields,
+) -> DescribeConfigsResourceResult<'static> {
     let synonyms = if shape.synonyms {
         entry.synonyms
     } else {

@@ -20,7 +20,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeGroupsRequest<'r>,
 ) -> DescribeGroupsResponse<'r> {
-    let names = group::distinct(request.groups);
+    let names = group::distinct_ids(request.groups);
     let mut groups = Vec::with_capacity(names.len());
     for id in names {
         let mut described = describe(cx, id).await;
@@ -37,7 +37,7 @@ pub(crate) async fn handle<'r>(
 }
 
 async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
-    if let Err(error_code) = group::check(cx, Operation::Describe, &id) {
+    if let Err(error_code) = group::check_access(cx, Operation::Describe, &id) {
         return DescribedGroup {
             error_code,
             group_id: id,
@@ -45,7 +45,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
         };
     }
     match group::ask(cx, &id, Describe((&*id).into())).await {
-        Ok(described) => shown(id, described),
+        Ok(described) => group_response(id, described),
         Err(error)
             if error.code() == ErrorCode::GroupIdNotFound && cx.version < NOT_FOUND_SINCE =>
         {
@@ -69,7 +69,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     }
 }
 
-fn shown(group_id: Cow<'_, str>, described: Described) -> DescribedGroup<'_> {
+fn group_response(group_id: Cow<'_, str>, described: Described) -> DescribedGroup<'_> {
     DescribedGroup {
         group_id,
         group_state: described.state.into(),

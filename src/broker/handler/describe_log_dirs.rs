@@ -51,7 +51,7 @@ pub(crate) async fn handle<'r>(
         let Some(dir) = directory_of(&cx.broker.replicas, replica) else {
             continue;
         };
-        let size = size_of(cx, replica, dir).await;
+        let size = log_size_bytes(cx, replica, dir).await;
         let mut add = |directory, partition| {
             let topics: &mut Topics = topics_by_directory.entry(directory).or_default();
             let partitions = topics.entry(replica.topic().to_string()).or_default();
@@ -82,7 +82,7 @@ pub(crate) async fn handle<'r>(
         let topics = topics_by_directory.remove(&dir.id());
         DescribeLogDirsResult {
             is_cordoned: cordoned.contains(&dir.id()),
-            ..describe(dir, topics.unwrap_or_default())
+            ..describe_directory(dir, topics.unwrap_or_default())
         }
     });
     DescribeLogDirsResponse {
@@ -126,7 +126,7 @@ fn directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc
 }
 
 /// Returns the size of the replica's log in bytes, without opening a closed log.
-async fn size_of(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u64 {
+async fn log_size_bytes(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u64 {
     match &**replica.view() {
         View::Led(led) => return led.log.size_bytes(),
         View::Followed(followed) => return followed.log.size_bytes(),
@@ -145,7 +145,7 @@ async fn size_of(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u64 {
     }
 }
 
-fn describe(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResult<'static> {
+fn describe_directory(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResult<'static> {
     // The protocol asks for absolute paths.
     let path = std::path::absolute(dir.path()).unwrap_or_else(|_| dir.path().to_owned());
     let log_dir = Cow::Owned(path.display().to_string());

@@ -61,7 +61,7 @@ pub(crate) async fn handle(
         // for a damaged log that is being salvaged.
         let in_doubt = in_doubt
             .take(DAMAGED_REPLICAS_MAX + 1)
-            .filter(|it| describe(broker, &image, it, false).is_ok());
+            .filter(|it| describe_replica(broker, &image, it, false).is_ok());
         let keys = replicas
             .damaged()
             .into_iter()
@@ -76,7 +76,7 @@ pub(crate) async fn handle(
         let partitions = partitions.into_iter().map(|partition_index| {
             let described =
                 find_replica(broker, &image, topic_id, partition_index).and_then(|replica| {
-                    let mut log = describe(broker, &image, &replica, request.open)?;
+                    let mut log = describe_replica(broker, &image, &replica, request.open)?;
                     // Also flag an unreplicated log that may have lost records. This affects no election, because a partition's only
                     // replica is elected without a comparison of logs.
                     log.is_in_doubt |= possible_losses.contains_key(&replica.key());
@@ -88,7 +88,7 @@ pub(crate) async fn handle(
                 partition_index,
                 remote_start_offset: remote.map_or(-1, |log| log.start),
                 remote_end_offset: remote.map_or(-1, |log| log.end),
-                remote_bytes: remote.map_or(-1, |log| wide(log.bytes)),
+                remote_bytes: remote.map_or(-1, |log| saturating_i64(log.bytes)),
                 ..described.unwrap_or_else(|error_code| DescribedLog {
                     error_code,
                     ..DescribedLog::default()
@@ -104,8 +104,8 @@ pub(crate) async fn handle(
     let repairs = &broker.replicas.counters().repairs;
     DescribeLogsResponse {
         broker_epoch: BrokerEpoch::to_wire(broker.epoch()),
-        repaired_bytes: wide(repairs.repaired_bytes.get()),
-        skipped_offsets: wide(repairs.skipped_offsets.get()),
+        repaired_bytes: saturating_i64(repairs.repaired_bytes.get()),
+        skipped_offsets: saturating_i64(repairs.skipped_offsets.get()),
         scheduled_scrub: scrub_pass(&scrub.scheduled),
         requested_scrub: scrub_pass(&scrub.requested),
         is_truncated,
@@ -114,7 +114,7 @@ pub(crate) async fn handle(
     }
 }
 
-fn describe(
+fn describe_replica(
     broker: &Broker,
     image: &MetadataImage,
     replica: &Replica,
@@ -126,7 +126,7 @@ fn describe(
     let condition = match (replica.condition(), unavailable(replica)) {
         (Some(condition), _) => condition,
         (None, code @ ErrorCode::ReplicaNotAvailable) if !open => {
-            closed(broker, image, replica).ok_or(code)?
+            closed_log_condition(broker, image, replica).ok_or(code)?
         }
         (None, code) => return Err(code),
     };
@@ -153,7 +153,7 @@ fn describe(
         is_suspect: condition.is_suspect,
         is_in_doubt: condition.is_in_doubt,
         conflict_offset: Offset::to_wire(condition.conflict),
-        hole_count: narrow(holes.len()),
+        hole_count: saturating_i32(holes.len()),
         holes: listed.collect(),
         epochs: epochs.collect(),
         ..DescribedLog::default()
@@ -161,7 +161,11 @@ fn describe(
 }
 
 /// Describes a cleanly closed log from the partition journal. Returns `None` if the log must be opened to learn its condition.
-fn closed(broker: &Broker, image: &MetadataImage, replica: &Replica) -> Option<Condition> {
+fn closed_log_condition(
+    broker: &Broker,
+    image: &MetadataImage,
+    replica: &Replica,
+) -> Option<Condition> {
     let (key, replicas) = (replica.key(), &broker.replicas);
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
     let dir = replicas
@@ -200,19 +204,19 @@ fn closed(broker: &Broker, image: &MetadataImage, replica: &Replica) -> Option<C
 fn scrub_pass(pass: &Pass) -> ScrubPass {
     ScrubPass {
         is_running: pass.is_running,
-        logs_total: narrow(pass.logs_total),
-        logs_done: narrow(pass.logs_done),
-        logs_damaged: narrow(pass.logs_damaged),
-        logs_unread: narrow(pass.logs_unread),
-        bytes_done: wide(pass.bytes_done),
+        logs_total: saturating_i32(pass.logs_total),
+        logs_done: saturating_i32(pass.logs_done),
+        logs_damaged: saturating_i32(pass.logs_damaged),
+        logs_unread: saturating_i32(pass.logs_unread),
+        bytes_done: saturating_i64(pass.bytes_done),
         finished_ms: pass.finished.map_or(-1, WallMillis::as_millis),
     }
 }
 
-fn narrow(count: impl TryInto<i32>) -> i32 {
+fn saturating_i32(count: impl TryInto<i32>) -> i32 {
     count.try_into().unwrap_or(i32::MAX)
 }
 
-fn wide(count: u64) -> i64 {
+fn saturating_i64(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }

@@ -18,7 +18,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeMirrorsRequest<'r>,
 ) -> DescribeMirrorsResponse<'r> {
-    let (error_code, error_message, mirrors) = match asked(cx, request) {
+    let (error_code, error_message, mirrors) = match parse_query(cx, request) {
         Ok(asked) => ask(cx, Operation::Describe, asked).await,
         Err(reason) => (
             ErrorCode::ClusterAuthorizationFailed,
@@ -34,15 +34,17 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn asked(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Asked, String> {
+fn parse_query(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Asked, String> {
     let image = cx.broker.metadata.image();
     match request.scope {
         INVENTORY_SCOPE => Ok(Asked::Inventory {
             hidden_topics: hidden_topics(cx, &image),
-            export_refusal: Export::of(cx, &image).check().err(),
+            export_refusal: UserExportAccess::of(cx, &image).check().err(),
             image,
         }),
-        USERS_SCOPE => Export::of(cx, &image).check().map(|()| Asked::Users),
+        USERS_SCOPE => UserExportAccess::of(cx, &image)
+            .check()
+            .map(|()| Asked::Users),
         scope => Ok(Asked::Describe {
             name: request.name.map(Cow::into_owned),
             scope,
@@ -60,14 +62,14 @@ fn hidden_topics(cx: &Context, image: &MetadataImage) -> BTreeSet<TopicId> {
 
 /// The inputs to the decision whether a caller may export the users' credentials (A3).
 #[derive(Clone, Copy)]
-struct Export<'a> {
+struct UserExportAccess<'a> {
     allowed: Option<&'a str>,
     caller: &'a str,
     has_authorizer: bool,
     has_tls: bool,
 }
 
-impl<'a> Export<'a> {
+impl<'a> UserExportAccess<'a> {
     fn of(cx: &'a Context, image: &'a MetadataImage) -> Self {
         let mut listeners = cx.broker.config.security.listeners.iter();
         Self {
@@ -104,7 +106,7 @@ mod tests {
     /// A3: the export to a standby is the only response that may contain credentials.
     #[test]
     fn only_the_named_principal_gets_the_users_and_only_with_an_authorizer_and_tls() {
-        let allowed = Export {
+        let allowed = UserExportAccess {
             allowed: Some("User:standby"),
             caller: "User:standby",
             has_authorizer: true,
@@ -113,28 +115,28 @@ mod tests {
         assert_eq!(allowed.check(), Ok(()));
         for (export, reason) in [
             (
-                Export {
+                UserExportAccess {
                     allowed: None,
                     ..allowed
                 },
                 "allow-export",
             ),
             (
-                Export {
+                UserExportAccess {
                     caller: "User:admin",
                     ..allowed
                 },
                 "User:admin",
             ),
             (
-                Export {
+                UserExportAccess {
                     has_authorizer: false,
                     ..allowed
                 },
                 "authorizer",
             ),
             (
-                Export {
+                UserExportAccess {
                     has_tls: false,
                     ..allowed
                 },

@@ -23,7 +23,7 @@ pub(crate) async fn handle<'r>(
 ) -> DescribeProducersResponse<'r> {
     let mut response = DescribeProducersResponse::default();
     for asked in request.topics {
-        let topic = find(cx, &asked.name);
+        let topic = find_readable_topic(cx, &asked.name);
         let mut partitions = Vec::with_capacity(asked.partition_indexes.len());
         for partition_index in asked.partition_indexes {
             let producers = match &topic {
@@ -34,7 +34,7 @@ pub(crate) async fn handle<'r>(
                 partition_index,
                 error_code: producers.as_ref().err().copied().unwrap_or_default(),
                 error_message: None,
-                active_producers: producers.iter().flatten().map(shown).collect(),
+                active_producers: producers.iter().flatten().map(producer_response).collect(),
             });
         }
         response.topics.push(TopicResponse {
@@ -45,7 +45,7 @@ pub(crate) async fn handle<'r>(
     response
 }
 
-fn find(cx: &Context, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
+fn find_readable_topic(cx: &Context, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
     check_name(name).map_err(|_| ErrorCode::InvalidTopicException)?;
     let image = cx.broker.metadata.load();
     let found = find_allowed_topic(cx, &image, Operation::Read, Named::Name(name));
@@ -70,7 +70,7 @@ async fn producers(
         .ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-fn shown((id, entry): &(ProducerId, ProducerEntry)) -> ProducerState {
+fn producer_response((id, entry): &(ProducerId, ProducerEntry)) -> ProducerState {
     ProducerState {
         producer_id: id.get(),
         producer_epoch: ProducerEpoch::to_wire(entry.epoch()).into(),

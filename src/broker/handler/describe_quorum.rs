@@ -22,7 +22,7 @@ pub(crate) async fn handle<'r>(
     request: DescribeQuorumRequest<'r>,
 ) -> DescribeQuorumResponse<'r> {
     if !authorize(cx, Operation::Describe, Resource::Cluster) {
-        return refused(ErrorCode::ClusterAuthorizationFailed);
+        return error_response(ErrorCode::ClusterAuthorizationFailed);
     }
     let metrics = cx.broker.admin.quorum.metrics();
     let is_metadata_only = match request.topics.as_slice() {
@@ -36,13 +36,13 @@ pub(crate) async fn handle<'r>(
         return unknown_partitions(request.topics);
     }
     if metrics.leader != Some(metrics.node) {
-        return refused(ErrorCode::NotLeaderOrFollower);
+        return error_response(ErrorCode::NotLeaderOrFollower);
     }
     // Reject the request if this leader has lost its majority. Kafka's leader would have resigned, and would return the same code.
     if let Some(silent) = metrics.lost_majority() {
         return DescribeQuorumResponse {
             error_message: Some(majority::describe(metrics.node, &silent).into()),
-            ..refused(ErrorCode::NotLeaderOrFollower)
+            ..error_response(ErrorCode::NotLeaderOrFollower)
         };
     }
     DescribeQuorumResponse {
@@ -50,13 +50,13 @@ pub(crate) async fn handle<'r>(
         error_message: None,
         topics: vec![TopicData {
             topic_name: TOPIC.into(),
-            partitions: vec![partition(&metrics)],
+            partitions: vec![describe_metadata_partition(&metrics)],
         }],
-        nodes: nodes(cx, &metrics),
+        nodes: node_endpoints(cx, &metrics),
     }
 }
 
-fn refused(error_code: ErrorCode) -> DescribeQuorumResponse<'static> {
+fn error_response(error_code: ErrorCode) -> DescribeQuorumResponse<'static> {
     DescribeQuorumResponse {
         error_code,
         error_message: Some(error_code.message().into()),
@@ -85,26 +85,26 @@ fn unknown_partitions(topics: Vec<RequestedTopicData<'_>>) -> DescribeQuorumResp
     }
 }
 
-fn partition(metrics: &Metrics) -> PartitionData<'static> {
+fn describe_metadata_partition(metrics: &Metrics) -> PartitionData<'static> {
     let states = |members: &std::collections::BTreeMap<NodeId, Member>| -> Vec<ReplicaState> {
         members
             .iter()
-            .map(|(node, member)| replica(metrics, *node, member))
+            .map(|(node, member)| replica_state(metrics, *node, member))
             .collect()
     };
     PartitionData {
         partition_index: 0,
         error_code: ErrorCode::None,
         error_message: None,
-        leader_id: metrics.leader.map_or(-1, id),
+        leader_id: metrics.leader.map_or(-1, wire_node_id),
         leader_epoch: i32::try_from(metrics.term.0).unwrap_or(i32::MAX),
-        high_watermark: offset(metrics.high_watermark.0),
+        high_watermark: index_to_offset(metrics.high_watermark.0),
         current_voters: states(&metrics.voters),
         observers: states(&metrics.observers),
     }
 }
 
-fn replica(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaState {
+fn replica_state(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaState {
     let known: Replica = metrics.replicas.get(&node).copied().unwrap_or_default();
     let now = clock::wall().as_millis();
     let ago = |since: Option<std::time::Duration>| {
@@ -114,12 +114,12 @@ fn replica(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaState {
     };
     let is_leader = node == metrics.node;
     ReplicaState {
-        replica_id: id(node),
+        replica_id: wire_node_id(node),
         replica_directory_id: Uuid::from_bytes(member.directory.0),
         log_end_offset: if is_leader {
-            offset(metrics.log_end.0)
+            index_to_offset(metrics.log_end.0)
         } else {
-            known.log_end.map_or(-1, |end| offset(end.0))
+            known.log_end.map_or(-1, |end| index_to_offset(end.0))
         },
         last_fetch_timestamp: if is_leader {
             now
@@ -135,7 +135,7 @@ fn replica(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaState {
 }
 
 /// Lists the voters' endpoints. Only ottla's own client also gets the observers, because Kafka omits them and its tool prints every entry.
-fn nodes(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
+fn node_endpoints(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
     let observers = metrics.observers.iter().filter(|_| cx.is_own_client());
     let nodes = metrics
         .voters
@@ -148,17 +148,17 @@ fn nodes(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
                 port,
             });
             Node {
-                node_id: id(*node),
+                node_id: wire_node_id(*node),
                 listeners: listener.into_iter().collect(),
             }
         });
     nodes.collect()
 }
 
-fn id(node: NodeId) -> i32 {
+fn wire_node_id(node: NodeId) -> i32 {
     i32::try_from(node.0).unwrap_or(-1)
 }
 
-fn offset(index: u64) -> i64 {
+fn index_to_offset(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }

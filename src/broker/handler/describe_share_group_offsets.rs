@@ -28,7 +28,7 @@ use crate::share::{Key, Refusal, admit, inspect, problems, session, store};
 
 /// The ottla-specific fields that the request asks for.
 #[derive(Clone, Copy)]
-struct Extras {
+struct ExtraFields {
     with_counts: bool,
     with_progress: bool,
 }
@@ -37,7 +37,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeShareGroupOffsetsRequest<'r>,
 ) -> DescribeShareGroupOffsetsResponse<'r> {
-    let extras = Extras {
+    let extras = ExtraFields {
         with_counts: request.with_counts,
         with_progress: request.with_progress,
     };
@@ -74,7 +74,7 @@ impl Broker {
         let broker = self.clone();
         let work = move |core| async move {
             let cx = Context::of_node(broker, core, ApiKey::DescribeShareGroupOffsets);
-            let extras = Extras {
+            let extras = ExtraFields {
                 with_counts: true,
                 with_progress: false,
             };
@@ -88,7 +88,7 @@ async fn describe<'r>(
     cx: &Context,
     id: &str,
     wanted: Option<Vec<Wanted<'r>>>,
-    extras: Extras,
+    extras: ExtraFields,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
     let group = admit(cx, Operation::Describe, id)?;
     session::check_size(
@@ -97,7 +97,7 @@ async fn describe<'r>(
     )?;
     let offsets = share::ask(cx, id, FetchShareOffsets(group.clone())).await?;
     let image = cx.broker.metadata.image();
-    let wanted = wanted.unwrap_or_else(|| all_visible(cx, &image, &offsets));
+    let wanted = wanted.unwrap_or_else(|| describable_topics(cx, &image, &offsets));
     let mut topics: Vec<_> = wanted
         .into_iter()
         .map(|it| empty_topic_response(cx, &image, it))
@@ -190,7 +190,7 @@ fn add_counts(
     }
 }
 
-fn all_visible(
+fn describable_topics(
     cx: &Context,
     image: &MetadataImage,
     offsets: &ShareOffsets,

@@ -19,15 +19,15 @@ use crate::authorize::{
     Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize, permits,
 };
 use crate::context::Context;
-use crate::handler::topic_view::{is_alive, offline_replicas, raw};
+use crate::handler::topic_view::{is_alive, offline_replicas, wire_ids};
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeTopicPartitionsRequest<'r>,
 ) -> DescribeTopicPartitionsResponse<'r> {
-    if !is_legal(&request) {
-        return illegal(request.topics);
+    if !has_valid_cursor(&request) {
+        return invalid_cursor_response(request.topics);
     }
     let image = cx.broker.metadata.image();
     let first = request
@@ -49,7 +49,7 @@ pub(crate) async fn handle<'r>(
     let limit = u32::try_from(request.response_partition_limit)
         .unwrap_or(1)
         .clamp(1, most.max(1));
-    page(
+    describe_page(
         cx,
         &image,
         names,
@@ -59,7 +59,7 @@ pub(crate) async fn handle<'r>(
 }
 
 /// Whether the request's cursor, if it has one, names a requested topic and a non-negative partition.
-fn is_legal(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
+fn has_valid_cursor(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
     request.cursor.as_ref().is_none_or(|cursor| {
         let is_asked_for = request.topics.is_empty()
             || request
@@ -70,7 +70,7 @@ fn is_legal(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
     })
 }
 
-fn illegal(topics: Vec<TopicRequest<'_>>) -> DescribeTopicPartitionsResponse<'_> {
+fn invalid_cursor_response(topics: Vec<TopicRequest<'_>>) -> DescribeTopicPartitionsResponse<'_> {
     let topics = topics
         .into_iter()
         .map(|topic| DescribeTopicPartitionsResponseTopic {
@@ -84,7 +84,7 @@ fn illegal(topics: Vec<TopicRequest<'_>>) -> DescribeTopicPartitionsResponse<'_>
     }
 }
 
-fn page<'r>(
+fn describe_page<'r>(
     cx: &Context,
     image: &MetadataImage,
     names: BTreeSet<Cow<'r, str>>,
@@ -97,7 +97,9 @@ fn page<'r>(
         let topic = image.topics().by_name(&name);
         let is_visible = authorize(cx, Operation::Describe, Resource::Topic(&name));
         let Some(topic) = topic.filter(|_| is_visible) else {
-            response.topics.push(missing(cx, name, is_visible));
+            response
+                .topics
+                .push(topic_error_response(cx, name, is_visible));
             continue;
         };
         let start = match cursor {
@@ -117,11 +119,11 @@ fn page<'r>(
             .partitions()
             .skip(start)
             .take(left)
-            .map(|(index, state)| partition(image, index, state))
+            .map(|(index, state)| partition_response(image, index, state))
             .collect();
         left -= partitions.len();
         let end = start + partitions.len();
-        response.topics.push(found(cx, topic, partitions));
+        response.topics.push(topic_response(cx, topic, partitions));
         if end < topic.partition_count() {
             let partition_index = i32::try_from(end).unwrap_or(i32::MAX);
             response.next_cursor = Some(Cursor {
@@ -134,7 +136,7 @@ fn page<'r>(
     response
 }
 
-fn missing<'r>(
+fn topic_error_response<'r>(
     cx: &Context,
     name: Cow<'r, str>,
     is_visible: bool,
@@ -158,7 +160,7 @@ fn missing<'r>(
     }
 }
 
-fn found(
+fn topic_response(
     cx: &Context,
     topic: &TopicImage,
     partitions: Vec<DescribeTopicPartitionsResponsePartition>,
@@ -178,7 +180,7 @@ fn found(
     }
 }
 
-fn partition(
+fn partition_response(
     image: &MetadataImage,
     index: PartitionIndex,
     state: &PartitionImage,
@@ -193,10 +195,10 @@ fn partition(
         partition_index: index.get(),
         leader_id: BrokerId::to_wire(leader),
         leader_epoch: state.leader_epoch.get(),
-        replica_nodes: raw(&state.replicas),
-        isr_nodes: raw(&state.isr),
-        eligible_leader_replicas: Some(raw(&state.elr)),
-        last_known_elr: Some(raw(&state.last_known_elr)),
+        replica_nodes: wire_ids(&state.replicas),
+        isr_nodes: wire_ids(&state.isr),
+        eligible_leader_replicas: Some(wire_ids(&state.elr)),
+        last_known_elr: Some(wire_ids(&state.last_known_elr)),
         offline_replicas: offline_replicas(image, state),
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn handle<'r>(
     let mut response = DescribeTransactionsResponse::default();
     for transactional_id in request.transactional_ids {
         let state = match describe(cx, &transactional_id).await {
-            Ok(found) => shown(cx, &found),
+            Ok(found) => transaction_response(cx, &found),
             Err(error_code) => TransactionState {
                 error_code,
                 ..TransactionState::default()
@@ -36,7 +36,7 @@ pub(crate) async fn handle<'r>(
 }
 
 async fn describe(cx: &Context, id: &str) -> Result<Box<Transaction>, ErrorCode> {
-    transaction::check(cx, Operation::Describe, id)?;
+    transaction::check_access(cx, Operation::Describe, id)?;
     let answer = transactions::ask(&cx.broker, id, request::Operation::Describe).await;
     match answer.map_err(|error| error.code())? {
         Answer::Described(found) => Ok(found),
@@ -45,7 +45,7 @@ async fn describe(cx: &Context, id: &str) -> Result<Box<Transaction>, ErrorCode>
 }
 
 /// Converts a transaction for the response, leaving out the topics that the client may not describe.
-fn shown(cx: &Context, found: &Transaction) -> TransactionState<'static> {
+fn transaction_response(cx: &Context, found: &Transaction) -> TransactionState<'static> {
     let topics = by_topic(&found.partitions).into_iter();
     let topics =
         topics.filter(|(topic, _)| permits(cx, Operation::Describe, Resource::Topic(topic)));

@@ -18,14 +18,14 @@ pub(crate) async fn handle<'r>(
     request: ElectLeadersRequest<'r>,
 ) -> ElectLeadersResponse<'r> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
-        return refused(request, ErrorCode::ClusterAuthorizationFailed, None);
+        return error_response(request, ErrorCode::ClusterAuthorizationFailed, None);
     }
     let kind = match request.election_type {
         0 => ElectionKind::Preferred,
         1 => ElectionKind::Unclean,
         other => {
             let message = format!("Unknown election type {other}");
-            return refused(request, ErrorCode::InvalidRequest, Some(&message));
+            return error_response(request, ErrorCode::InvalidRequest, Some(&message));
         }
     };
     let topics = request.topic_partitions.as_ref();
@@ -53,7 +53,7 @@ pub(crate) async fn handle<'r>(
                 ..ElectLeadersResponse::default()
             }
         }
-        Err(error) => refused(request, error.code, Some(&error.message)),
+        Err(error) => error_response(request, error.code, Some(&error.message)),
     }
 }
 
@@ -65,7 +65,7 @@ async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeou
     for TopicElections { topic, partitions } in outcome {
         for (index, result) in partitions.iter_mut().filter(|(_, it)| it.is_ok()) {
             loop {
-                *result = preferred_leads(&broker.metadata.load(), topic, *index);
+                *result = check_preferred_is_leader(&broker.metadata.load(), topic, *index);
                 if *result != Err(ElectionError::HandingOver) {
                     break;
                 }
@@ -79,7 +79,11 @@ async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeou
     }
 }
 
-fn preferred_leads(image: &MetadataImage, topic: &str, index: i32) -> Result<(), ElectionError> {
+fn check_preferred_is_leader(
+    image: &MetadataImage,
+    topic: &str,
+    index: i32,
+) -> Result<(), ElectionError> {
     let found = image.topics().by_name(topic);
     let found = found.zip(PartitionIndex::from_wire(index));
     let partition = found.and_then(|(topic, index)| topic.partition(index));
@@ -109,7 +113,7 @@ fn result<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
 }
 
 /// Rejects the whole request. The error is repeated for each partition, because version 0 has no top-level error code.
-fn refused<'r>(
+fn error_response<'r>(
     request: ElectLeadersRequest<'r>,
     error_code: ErrorCode,
     message: Option<&str>,

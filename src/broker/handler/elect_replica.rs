@@ -20,11 +20,11 @@ pub(crate) async fn handle<'r>(
     request: ElectReplicaRequest<'r>,
 ) -> ElectReplicaResponse<'r> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
-        return refused(ErrorCode::ClusterAuthorizationFailed, None);
+        return error_response(ErrorCode::ClusterAuthorizationFailed, None);
     }
     if is_level_too_low(cx) {
         let error = ElectReplicaError::Level(cx.broker.metadata.load().feature_level());
-        return refused(error.code(), Some(error.to_string()));
+        return error_response(error.code(), Some(error.to_string()));
     }
     let elected = cx.broker.admin.controller.elect_replica(ElectReplica {
         topic: request.topic.to_string(),
@@ -40,12 +40,12 @@ pub(crate) async fn handle<'r>(
                 ..ElectReplicaResponse::default()
             }
         }
-        Ok(Err(error)) => refused(error.code(), Some(error.to_string())),
-        Err(error) => refused(error.code, Some(error.message)),
+        Ok(Err(error)) => error_response(error.code(), Some(error.to_string())),
+        Err(error) => error_response(error.code, Some(error.message)),
     }
 }
 
-fn refused<'r>(error_code: ErrorCode, message: Option<String>) -> ElectReplicaResponse<'r> {
+fn error_response<'r>(error_code: ErrorCode, message: Option<String>) -> ElectReplicaResponse<'r> {
     ElectReplicaResponse {
         error_code,
         error_message: message.map(Into::into),

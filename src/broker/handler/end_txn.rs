@@ -11,14 +11,14 @@ use crate::context::Context;
 use crate::transactions;
 
 /// The first API version that uses transaction version 2, in which the response carries the producer's next epoch.
-const VERSION_2_SINCE: i16 = 5;
+const TXN_V2_SINCE: i16 = 5;
 
 pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnResponse {
     let refused = |error_code| EndTxnResponse {
         error_code,
         ..EndTxnResponse::default()
     };
-    if let Err(code) = transaction::check(cx, Operation::Write, &request.transactional_id) {
+    if let Err(code) = transaction::check_access(cx, Operation::Write, &request.transactional_id) {
         return refused(code);
     }
     let end = request::Operation::End(End {
@@ -27,7 +27,7 @@ pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnRe
             epoch: request.producer_epoch,
         },
         is_commit: request.committed,
-        version: if cx.version >= VERSION_2_SINCE {
+        version: if cx.version >= TXN_V2_SINCE {
             TxnVersion::V2
         } else {
             TxnVersion::V1
@@ -42,6 +42,6 @@ pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnRe
             ..EndTxnResponse::default()
         },
         Ok(other) => unreachable!("an answer to another question: {other:?}"),
-        Err(error) => refused(transaction::code(cx, error)),
+        Err(error) => refused(transaction::code_for_version(cx, error)),
     }
 }

@@ -83,7 +83,7 @@ pub struct Follower {
 
 /// Whether a fetch uses no session, asks for a new session, or continues an existing session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+enum SessionMode {
     Sessionless,
     WantsSession,
     Incremental,
@@ -91,9 +91,9 @@ enum Mode {
 
 /// The state of a fetch that has passed the session checks.
 #[derive(Clone, Debug)]
-struct Admitted {
+struct AdmittedFetch {
     fetch: Fetch,
-    mode: Mode,
+    mode: SessionMode,
     visit: Visit,
     /// The partitions that may have something new for the client (the awake partitions), in the order in which they are read.
     targets: Vec<Target>,
@@ -117,14 +117,14 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     learned.is_follower.set(follower.is_some());
 
     let admission = if fetch.session.concerns_sessions() {
-        sessions(&cx).admit(clock::mono(), &fetch.session)
+        lock_sessions(&cx).admit(clock::mono(), &fetch.session)
     } else {
         Ok(Admission::Sessionless)
     };
     let (mode, visit) = match admission {
-        Ok(Admission::Sessionless) => (Mode::Sessionless, None),
-        Ok(Admission::Full) => (Mode::WantsSession, None),
-        Ok(Admission::Incremental(visit)) => (Mode::Incremental, Some(visit)),
+        Ok(Admission::Sessionless) => (SessionMode::Sessionless, None),
+        Ok(Admission::Full) => (SessionMode::WantsSession, None),
+        Ok(Admission::Incremental(visit)) => (SessionMode::Incremental, Some(visit)),
         Err(error) => return refuse(&cx, error.into()),
     };
     if let Some(follower) = follower {
@@ -141,7 +141,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     let visit = visit.unwrap_or_else(|| learned.last_fetch.visit(room, &fetch.session));
     // `visit` now holds the partitions. Free the request's lists, because the fetch may wait for a long time.
     (fetch.session.partitions, fetch.session.forgotten) = (Vec::new(), Vec::new());
-    let mut admitted = Admitted {
+    let mut admitted = AdmittedFetch {
         fetch,
         mode,
         visit,
@@ -153,19 +153,19 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     };
     let is_behind = admitted.begin(&cx);
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
-        return serve(cx, admitted);
+        return serve_in_turn(cx, admitted);
     }
     // Record a follower's fetch offsets before waiting for the metadata. An earlier fetch may be answered during the wait and mark these
     // partitions as resting (fully read), and this fetch would then skip them.
-    read::note_progress(&admitted);
+    read::report_follower_progress(&admitted);
     Reply::waiting(async move {
         partitions::catch_up(&cx.broker, admitted.judged_by).await;
         admitted.begin(&cx);
-        serve(cx, admitted)
+        serve_in_turn(cx, admitted)
     })
 }
 
-fn sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
+fn lock_sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
     let mut sessions = cx.broker.sessions.lock();
     sessions.fit(
         cx.broker
@@ -179,19 +179,19 @@ fn sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
 }
 
 /// Records a follower's acknowledgements, and then reads the partitions as soon as it is this fetch's turn in its session.
-fn serve(cx: Context, admitted: Admitted) -> Reply {
-    read::note_progress(&admitted);
+fn serve_in_turn(cx: Context, admitted: AdmittedFetch) -> Reply {
+    read::report_follower_progress(&admitted);
     if admitted.fetch.session.grant.is_none() || admitted.visit.has_turn() {
-        take_turn(cx, admitted)
+        read_then_answer(cx, admitted)
     } else {
-        Reply::waiting(park::wait_in_line(cx, admitted))
+        Reply::waiting(park::wait_for_turn(cx, admitted))
     }
 }
 
 /// Reads the partitions, and then answers or parks the fetch. The read continues asynchronously if it needs the disk or several steps.
-fn take_turn(cx: Context, mut admitted: Admitted) -> Reply {
+fn read_then_answer(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     let mut reading = Reading::new(&admitted);
-    let progress = steps::on_core(&cx, &admitted, &mut reading);
+    let progress = steps::read_on_core(&cx, &admitted, &mut reading);
     if progress == Progress::Done {
         return answer_or_park(cx, admitted, reading);
     }
@@ -202,12 +202,12 @@ fn take_turn(cx: Context, mut admitted: Admitted) -> Reply {
 }
 
 /// Answers at once if the response is due. Otherwise parks the fetch to wait for more records, provided that the purgatory accepts it.
-fn answer_or_park(cx: Context, admitted: Admitted, reading: Reading) -> Reply {
+fn answer_or_park(cx: Context, admitted: AdmittedFetch, reading: Reading) -> Reply {
     if reading.is_due(&admitted.fetch) {
         return answer(&cx, &admitted, reading);
     }
     match cx.broker.purgatory.park() {
-        Some(place) => Reply::waiting(park::wait(cx, admitted, reading, place)),
+        Some(place) => Reply::waiting(park::wait_for_records(cx, admitted, reading, place)),
         None => answer(&cx, &admitted, reading),
     }
 }

@@ -21,7 +21,7 @@ use crate::partitions::endpoint;
 use crate::transactions;
 
 /// The first version in which a request can name several keys.
-const KEYS_SINCE: i16 = 4;
+const MULTIPLE_KEYS_SINCE: i16 = 4;
 /// The values of `key_type`.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -30,7 +30,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: FindCoordinatorRequest<'r>,
 ) -> FindCoordinatorResponse<'r> {
-    let keys = if cx.version >= KEYS_SINCE {
+    let keys = if cx.version >= MULTIPLE_KEYS_SINCE {
         request.coordinator_keys.as_slice()
     } else {
         std::slice::from_ref(&request.key)
@@ -51,15 +51,15 @@ pub(crate) async fn handle<'r>(
         _ => {}
     }
     let image = cx.broker.metadata.image();
-    if cx.version >= KEYS_SINCE {
+    if cx.version >= MULTIPLE_KEYS_SINCE {
         let keys = request.coordinator_keys.into_iter();
-        let coordinators = keys.map(|key| find(cx, &image, request.key_type, key));
+        let coordinators = keys.map(|key| locate_coordinator(cx, &image, request.key_type, key));
         return FindCoordinatorResponse {
             coordinators: coordinators.collect(),
             ..FindCoordinatorResponse::default()
         };
     }
-    let found = find(cx, &image, request.key_type, request.key);
+    let found = locate_coordinator(cx, &image, request.key_type, request.key);
     FindCoordinatorResponse {
         error_code: found.error_code,
         error_message: found.error_message,
@@ -70,7 +70,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn find<'r>(
+fn locate_coordinator<'r>(
     cx: &Context,
     image: &MetadataImage,
     key_type: i8,
@@ -81,9 +81,9 @@ fn find<'r>(
         key_type == TRANSACTION && image.needs_upgrade_for(Feature::Transactions);
     let located = match key_type {
         _ if is_level_too_low => Err(ErrorCode::TransactionalIdAuthorizationFailed),
-        GROUP => group::check(cx, Operation::Describe, &key)
+        GROUP => group::check_access(cx, Operation::Describe, &key)
             .map(|()| cx.broker.coordinators.locate(image, &key)),
-        TRANSACTION => transaction::check(cx, Operation::Describe, &key)
+        TRANSACTION => transaction::check_access(cx, Operation::Describe, &key)
             .map(|()| cx.broker.transactions.locate(image, &key)),
         _ => Err(ErrorCode::InvalidRequest),
     };

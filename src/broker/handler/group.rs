@@ -24,7 +24,7 @@ pub(super) async fn ask<Q: Question>(
     group: &str,
     question: Q,
 ) -> Result<Q::Answer, GroupError> {
-    let answer = begin(cx, group, question).answer().await;
+    let answer = submit(cx, group, question).answer().await;
     // Log the reason, because most responses have no field for an error message.
     if let Err(error @ GroupError::TooLarge) = &answer {
         tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
@@ -33,7 +33,7 @@ pub(super) async fn ask<Q: Question>(
 }
 
 /// Submits a request to the group's coordinator without waiting, so that the caller can have several requests in flight.
-pub(super) fn begin<Q: Question>(cx: &Context, group: &str, question: Q) -> Pending<Q> {
+pub(super) fn submit<Q: Question>(cx: &Context, group: &str, question: Q) -> Pending<Q> {
     match partition(cx, group) {
         Some(partition) => {
             let caller = cx.coordinator_caller();
@@ -53,8 +53,8 @@ pub(super) fn partition(cx: &Context, group: &str) -> Option<PartitionIndex> {
 }
 
 /// Checks that the client may act as a member of the group, and that the group id is not empty.
-pub(super) fn member_of(cx: &Context, group: &str) -> Result<GroupId, ErrorCode> {
-    check(cx, Operation::Read, group)?;
+pub(super) fn check_member_access(cx: &Context, group: &str) -> Result<GroupId, ErrorCode> {
+    check_access(cx, Operation::Read, group)?;
     if group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
@@ -62,7 +62,11 @@ pub(super) fn member_of(cx: &Context, group: &str) -> Result<GroupId, ErrorCode>
 }
 
 /// Authorizes `operation` on the group. Also rejects the request if the cluster's read-only mode forbids it.
-pub(super) fn check(cx: &Context, operation: Operation, group: &str) -> Result<(), ErrorCode> {
+pub(super) fn check_access(
+    cx: &Context,
+    operation: Operation,
+    group: &str,
+) -> Result<(), ErrorCode> {
     if !authorize(cx, operation, Resource::Group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
@@ -113,7 +117,7 @@ pub(super) fn message(group: &str, error: &GroupError) -> String {
 }
 
 /// Removes duplicate group ids and keeps the order. Otherwise a request could inflate its response by naming a large group many times.
-pub(super) fn distinct(mut names: Vec<Cow<'_, str>>) -> Vec<Cow<'_, str>> {
+pub(super) fn distinct_ids(mut names: Vec<Cow<'_, str>>) -> Vec<Cow<'_, str>> {
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names

@@ -18,7 +18,7 @@ pub(crate) async fn handle(cx: &Context, request: HeartbeatRequest<'_>) -> Heart
 
 async fn heartbeat(cx: &Context, request: &HeartbeatRequest<'_>) -> Result<(), ErrorCode> {
     let heartbeat = Heartbeat {
-        group: group::member_of(cx, &request.group_id)?,
+        group: group::check_member_access(cx, &request.group_id)?,
         by: group::identity(
             &request.member_id,
             request.group_instance_id.as_deref(),

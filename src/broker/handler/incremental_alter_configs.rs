@@ -26,7 +26,7 @@ pub(crate) async fn handle<'r>(
     let checked: Vec<_> = request
         .resources
         .iter()
-        .map(|resource| check(cx, resource, request.validate_only))
+        .map(|resource| prepare_change(cx, resource, request.validate_only))
         .collect();
     let results = alter_checked(cx, checked, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(
@@ -57,7 +57,7 @@ pub(super) async fn alter_checked(
         resources: checked.iter().flatten().cloned().collect(),
         validate_only,
     };
-    let mut outcome = alter(cx, changes).await.into_iter();
+    let mut outcome = alter_at_controller(cx, changes).await.into_iter();
     let results = checked.into_iter().map(|checked| match checked {
         Ok(_) => outcome
             .next()
@@ -68,7 +68,7 @@ pub(super) async fn alter_checked(
 }
 
 /// Sends the changes to the controller, and returns one result per resource.
-async fn alter(cx: &Context, changes: AlterConfigs) -> Vec<CodeAndText> {
+async fn alter_at_controller(cx: &Context, changes: AlterConfigs) -> Vec<CodeAndText> {
     let count = changes.resources.len();
     if count == 0 {
         return Vec::new();
@@ -128,7 +128,7 @@ pub(crate) fn is_about_loggers(cx: &Context, body: &Body) -> bool {
 
 /// Authorizes and parses the change to one resource. `Ok` is the change to send to the controller. `Err` is a final result: either a
 /// rejection, or the outcome of a logger change, which this function applies itself.
-fn check(
+fn prepare_change(
     cx: &Context,
     resource: &AlterConfigsResource<'_>,
     validate_only: bool,

@@ -14,22 +14,22 @@ pub(crate) async fn handle(
     cx: &Context,
     request: InitProducerIdRequest<'_>,
 ) -> InitProducerIdResponse {
-    match producer(cx, &request).await {
+    match init_producer(cx, &request).await {
         Ok(producer) => InitProducerIdResponse {
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             ..InitProducerIdResponse::default()
         },
-        Err(code) => refused(code),
+        Err(code) => error_response(code),
     }
 }
 
-async fn producer(
+async fn init_producer(
     cx: &Context,
     request: &InitProducerIdRequest<'_>,
 ) -> Result<Producer, ErrorCode> {
     if let Some(id) = &request.transactional_id {
-        transaction::check(cx, Operation::Write, id)?;
+        transaction::check_access(cx, Operation::Write, id)?;
     } else if !may_write_any_topic(cx)
         && !authorize(cx, Operation::IdempotentWrite, Resource::Cluster)
     {
@@ -49,7 +49,7 @@ async fn producer(
                 "could not get producer ids from the controller, so the producer has to retry; see \
                  `ottla quorum status`"
             );
-            retriable(error.code)
+            to_retriable_code(error.code)
         })?;
         return Ok(Producer { id, epoch: 0 });
     };
@@ -61,19 +61,19 @@ async fn producer(
     match transactions::ask_for(cx.coordinator_caller(), &cx.broker, id, init).await {
         Ok(Answer::Producer(producer)) => Ok(producer),
         Ok(other) => unreachable!("an answer to another question: {other:?}"),
-        Err(error) => Err(transaction::code(cx, error)),
+        Err(error) => Err(transaction::code_for_version(cx, error)),
     }
 }
 
 /// Maps the controller's errors, which producers do not expect, to an error that they retry. Only `UNKNOWN_SERVER_ERROR` is passed on.
-fn retriable(code: ErrorCode) -> ErrorCode {
+fn to_retriable_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownServerError => code,
         _ => ErrorCode::CoordinatorLoadInProgress,
     }
 }
 
-fn refused(error_code: ErrorCode) -> InitProducerIdResponse {
+fn error_response(error_code: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse {
         error_code,
         producer_id: -1,

@@ -17,11 +17,11 @@ use crate::ToErrorCode as _;
 use crate::context::Context;
 
 /// The maximum length of the client id or instance id at the start of a member id. Kafka's clients limit an instance id to 249 characters.
-const NAME_BYTES_MAX: usize = 255;
+const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
 /// The first version with a rebalance timeout. Earlier versions use the session timeout instead (KAFKA-8653).
 const REBALANCE_TIMEOUT_SINCE: i16 = 1;
 /// The first version in which a new member first receives its id, and must then join again with that id (KIP-394).
-const KNOWN_ID_SINCE: i16 = 4;
+const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// The first version that sends a missing protocol name as null instead of as an empty string.
 const NULL_PROTOCOL_SINCE: i16 = 7;
 /// The first version that can tell the group's leader to skip the assignment (KIP-814).
@@ -31,10 +31,12 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: JoinGroupRequest<'r>,
 ) -> JoinGroupResponse<'r> {
-    let group = match group::member_of(cx, &request.group_id) {
+    let group = match group::check_member_access(cx, &request.group_id) {
         Ok(group) => group,
-        Err(code @ ErrorCode::GroupAuthorizationFailed) => return refused(cx, String::new(), code),
-        Err(code) => return refused(cx, request.member_id.into_owned(), code),
+        Err(code @ ErrorCode::GroupAuthorizationFailed) => {
+            return error_response(cx, String::new(), code);
+        }
+        Err(code) => return error_response(cx, request.member_id.into_owned(), code),
     };
     let instance = request.group_instance_id.as_deref();
     let client = group::client(cx);
@@ -49,7 +51,7 @@ pub(crate) async fn handle<'r>(
         group,
         member: MemberId::from(&*request.member_id),
         new_member: MemberId::from(new_member.as_str()),
-        must_know_id: cx.version >= KNOWN_ID_SINCE,
+        must_know_id: cx.version >= MEMBER_ID_REQUIRED_SINCE,
         knows_skipped_assignment: cx.version >= SKIPPED_ASSIGNMENT_SINCE,
         instance: instance.map(InstanceId::from),
         client,
@@ -60,24 +62,26 @@ pub(crate) async fn handle<'r>(
         reason: request.reason.as_deref().map(str::to_owned),
     };
     match group::ask(cx, &request.group_id, join).await {
-        Ok(joined) => accepted(joined),
-        Err(error @ GroupError::MemberIdRequired) => refused(cx, new_member, error.code()),
+        Ok(joined) => success_response(joined),
+        Err(error @ GroupError::MemberIdRequired) => error_response(cx, new_member, error.code()),
         // Use `GROUP_MAX_SIZE_REACHED`, because clients expect that code in a join response and report it to the application.
-        Err(GroupError::TooLarge) => refused(cx, String::new(), ErrorCode::GroupMaxSizeReached),
+        Err(GroupError::TooLarge) => {
+            error_response(cx, String::new(), ErrorCode::GroupMaxSizeReached)
+        }
         // As in Kafka, the response echoes the request's member id for these coordinator errors, and has an empty id for the rest.
         Err(
             error @ (GroupError::InvalidSessionTimeout
             | GroupError::InconsistentGroupProtocol
             | GroupError::UnknownMemberId
             | GroupError::FencedInstanceId),
-        ) => refused(cx, request.member_id.into_owned(), error.code()),
-        Err(error) => refused(cx, String::new(), error.code()),
+        ) => error_response(cx, request.member_id.into_owned(), error.code()),
+        Err(error) => error_response(cx, String::new(), error.code()),
     }
 }
 
 /// Truncates a name for use in a member id, which is stored and must fit into a protocol string.
 fn member_id_prefix(name: &str) -> &str {
-    let end = name.floor_char_boundary(NAME_BYTES_MAX);
+    let end = name.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX);
     name.get(..end).unwrap_or(name)
 }
 
@@ -92,7 +96,7 @@ fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-fn accepted(joined: Joined) -> JoinGroupResponse<'static> {
+fn success_response(joined: Joined) -> JoinGroupResponse<'static> {
     let members = joined.members.into_iter();
     let members = members.map(|member| JoinGroupResponseMember {
         member_id: member.member.as_str().to_owned().into(),
@@ -111,7 +115,11 @@ fn accepted(joined: Joined) -> JoinGroupResponse<'static> {
     }
 }
 
-fn refused(cx: &Context, member_id: String, error_code: ErrorCode) -> JoinGroupResponse<'static> {
+fn error_response(
+    cx: &Context,
+    member_id: String,
+    error_code: ErrorCode,
+) -> JoinGroupResponse<'static> {
     JoinGroupResponse {
         error_code,
         protocol_name: (cx.version < NULL_PROTOCOL_SINCE).then(|| "".into()),

@@ -39,8 +39,8 @@ pub(crate) async fn handle<'r>(
                 ..LeaveGroupResponse::default()
             }
         }
-        Ok(codes) => refused(codes.first().copied().unwrap_or_default()),
-        Err(code) => refused(code),
+        Ok(codes) => response_with_code(codes.first().copied().unwrap_or_default()),
+        Err(code) => response_with_code(code),
     }
 }
 
@@ -55,7 +55,7 @@ async fn leave(
         reason: member.reason.as_deref().map(str::to_owned),
     });
     let leave = Leave {
-        group: group::member_of(cx, group)?,
+        group: group::check_member_access(cx, group)?,
         members: leaving.collect(),
     };
     let left = group::ask(cx, group, leave).await;
@@ -63,7 +63,7 @@ async fn leave(
     Ok(left.iter().map(group::code).collect())
 }
 
-fn refused(error_code: ErrorCode) -> LeaveGroupResponse<'static> {
+fn response_with_code(error_code: ErrorCode) -> LeaveGroupResponse<'static> {
     LeaveGroupResponse {
         error_code,
         ..LeaveGroupResponse::default()

@@ -38,7 +38,7 @@ pub(crate) async fn handle<'r>(
     let image = cx.broker.metadata.image();
     let of_types = TYPES.iter().filter(|kind| wanted.contains(kind));
     let resources = of_types.flat_map(|kind| {
-        let names = names(&image, *kind).into_iter();
+        let names = resource_names(&image, *kind).into_iter();
         names.map(|name| ConfigResource {
             resource_name: name.into(),
             resource_type: *kind,
@@ -50,7 +50,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn names(image: &MetadataImage, kind: i8) -> Vec<String> {
+fn resource_names(image: &MetadataImage, kind: i8) -> Vec<String> {
     match kind {
         TOPIC => {
             let topics = image.topics().iter();

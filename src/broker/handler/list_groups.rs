@@ -35,7 +35,7 @@ pub(crate) async fn handle(
                         let id = one.group.as_str();
                         may_all || permits(cx, Operation::Describe, Resource::Group(id))
                     })
-                    .map(|one| shown(&one)),
+                    .map(|one| group_response(&one)),
             ),
             // The partition has moved, so its new leader lists these groups.
             Err(GroupError::NotCoordinator) => {}
@@ -54,7 +54,7 @@ pub(crate) async fn handle(
     }
 }
 
-fn shown(one: &Listed) -> ListedGroup<'static> {
+fn group_response(one: &Listed) -> ListedGroup<'static> {
     ListedGroup {
         group_id: one.group.as_str().to_owned().into(),
         protocol_type: one.protocol_type.to_string().into(),

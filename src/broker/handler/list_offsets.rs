@@ -21,9 +21,9 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
-const CONSUMER: i32 = -1;
+const CONSUMER_REPLICA_ID: i32 = -1;
 /// The replica id of a tool that inspects replicas. Followers answer it too.
-const DEBUGGER: i32 = -2;
+const DEBUGGING_REPLICA_ID: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
 /// The maximum number of concurrent lookups. They run concurrently because each may wait for the disk or the object store.
@@ -33,7 +33,7 @@ const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 
 /// The lookup that a request's timestamp field selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
+enum OffsetSpec {
     Latest,
     Earliest,
     MaxTimestamp,
@@ -46,7 +46,7 @@ enum Wanted {
     At(WallMillis),
 }
 
-impl Wanted {
+impl OffsetSpec {
     /// Parses the timestamp field. Returns `None` for a special value that this version does not define.
     fn of(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, since) = match timestamp {
@@ -78,9 +78,9 @@ pub(crate) async fn handle<'r>(
     request: ListOffsetsRequest<'r>,
 ) -> ListOffsetsResponse<'r> {
     let reach = match (request.replica_id, request.isolation_level) {
-        (CONSUMER, READ_COMMITTED) => UpperBound::LastStable,
-        (CONSUMER, _) => UpperBound::HighWatermark,
-        (DEBUGGER, _) => UpperBound::LocalLogEnd,
+        (CONSUMER_REPLICA_ID, READ_COMMITTED) => UpperBound::LastStable,
+        (CONSUMER_REPLICA_ID, _) => UpperBound::HighWatermark,
+        (DEBUGGING_REPLICA_ID, _) => UpperBound::LocalLogEnd,
         _ => UpperBound::LogEnd,
     };
     let given = u64::try_from(request.timeout_ms)
@@ -109,9 +109,9 @@ pub(crate) async fn handle<'r>(
             } else if asked_twice.contains(&(topic.name.clone(), index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(cx, &topic.name, partition, reach, deadline).await
+                find_offset(cx, &topic.name, partition, reach, deadline).await
             };
-            response(index, found)
+            partition_response(index, found)
         });
         let partitions = answers.buffered(LOOKUPS_MAX).collect().await;
         topics.push(ListOffsetsTopicResponse {
@@ -125,7 +125,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn response(
+fn partition_response(
     partition_index: i32,
     found: Result<Option<TimestampHit>, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
@@ -145,14 +145,15 @@ fn response(
     }
 }
 
-async fn find(
+async fn find_offset(
     cx: &Context,
     topic: &str,
     asked: &ListOffsetsPartition,
     reach: UpperBound,
     deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
-    let wanted = Wanted::of(asked.timestamp, cx.version).ok_or(ErrorCode::UnsupportedVersion)?;
+    let wanted =
+        OffsetSpec::of(asked.timestamp, cx.version).ok_or(ErrorCode::UnsupportedVersion)?;
     let named = Named::Name(topic);
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
     if matches!(reach, UpperBound::LocalLogEnd)
@@ -160,7 +161,7 @@ async fn find(
             partitions::find_followed(cx, named, index, epoch).await?
     {
         let end = followed.log.log_end();
-        return look_up(
+        return look_up_in_log(
             cx,
             &replica,
             &followed.log,
@@ -179,7 +180,7 @@ async fn find(
     };
     // Report the log's last epoch, which equals the leader epoch unless the log is mirrored. Clients order positions by epoch, so the
     // reported epoch must not exceed the epoch of the next batch.
-    let found = look_up(
+    let found = look_up_in_log(
         cx,
         &replica,
         &led.log,
@@ -194,28 +195,30 @@ async fn find(
         || led.high_watermark() >= led.state.epoch_start;
     let is_beyond = found.is_none_or(|hit| hit.offset >= end);
     match wanted {
-        Wanted::Latest | Wanted::MaxTimestamp | Wanted::At(_) if is_beyond && !is_vouched => {
+        OffsetSpec::Latest | OffsetSpec::MaxTimestamp | OffsetSpec::At(_)
+            if is_beyond && !is_vouched =>
+        {
             Err(if cx.version >= OFFSET_NOT_AVAILABLE_SINCE {
                 ErrorCode::OffsetNotAvailable
             } else {
                 ErrorCode::LeaderNotAvailable
             })
         }
-        Wanted::Earliest
-        | Wanted::EarliestLocal
-        | Wanted::LatestTiered
-        | Wanted::EarliestPending
-        | Wanted::Latest => Ok(found),
-        Wanted::MaxTimestamp | Wanted::At(_) => Ok(found.filter(|hit| hit.offset < end)),
+        OffsetSpec::Earliest
+        | OffsetSpec::EarliestLocal
+        | OffsetSpec::LatestTiered
+        | OffsetSpec::EarliestPending
+        | OffsetSpec::Latest => Ok(found),
+        OffsetSpec::MaxTimestamp | OffsetSpec::At(_) => Ok(found.filter(|hit| hit.offset < end)),
     }
 }
 
-async fn look_up(
+async fn look_up_in_log(
     cx: &Context,
     replica: &Replica,
     log: &LogView,
     leader_epoch: Option<LeaderEpoch>,
-    wanted: Wanted,
+    wanted: OffsetSpec,
     end: Offset,
     deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
@@ -238,15 +241,17 @@ async fn look_up(
         ))
     });
     Ok(match wanted {
-        Wanted::Latest => at(end, leader_epoch),
-        Wanted::Earliest => at_offset(start),
-        Wanted::EarliestLocal => at_offset(start.max(log.log_start())),
-        Wanted::LatestTiered => uploaded.and_then(|(end, epoch)| at(end.saturating_sub(1), epoch)),
-        Wanted::EarliestPending => {
+        OffsetSpec::Latest => at(end, leader_epoch),
+        OffsetSpec::Earliest => at_offset(start),
+        OffsetSpec::EarliestLocal => at_offset(start.max(log.log_start())),
+        OffsetSpec::LatestTiered => {
+            uploaded.and_then(|(end, epoch)| at(end.saturating_sub(1), epoch))
+        }
+        OffsetSpec::EarliestPending => {
             at_offset(uploaded.map_or(start, |(end, _)| end)).filter(|_| replica.is_tiered())
         }
-        Wanted::MaxTimestamp => cx.broker.find_time(key, log, None, deadline).await?,
-        Wanted::At(timestamp) => {
+        OffsetSpec::MaxTimestamp => cx.broker.find_time(key, log, None, deadline).await?,
+        OffsetSpec::At(timestamp) => {
             cx.broker
                 .find_time(key, log, Some(timestamp), deadline)
                 .await?

@@ -7,7 +7,7 @@ use ottla_wire::messages::list_partition_reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 
-use super::topic_view::raw;
+use super::topic_view::wire_ids;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
@@ -31,18 +31,18 @@ pub(crate) async fn handle<'r>(
         });
         return ListPartitionReassignmentsResponse {
             topics: topics.collect(),
-            ..refused(ErrorCode::ClusterAuthorizationFailed)
+            ..error_response(ErrorCode::ClusterAuthorizationFailed)
         };
     }
     if cx.unanswered.is_some() {
-        return refused(ErrorCode::NotController);
+        return error_response(ErrorCode::NotController);
     }
     let image = cx.broker.metadata.image();
     let topics: Vec<_> = match &request.topics {
         None => image
             .topics()
             .iter_by_name()
-            .map(|topic| ongoing(topic, topic.partitions()))
+            .map(|topic| ongoing_reassignments(topic, topic.partitions()))
             .collect(),
         Some(topics) => topics
             .iter()
@@ -53,7 +53,7 @@ pub(crate) async fn handle<'r>(
                     let index = PartitionIndex::from_wire(*index)?;
                     Some((index, topic.partition(index)?))
                 });
-                Some(ongoing(topic, partitions))
+                Some(ongoing_reassignments(topic, partitions))
             })
             .collect(),
     };
@@ -67,16 +67,16 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn ongoing<'r, 'i>(
+fn ongoing_reassignments<'r, 'i>(
     topic: &TopicImage,
     partitions: impl Iterator<Item = (PartitionIndex, &'i std::sync::Arc<PartitionImage>)>,
 ) -> OngoingTopicReassignment<'r> {
     let moving = partitions.filter(|(_, partition)| partition.is_reassigning());
     let partitions = moving.map(|(index, partition)| OngoingPartitionReassignment {
         partition_index: index.get(),
-        replicas: raw(&partition.replicas),
-        adding_replicas: raw(&partition.adding_replicas),
-        removing_replicas: raw(&partition.removing_replicas),
+        replicas: wire_ids(&partition.replicas),
+        adding_replicas: wire_ids(&partition.adding_replicas),
+        removing_replicas: wire_ids(&partition.removing_replicas),
     });
     OngoingTopicReassignment {
         partitions: partitions.collect(),
@@ -84,7 +84,7 @@ fn ongoing<'r, 'i>(
     }
 }
 
-fn refused<'r>(error_code: ErrorCode) -> ListPartitionReassignmentsResponse<'r> {
+fn error_response<'r>(error_code: ErrorCode) -> ListPartitionReassignmentsResponse<'r> {
     ListPartitionReassignmentsResponse {
         error_code,
         error_message: Some(error_code.message().into()),

@@ -77,13 +77,13 @@ async fn list(
     };
     let mut all = Vec::new();
     for partition in cx.broker.transactions.led(&cx.broker.metadata.image()) {
-        all.extend(of_partition(cx, partition, &filter).await?);
+        all.extend(list_in_partition(cx, partition, &filter).await?);
     }
     Ok(all)
 }
 
 /// Lists the matching transactions of one `__transaction_state` partition, page by page so that the coordinator can serve producers too.
-async fn of_partition(
+async fn list_in_partition(
     cx: &Context,
     partition: PartitionIndex,
     filter: &ListFilter,

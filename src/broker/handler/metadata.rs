@@ -31,7 +31,7 @@ use crate::authorize::{
 };
 use crate::context::{Body, Context};
 use crate::handler::create_topics::{create_needed, may_create, with_defaults};
-use crate::handler::topic_view::{is_alive, offline_replicas, raw};
+use crate::handler::topic_view::{is_alive, offline_replicas, wire_ids};
 use crate::partitions::{Named, is_advertised};
 use crate::registry;
 use crate::reply::{CloseReason, Reply};
@@ -47,9 +47,9 @@ const IDS_IN_REQUEST_SINCE: i16 = 10;
 const IDS_ANSWERED_SINCE: i16 = 12;
 
 /// If the cluster has more topics than this, the response for all topics is built outside the data cores.
-const TOPIC_COUNT_MAX: usize = 200;
+const ON_CORE_TOPICS_MAX: usize = 200;
 /// A response with more partitions than this is built outside the data cores.
-const PARTITION_COUNT_MAX: usize = 2000;
+const ON_CORE_PARTITIONS_MAX: usize = 2000;
 /// The maximum number of cached responses. Clients need different responses if, for example, they use different API versions.
 const CACHED_RESPONSES_MAX: usize = 16;
 
@@ -94,7 +94,10 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<CachedResponse> {
         request.include_topic_authorized_operations,
         request.include_cluster_authorized_operations,
     );
-    if !matches!(asked_topics(cx.version, request.topics), Asked::All) {
+    if !matches!(
+        select_topics(cx.version, request.topics),
+        TopicSelection::All
+    ) {
         return None;
     }
     let image = cx.broker.metadata.load();
@@ -113,13 +116,13 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<CachedResponse> {
 pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
     let image = cx.broker.metadata.load();
     let topics = image.topics();
-    let has_many_partitions = topics.partition_count() > PARTITION_COUNT_MAX;
-    if !has_many_partitions && topics.iter().nth(TOPIC_COUNT_MAX).is_none() {
+    let has_many_partitions = topics.partition_count() > ON_CORE_PARTITIONS_MAX;
+    if !has_many_partitions && topics.iter().nth(ON_CORE_TOPICS_MAX).is_none() {
         return false;
     }
     match all_topics(cx, body) {
         Some(made) => !made.initialized(),
-        None => has_many_partitions && named_partition_count(cx, body) > PARTITION_COUNT_MAX,
+        None => has_many_partitions && named_partition_count(cx, body) > ON_CORE_PARTITIONS_MAX,
     }
 }
 
@@ -169,18 +172,21 @@ pub(crate) fn answer_all(cx: Context, body: Body, made: CachedResponse) -> Reply
 
 pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> MetadataResponse<'r> {
     let with_topic_operations = request.include_topic_authorized_operations;
-    let asked = asked_topics(cx.version, request.topics);
-    let lists_dead = cx.connection.learned.is_librdkafka.get() && matches!(asked, Asked::Some(_));
+    let asked = select_topics(cx.version, request.topics);
+    let lists_dead =
+        cx.connection.learned.is_librdkafka.get() && matches!(asked, TopicSelection::Some(_));
     let topics: Vec<_> = match asked {
-        Asked::All => {
+        TopicSelection::All => {
             let image = cx.broker.metadata.image();
             let visible = image
                 .topics()
                 .iter_by_name()
                 .filter(|topic| permits(cx, Operation::Describe, Resource::Topic(topic.name())));
-            visible.map(|topic| found(cx, &image, topic)).collect()
+            visible
+                .map(|topic| topic_response(cx, &image, topic))
+                .collect()
         }
-        Asked::Some(wanted) => {
+        TopicSelection::Some(wanted) => {
             let created = create_missing(cx, &wanted, request.allow_auto_topic_creation).await;
             let image = cx.broker.metadata.image();
             let answers = wanted
@@ -188,9 +194,9 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
                 .map(|topic| describe_requested(cx, &image, topic, &created));
             answers.collect()
         }
-        Asked::Illegal(topics) => topics,
+        TopicSelection::Illegal(topics) => topics,
     };
-    let cluster = about_cluster(cx, if lists_dead { &topics } else { &[] });
+    let cluster = cluster_response(cx, if lists_dead { &topics } else { &[] });
     let mut response = MetadataResponse { topics, ..cluster };
     if with_topic_operations {
         for topic in &mut response.topics {
@@ -211,26 +217,29 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
 }
 
 /// The topics that a request selects.
-enum Asked<'r> {
+enum TopicSelection<'r> {
     All,
-    Some(Vec<Wanted<'r>>),
+    Some(Vec<RequestedTopic<'r>>),
     /// The request is invalid for its version. The variant holds the error response for each topic.
     Illegal(Vec<MetadataResponseTopic<'r>>),
 }
 
 /// A requested topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Wanted<'r> {
+enum RequestedTopic<'r> {
     Name(Cow<'r, str>),
     Id(TopicId),
 }
 
-fn asked_topics(version: i16, topics: Option<Vec<MetadataRequestTopic<'_>>>) -> Asked<'_> {
+fn select_topics(
+    version: i16,
+    topics: Option<Vec<MetadataRequestTopic<'_>>>,
+) -> TopicSelection<'_> {
     let Some(topics) = topics else {
-        return Asked::All;
+        return TopicSelection::All;
     };
     if topics.is_empty() && version < EMPTY_MEANS_NONE_SINCE {
-        return Asked::All;
+        return TopicSelection::All;
     }
     let is_illegal = |topic: &MetadataRequestTopic<'_>| {
         let has_id = !topic.topic_id.is_nil();
@@ -250,22 +259,22 @@ fn asked_topics(version: i16, topics: Option<Vec<MetadataRequestTopic<'_>>>) -> 
             topic_id: topic.topic_id,
             ..MetadataResponseTopic::default()
         });
-        return Asked::Illegal(refused.collect());
+        return TopicSelection::Illegal(refused.collect());
     }
     let mut seen = BTreeSet::new();
     let wanted = topics.into_iter().filter_map(|topic| {
         match (TopicId::from_wire(topic.topic_id.into_bytes()), topic.name) {
-            (Some(id), _) => Some(Wanted::Id(id)),
-            (None, name) => name.map(Wanted::Name),
+            (Some(id), _) => Some(RequestedTopic::Id(id)),
+            (None, name) => name.map(RequestedTopic::Name),
         }
     });
-    Asked::Some(wanted.filter(|topic| seen.insert(topic.clone())).collect())
+    TopicSelection::Some(wanted.filter(|topic| seen.insert(topic.clone())).collect())
 }
 
 /// Creates the missing topics if the client and the cluster both allow it. Returns the errors of the topics whose creation was rejected.
 async fn create_missing(
     cx: &Context,
-    wanted: &[Wanted<'_>],
+    wanted: &[RequestedTopic<'_>],
     client_allows: bool,
 ) -> BTreeMap<String, ErrorCode> {
     if !client_allows || !cx.broker.config.broker.auto_create_topics {
@@ -273,8 +282,8 @@ async fn create_missing(
     }
     let image = cx.broker.metadata.image();
     let names = wanted.iter().filter_map(|topic| match topic {
-        Wanted::Name(name) => Some(name),
-        Wanted::Id(_) => None,
+        RequestedTopic::Name(name) => Some(name),
+        RequestedTopic::Id(_) => None,
     });
     let missing = names
         .map(|name| &**name)
@@ -299,25 +308,25 @@ async fn create_missing(
 fn describe_requested<'r>(
     cx: &Context,
     image: &MetadataImage,
-    wanted: Wanted<'r>,
+    wanted: RequestedTopic<'r>,
     refusals: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'r> {
     let named = match &wanted {
-        Wanted::Name(name) => Named::Name(name),
-        Wanted::Id(id) => Named::Id(id.uuid()),
+        RequestedTopic::Name(name) => Named::Name(name),
+        RequestedTopic::Id(id) => Named::Id(id.uuid()),
     };
     let error_code = match find_allowed_topic(cx, image, Operation::Describe, named) {
-        Ok(topic) => return found(cx, image, topic),
+        Ok(topic) => return topic_response(cx, image, topic),
         Err(missing) => missing.error_code(),
     };
     match wanted {
-        Wanted::Id(id) => MetadataResponseTopic {
+        RequestedTopic::Id(id) => MetadataResponseTopic {
             error_code,
             name: None,
             topic_id: id.uuid(),
             ..MetadataResponseTopic::default()
         },
-        Wanted::Name(name) => MetadataResponseTopic {
+        RequestedTopic::Name(name) => MetadataResponseTopic {
             error_code: match refusals.get(&*name) {
                 _ if error_code == ErrorCode::TopicAuthorizationFailed => error_code,
                 Some(refusal) => *refusal,
@@ -331,13 +340,13 @@ fn describe_requested<'r>(
     }
 }
 
-fn found(
+fn topic_response(
     cx: &Context,
     image: &MetadataImage,
     topic: &TopicImage,
 ) -> MetadataResponseTopic<'static> {
     let partitions = topic.partitions();
-    let partitions = partitions.map(|(index, state)| partition(cx, image, index, state));
+    let partitions = partitions.map(|(index, state)| partition_response(cx, image, index, state));
     MetadataResponseTopic {
         error_code: ErrorCode::None,
         name: Some(topic.name().to_string().into()),
@@ -348,7 +357,7 @@ fn found(
     }
 }
 
-fn partition(
+fn partition_response(
     cx: &Context,
     image: &MetadataImage,
     index: PartitionIndex,
@@ -362,8 +371,8 @@ fn partition(
             .find(*leader)
             .is_some_and(|broker| broker.endpoint(listener).is_some())
     });
-    let mut replica_nodes = raw(&state.replicas);
-    let mut isr_nodes = raw(&state.isr);
+    let mut replica_nodes = wire_ids(&state.replicas);
+    let mut isr_nodes = wire_ids(&state.isr);
     let mut error_code = match (leader, live_leader) {
         (Some(_), _) => ErrorCode::None,
         (None, Some(_)) if cx.version >= LISTENER_ERROR_SINCE => ErrorCode::ListenerNotFound,
@@ -401,7 +410,10 @@ fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<
         && partitions.any(|one| one.leader_id >= 0 && one.offline_replicas.contains(&broker.get()))
 }
 
-fn about_cluster(cx: &Context, named: &[MetadataResponseTopic<'_>]) -> MetadataResponse<'static> {
+fn cluster_response(
+    cx: &Context,
+    named: &[MetadataResponseTopic<'_>],
+) -> MetadataResponse<'static> {
     let image = cx.broker.metadata.image();
     let listener = &cx.connection.listener;
     let is_live =

@@ -27,7 +27,7 @@ use crate::context::Context;
 use crate::problems::settings;
 
 /// The timeout of a DNS lookup. A host name that takes longer is reported as unresolved.
-const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
+const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
     if name.starts_with(OF_NODE) || name == OF_CONTROLLERS {
@@ -44,13 +44,13 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
             let (node, time_ms) = (cx.broker.id.get(), clock::system().as_millis());
             Ok(vec![entry(name, &Identity { node, time_ms })])
         }
-        MACHINE => Ok(vec![entry(name, &machine(cx).await)]),
+        MACHINE => Ok(vec![entry(name, &machine_facts(cx).await)]),
         _ => Err(ErrorCode::InvalidRequest),
     }
 }
 
-async fn machine(cx: &Context) -> Machine {
-    let (unresolved, disks) = tokio::join!(unresolved(&cx.broker), disks(&cx.broker));
+async fn machine_facts(cx: &Context) -> Machine {
+    let (unresolved, disks) = tokio::join!(unresolved_hosts(&cx.broker), probe_disks(&cx.broker));
     let image = cx.broker.metadata.image();
     let mut idle = settings::of_node(&cx.broker, &image);
     idle.extend(settings::of_cluster(&cx.broker, &image, |topic| {
@@ -71,7 +71,7 @@ async fn machine(cx: &Context) -> Machine {
 }
 
 /// Resolves the inter-broker host names of the other brokers, and returns the names that fail to resolve.
-async fn unresolved(broker: &Broker) -> Vec<Unresolved> {
+async fn unresolved_hosts(broker: &Broker) -> Vec<Unresolved> {
     let (image, mut lookups) = (broker.metadata.image(), JoinSet::new());
     for other in image.brokers().iter().filter(|one| one.id != broker.id) {
         let mut endpoints = other.endpoints.iter();
@@ -82,14 +82,14 @@ async fn unresolved(broker: &Broker) -> Vec<Unresolved> {
         };
         let (broker, host) = (other.id.get(), endpoint.host.clone());
         lookups.spawn(async move {
-            let found = timeout(RESOLVE_WITHIN, lookup_host((host.clone(), 0))).await;
+            let found = timeout(DNS_TIMEOUT, lookup_host((host.clone(), 0))).await;
             (!matches!(found, Ok(Ok(_)))).then_some(Unresolved { broker, host })
         });
     }
     lookups.join_all().await.into_iter().flatten().collect()
 }
 
-async fn disks(broker: &Broker) -> Vec<Disk> {
+async fn probe_disks(broker: &Broker) -> Vec<Disk> {
     let mut disks = Vec::new();
     for dir in broker.replicas.directories() {
         let timed = if broker.replicas.answers(dir) {

@@ -32,7 +32,7 @@ pub(crate) async fn handle<'r>(
 ) -> OffsetCommitResponse<'r> {
     let topics = std::mem::take(&mut request.topics);
     let mut offsets = Vec::new();
-    let access = group::check(cx, Operation::Read, &request.group_id);
+    let access = group::check_access(cx, Operation::Read, &request.group_id);
     let checked = {
         let image = cx.broker.metadata.load();
         let check = |topic| check_topic(cx, &image, access, topic, &mut offsets);
@@ -67,7 +67,7 @@ fn check_topic<'r>(
     topic: OffsetCommitRequestTopic<'r>,
     offsets: &mut Vec<NewOffset>,
 ) -> OffsetCommitResponseTopic<'r> {
-    let named = named(cx, &topic.name, topic.topic_id);
+    let named = topic_name_or_id(cx, &topic.name, topic.topic_id);
     let found = group_access.and_then(|()| {
         find_allowed_topic(cx, image, Operation::Read, named)
             .map_err(|missing| missing.error_code())
@@ -118,7 +118,7 @@ pub(super) fn new_offset(
     })
 }
 
-fn named<'n>(cx: &Context, name: &'n str, id: Uuid) -> Named<'n> {
+fn topic_name_or_id<'n>(cx: &Context, name: &'n str, id: Uuid) -> Named<'n> {
     if cx.version >= TOPIC_IDS_SINCE {
         Named::Id(id)
     } else {

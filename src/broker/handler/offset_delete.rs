@@ -33,7 +33,7 @@ async fn delete<'r>(
     cx: &Context,
     request: OffsetDeleteRequest<'r>,
 ) -> Result<Vec<OffsetDeleteResponseTopic<'r>>, ErrorCode> {
-    group::check(cx, Operation::Delete, &request.group_id)?;
+    group::check_access(cx, Operation::Delete, &request.group_id)?;
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
@@ -43,7 +43,7 @@ async fn delete<'r>(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             let partition = asked.partition_index;
-            let error_code = refusal(cx, &topic.name, partition).unwrap_or_default();
+            let error_code = partition_error(cx, &topic.name, partition).unwrap_or_default();
             if error_code == ErrorCode::None {
                 of.push(TopicPartition {
                     topic: group::owned_str(&topic.name),
@@ -75,7 +75,7 @@ async fn delete<'r>(
 }
 
 /// Returns the error for an unauthorized or unknown partition. Such a partition is not sent to the coordinator.
-fn refusal(cx: &Context, topic: &str, partition: i32) -> Option<ErrorCode> {
+fn partition_error(cx: &Context, topic: &str, partition: i32) -> Option<ErrorCode> {
     if !authorize(cx, Operation::Read, Resource::Topic(topic)) {
         return Some(ErrorCode::TopicAuthorizationFailed);
     }

@@ -41,7 +41,7 @@ pub(crate) async fn handle<'r>(
             if asked.topics.is_none() && !listed.insert(asked.group_id.clone()) {
                 continue;
             }
-            groups.push(fetch(cx, asked, request.require_stable).await);
+            groups.push(fetch_group_offsets(cx, asked, request.require_stable).await);
         }
         return OffsetFetchResponse {
             groups,
@@ -62,7 +62,7 @@ pub(crate) async fn handle<'r>(
         ..OffsetFetchRequestGroup::default()
     };
     let partitions = (cx.version < GROUP_ERROR_SINCE).then(|| asked.topics.clone());
-    let answer = fetch(cx, asked, request.require_stable).await;
+    let answer = fetch_group_offsets(cx, asked, request.require_stable).await;
     let topics = match partitions.flatten() {
         Some(asked) if answer.error_code != ErrorCode::None => {
             let topics = asked.into_iter();
@@ -72,14 +72,14 @@ pub(crate) async fn handle<'r>(
         _ => answer.topics,
     };
     OffsetFetchResponse {
-        topics: topics.into_iter().map(old_topic).collect(),
+        topics: topics.into_iter().map(to_legacy_topic).collect(),
         error_code: answer.error_code,
         ..OffsetFetchResponse::default()
     }
 }
 
 /// Converts a topic's response to the format of the versions before `GROUPS_SINCE`.
-fn old_topic(topic: OffsetFetchResponseTopics<'_>) -> OffsetFetchResponseTopic<'_> {
+fn to_legacy_topic(topic: OffsetFetchResponseTopics<'_>) -> OffsetFetchResponseTopic<'_> {
     let partitions = topic.partitions.into_iter();
     let partitions = partitions.map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,
@@ -94,7 +94,7 @@ fn old_topic(topic: OffsetFetchResponseTopics<'_>) -> OffsetFetchResponseTopic<'
     }
 }
 
-async fn fetch<'r>(
+async fn fetch_group_offsets<'r>(
     cx: &Context,
     asked: OffsetFetchRequestGroup<'r>,
     require_stable: bool,
@@ -104,14 +104,14 @@ async fn fetch<'r>(
         error_code,
         ..OffsetFetchResponseGroup::default()
     };
-    if let Err(code) = group::check(cx, Operation::Describe, &asked.group_id) {
+    if let Err(code) = group::check_access(cx, Operation::Describe, &asked.group_id) {
         return refused(asked.group_id, code);
     }
     let (mut allowed, mut denied) = (Vec::new(), Vec::new());
     let of = asked.topics.map(|topics| {
         let mut of = Vec::new();
         for topic in topics {
-            match name_of(cx, &topic) {
+            match authorized_topic_name(cx, &topic) {
                 Ok(name) => {
                     of.extend(topic.partition_indexes.iter().map(|p| TopicPartition {
                         topic: name.clone(),
@@ -135,7 +135,7 @@ async fn fetch<'r>(
         of,
         require_stable,
     };
-    match ask(cx, &asked.group_id, fetch).await {
+    match ask_coordinator(cx, &asked.group_id, fetch).await {
         Ok(offsets) => {
             if wants_all {
                 let by_topic = offsets.chunk_by(|a, b| a.of.topic == b.of.topic);
@@ -144,7 +144,7 @@ async fn fetch<'r>(
                 );
             }
             // As in Kafka, topics are listed in request order, with the rejected topics last.
-            let mut answers = topics(cx, allowed, offsets);
+            let mut answers = topic_responses(cx, allowed, offsets);
             answers.extend(denied);
             OffsetFetchResponseGroup {
                 group_id: asked.group_id,
@@ -156,7 +156,7 @@ async fn fetch<'r>(
     }
 }
 
-async fn ask(
+async fn ask_coordinator(
     cx: &Context,
     group: &str,
     fetch: FetchOffsets,
@@ -180,7 +180,10 @@ async fn ask(
 }
 
 /// Returns the topic's name. Fails if its id is unknown, or if the client may not describe the topic.
-fn name_of(cx: &Context, topic: &OffsetFetchRequestTopics<'_>) -> Result<Arc<str>, ErrorCode> {
+fn authorized_topic_name(
+    cx: &Context,
+    topic: &OffsetFetchRequestTopics<'_>,
+) -> Result<Arc<str>, ErrorCode> {
     let name = if cx.version >= TOPIC_IDS_SINCE {
         let image = cx.broker.metadata.load();
         let found = image.topics().by_id(TopicId::new(topic.topic_id));
@@ -198,12 +201,12 @@ fn name_of(cx: &Context, topic: &OffsetFetchRequestTopics<'_>) -> Result<Arc<str
 /// Groups `offsets` by topic. `counts` lists the topics in order, each with its number of offsets.
 ///
 /// Topics that the client may not describe are left out. Versions that use topic ids also leave out deleted topics.
-fn topics(
+fn topic_responses(
     cx: &Context,
     counts: Vec<(Arc<str>, usize)>,
     offsets: Vec<FetchedOffset>,
 ) -> Vec<OffsetFetchResponseTopics<'static>> {
-    let mut offsets = offsets.into_iter().map(shown);
+    let mut offsets = offsets.into_iter().map(partition_response);
     let image = cx.broker.metadata.load();
     let by_topic = counts.into_iter().filter_map(|(name, count)| {
         let partitions = offsets.by_ref().take(count).collect();
@@ -222,12 +225,12 @@ fn topics(
     by_topic.collect()
 }
 
-fn shown(offset: FetchedOffset) -> OffsetFetchResponsePartitions<'static> {
+fn partition_response(offset: FetchedOffset) -> OffsetFetchResponsePartitions<'static> {
     if offset.is_unstable {
-        return none(offset.of.partition, ErrorCode::UnstableOffsetCommit);
+        return no_offset_response(offset.of.partition, ErrorCode::UnstableOffsetCommit);
     }
     let Some(committed) = offset.committed else {
-        return none(offset.of.partition, ErrorCode::None);
+        return no_offset_response(offset.of.partition, ErrorCode::None);
     };
     OffsetFetchResponsePartitions {
         partition_index: offset.of.partition,
@@ -238,7 +241,10 @@ fn shown(offset: FetchedOffset) -> OffsetFetchResponsePartitions<'static> {
     }
 }
 
-fn none(partition_index: i32, error_code: ErrorCode) -> OffsetFetchResponsePartitions<'static> {
+fn no_offset_response(
+    partition_index: i32,
+    error_code: ErrorCode,
+) -> OffsetFetchResponsePartitions<'static> {
     OffsetFetchResponsePartitions {
         partition_index,
         committed_offset: -1,
@@ -256,6 +262,8 @@ fn refused_topic(
     OffsetFetchResponseTopics {
         name: topic.name,
         topic_id: topic.topic_id,
-        partitions: partitions.map(|partition| none(*partition, code)).collect(),
+        partitions: partitions
+            .map(|partition| no_offset_response(*partition, code))
+            .collect(),
     }
 }

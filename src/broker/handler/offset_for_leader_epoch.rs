@@ -22,7 +22,7 @@ pub(crate) async fn handle<'r>(
         for asked in &topic.partitions {
             let partition = asked.partition;
             partitions.push(
-                find(cx, &topic.topic, asked)
+                find_epoch_end(cx, &topic.topic, asked)
                     .await
                     .unwrap_or_else(|error_code| EpochEndOffset {
                         error_code,
@@ -42,7 +42,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn find(
+async fn find_epoch_end(
     cx: &Context,
     topic: &str,
     asked: &OffsetForLeaderPartition,

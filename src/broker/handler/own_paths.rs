@@ -28,14 +28,19 @@ struct Change {
 
 /// Returns a response that rejects the whole request, if the request names key stores, trust stores or directories that cannot be used.
 pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
-    let changes = changes(cx, body)?;
+    let changes = decode_changes(cx, body)?;
     // Skip the checks for an unauthorized client, so that it learns nothing about this node's files. The controller denies its request.
     if !permits(cx, Operation::AlterConfigs, Resource::Cluster) {
         return None;
     }
     for change in changes.iter().filter(|change| change.kind == BROKER) {
-        if let Err(reason) = check(cx, change).await {
-            return Some(respond(cx, &changes, ErrorCode::InvalidRequest, &reason));
+        if let Err(reason) = check_paths(cx, change).await {
+            return Some(respond_with_error(
+                cx,
+                &changes,
+                ErrorCode::InvalidRequest,
+                &reason,
+            ));
         }
     }
     None
@@ -56,7 +61,7 @@ pub(crate) fn confirmation(
                 .iter()
                 .any(|(key, _)| key == CORDONED_LOG_DIRS)
     };
-    let changes = changes(cx, body).filter(|changes| {
+    let changes = decode_changes(cx, body).filter(|changes| {
         changes.iter().any(is_own_cordon) && permits(cx, Operation::AlterConfigs, Resource::Cluster)
     });
     let pending = changes.map(|changes| (cx.clone(), changes));
@@ -65,7 +70,8 @@ pub(crate) fn confirmation(
         let reason =
             "The controller has not confirmed the cordoned log directories yet: try again.";
         let is_recorded = crate::cordon::is_recorded(&cx.broker).await;
-        (!is_recorded).then(|| respond(&cx, &changes, ErrorCode::RequestTimedOut, reason))
+        (!is_recorded)
+            .then(|| respond_with_error(&cx, &changes, ErrorCode::RequestTimedOut, reason))
     }
 }
 
@@ -93,7 +99,7 @@ fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
     Ok(())
 }
 
-async fn check(cx: &Context, change: &Change) -> Result<(), String> {
+async fn check_paths(cx: &Context, change: &Change) -> Result<(), String> {
     check_cordon(cx, change)?;
     let replaces_all = cx.api == ApiKey::AlterConfigs;
     let names_stores = change
@@ -130,7 +136,7 @@ async fn check(cx: &Context, change: &Change) -> Result<(), String> {
     })
 }
 
-fn changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
+fn decode_changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
     let owned = |value: Option<std::borrow::Cow<'_, str>>| value.map(std::borrow::Cow::into_owned);
     Some(match cx.api {
         ApiKey::AlterConfigs => {
@@ -192,7 +198,7 @@ macro_rules! refuse {
     }};
 }
 
-fn respond(cx: &Context, changes: &[Change], code: ErrorCode, reason: &str) -> Reply {
+fn respond_with_error(cx: &Context, changes: &[Change], code: ErrorCode, reason: &str) -> Reply {
     if cx.api == ApiKey::AlterConfigs {
         refuse!(
             alter_configs::AlterConfigsResponse,

@@ -62,10 +62,10 @@ use checks::{Checks, ToCheck};
 /// short one would otherwise drop the first batch for such a log.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 /// A log can ask to delay a write when its disk is behind. Delays below this are skipped, because a timer would stretch them to 1 ms.
-const PAUSE_MIN: Duration = Duration::from_micros(500);
-/// A request with more partitions than this yields to the data core's other connections after each [`APPEND_TIME`].
-const APPENDS_AT_ONCE: usize = 16;
-const APPEND_TIME: Duration = Duration::from_millis(2);
+const WRITE_PAUSE_MIN: Duration = Duration::from_micros(500);
+/// A request with more partitions than this yields to the data core's other connections after each [`APPEND_TIME_SLICE`].
+const APPENDS_WITHOUT_YIELD_MAX: usize = 16;
+const APPEND_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The first version that allows zstd compression.
 const ZSTD_SINCE: i16 = 7;
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -120,7 +120,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         Err(error) => return cx.undecodable(error),
     };
     if !plan.is_behind && !cx.broker.contact.is_waking(clock::mono()) {
-        return begin(cx, body.frame, plan);
+        return validate_and_append(cx, body.frame, plan);
     }
     Reply::held(async move {
         cx.broker.contact.awake().await;
@@ -129,7 +129,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
             partitions::catch_up(&cx.broker, version).await;
         }
         match self::plan(&cx, &body) {
-            Ok(plan) => begin(cx, body.frame, plan),
+            Ok(plan) => validate_and_append(cx, body.frame, plan),
             Err(error) => cx.undecodable(error),
         }
     })
@@ -225,7 +225,7 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         for data in &asked.partition_data {
             let batch = data.records.as_ref().and_then(Records::as_slice);
             let batch = batch.unwrap_or_default();
-            let in_transaction = transaction::header_of(batch);
+            let in_transaction = transaction::transactional_header(batch);
             transactional.extend(in_transaction);
             let target = match (refusal, &found) {
                 (_, Err(missing)) => Err(missing.error_code()),
@@ -259,7 +259,7 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
     if !transactional.is_empty() {
         let may_write = |id: &&str| authorize(cx, Operation::Write, Resource::TransactionalId(id));
         match request.transactional_id.as_deref().filter(may_write) {
-            Some(id) => match transaction::claim(cx, id, &transactional) {
+            Some(id) => match transaction::identify_producer(cx, id, &transactional) {
                 Ok(claim) => plan.claim = claim,
                 Err(code) => plan = plan.refused(code),
             },
@@ -292,7 +292,7 @@ fn topic_refusal(cx: &Context, image: &MetadataImage, name: &str) -> Option<Erro
 }
 
 /// Splits the frame into its batches, validates them, and appends them.
-fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
+fn validate_and_append(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
     let mut checks = Checks::new(cx.holding.clone());
     let arrival = Arrival {
         now: clock::wall(),
@@ -323,7 +323,7 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
             });
         }
     }
-    let must_pause = pause >= PAUSE_MIN;
+    let must_pause = pause >= WRITE_PAUSE_MIN;
     if checks.begin()
         && !must_pause
         && transaction::is_verified(&plan)
@@ -353,10 +353,11 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     if cx.broker.contact.is_outdated() {
         plan = plan.refused(ErrorCode::NotLeaderOrFollower);
     }
-    let wait = Wait::of_client(plan.parts.len(), holder(&cx));
+    let wait = Wait::of_client(plan.parts.len(), charged_client(&cx));
     let image = cx.broker.metadata.load();
     let mut left = Vec::new();
-    let turn_end = (plan.parts.len() > APPENDS_AT_ONCE).then(|| clock::uptime() + APPEND_TIME);
+    let turn_end =
+        (plan.parts.len() > APPENDS_WITHOUT_YIELD_MAX).then(|| clock::uptime() + APPEND_TIME_SLICE);
     for batch in checks.into_batches() {
         let part = batch.part;
         let Some(
@@ -395,7 +396,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
             deadline: plan.deadline,
             by: wait.ask(part),
         };
-        transaction::submitted(&cx, asked, &wait);
+        transaction::note_batch_submitted(&cx, asked, &wait);
         let mut submission = Submission::from(Request::Produce(produce));
         // Once a queue is full or the time slice is used up, defer all remaining batches, so that each partition's batches stay in order.
         let is_in = left.is_empty()
@@ -408,16 +409,16 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
         }
     }
     if left.is_empty() {
-        return finish(cx, plan, wait);
+        return answer_when_decided(cx, plan, wait);
     }
     Reply::held(async move {
-        submit(left, plan.deadline).await;
-        finish(cx, plan, wait)
+        submit_deferred(left, plan.deadline).await;
+        answer_when_decided(cx, plan, wait)
     })
 }
 
 /// Returns the client whose memory limit is charged for new producer ids. The connection caches it, because the lookup takes a shared lock.
-fn holder(cx: &Context) -> Option<Holder> {
+fn charged_client(cx: &Context) -> Option<Holder> {
     if cx.is_own_work() {
         return None;
     }
@@ -437,12 +438,12 @@ fn is_stopping(cx: &Context, image: &MetadataImage) -> bool {
 
 /// Submits the deferred batches in order, yielding to other connections regularly. If a queue is still full at `deadline`, the remaining
 /// batches time out.
-async fn submit(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
+async fn submit_deferred(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
     let mut turn_end = Duration::ZERO;
     for (replica, mut submission) in left {
         if clock::uptime() >= turn_end {
             tokio::task::yield_now().await;
-            turn_end = clock::uptime() + APPEND_TIME;
+            turn_end = clock::uptime() + APPEND_TIME_SLICE;
         }
         let room = std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
         if tokio::time::timeout(deadline.since(clock::mono()), room)
@@ -455,7 +456,7 @@ async fn submit(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
 }
 
 /// Responds once every batch has a result, or at the deadline. The wait does not hold up the connection's later requests.
-fn finish(cx: Context, plan: Plan, wait: Arc<Wait>) -> Reply {
+fn answer_when_decided(cx: Context, plan: Plan, wait: Arc<Wait>) -> Reply {
     if wait.is_decided() {
         return answer(&cx, &plan, &wait);
     }
@@ -515,12 +516,12 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
                 Ok(done) => {
                     let (key, remote) = (replica.key(), image.remote());
                     let start = remote.visible_start(key.topic, key.partition, done.log_start);
-                    accepted(part.partition, &done, start.get())
+                    success_response(part.partition, &done, start.get())
                 }
-                Err(error) => failed(part.partition, &error),
+                Err(error) => batch_error_response(part.partition, &error),
             },
         };
-        transaction::answered(cx, part, response.error_code);
+        transaction::note_batch_answered(cx, part, response.error_code);
         if response.error_code == ErrorCode::NotLeaderOrFollower {
             response.current_leader = current_leader(cx, &image, plan, part, &mut leaders);
         }
@@ -545,7 +546,11 @@ fn topic_response(topic: &Topic) -> TopicProduceResponse<'_> {
     }
 }
 
-fn accepted(index: i32, done: &Done, log_start_offset: i64) -> PartitionProduceResponse<'static> {
+fn success_response(
+    index: i32,
+    done: &Done,
+    log_start_offset: i64,
+) -> PartitionProduceResponse<'static> {
     PartitionProduceResponse {
         index,
         base_offset: done.base_offset.get(),
@@ -557,7 +562,7 @@ fn accepted(index: i32, done: &Done, log_start_offset: i64) -> PartitionProduceR
 
 /// The error response for a batch that failed in validation or in its replica. It always has a message. The HTTP listener relies on this:
 /// `NOT_LEADER_OR_FOLLOWER` without a message means that the batch was certainly not appended.
-fn failed(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
+fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(
             ValidateError::InvalidRecords { records }

@@ -20,7 +20,10 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 pub(super) type Outcome = (ErrorCode, Option<Cow<'static, str>>);
 
 /// Parses the node id and the directory id of a voter. The error is a message for the client.
-pub(super) fn voter(id: i32, directory: Uuid) -> Result<(NodeId, Option<DirectoryId>), String> {
+pub(super) fn parse_voter(
+    id: i32,
+    directory: Uuid,
+) -> Result<(NodeId, Option<DirectoryId>), String> {
     match u64::try_from(id) {
         Ok(id) if !directory.is_nil() => {
             Ok((NodeId(id), Some(DirectoryId(directory.into_bytes()))))
@@ -30,7 +33,7 @@ pub(super) fn voter(id: i32, directory: Uuid) -> Result<(NodeId, Option<Director
 }
 
 /// Checks a request, and waits until the quorum has carried it out. An error in `order` says why the request is invalid.
-pub(super) async fn carry_out(
+pub(super) async fn change_quorum(
     cx: &Context,
     cluster_id: Option<&str>,
     order: Result<Order, String>,
@@ -65,14 +68,15 @@ pub(super) async fn carry_out(
     match result {
         Ok(()) => (ErrorCode::None, None),
         // The raft crate does not know the feature levels, so the message is supplied here.
-        Err(error @ OrderError::Unsupported) => {
-            refused(code(order, error), Feature::Nodes.refusal().to_string())
-        }
-        Err(error) => refused(code(order, error), error.to_string()),
+        Err(error @ OrderError::Unsupported) => refused(
+            order_error_code(order, error),
+            Feature::Nodes.refusal().to_string(),
+        ),
+        Err(error) => refused(order_error_code(order, error), error.to_string()),
     }
 }
 
-fn code(order: Order, error: OrderError) -> ErrorCode {
+fn order_error_code(order: Order, error: OrderError) -> ErrorCode {
     use OrderError as E;
     match error {
         E::NotLeader => ErrorCode::NotLeaderOrFollower,

@@ -29,7 +29,7 @@ async fn read(
     if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
-    let need = need(request).ok_or(ErrorCode::InvalidRequest)?;
+    let need = requested_range(request).ok_or(ErrorCode::InvalidRequest)?;
     let image = cx.broker.metadata.image();
     let replica = find_replica(
         &cx.broker,
@@ -48,7 +48,7 @@ async fn read(
         .ok_or_else(|| unavailable(&replica))
 }
 
-fn need(request: &ReadLogRangeRequest) -> Option<Need> {
+fn requested_range(request: &ReadLogRangeRequest) -> Option<Need> {
     let offsets = Offset::from_wire(request.start_offset)?..Offset::from_wire(request.end_offset)?;
     let leader_epoch = LeaderEpoch::from_wire(request.leader_epoch)?;
     (!offsets.is_empty()).then_some(Need {

@@ -3,17 +3,17 @@
 use ottla_raft::members::Order;
 use ottla_wire::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
-use super::quorum_order::{carry_out, voter};
+use super::quorum_order::{change_quorum, parse_voter};
 use crate::context::{Context, REQUEST_TIMEOUT_MS};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: RemoveRaftVoterRequest<'r>,
 ) -> RemoveRaftVoterResponse<'r> {
-    let order = voter(request.voter_id, request.voter_directory_id)
+    let order = parse_voter(request.voter_id, request.voter_directory_id)
         .map(|(node, directory)| Order::Remove { node, directory });
     let (error_code, error_message) =
-        carry_out(cx, request.cluster_id.as_deref(), order, REQUEST_TIMEOUT_MS).await;
+        change_quorum(cx, request.cluster_id.as_deref(), order, REQUEST_TIMEOUT_MS).await;
     RemoveRaftVoterResponse {
         throttle_time_ms: 0,
         error_code,

@@ -18,13 +18,13 @@ pub(crate) async fn handle(
 ) -> RepairLogsResponse<'static> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
         let message = "this request needs the Alter permission on the cluster";
-        return refused(ErrorCode::ClusterAuthorizationFailed, message.to_owned());
+        return error_response(ErrorCode::ClusterAuthorizationFailed, message.to_owned());
     }
     let broker = &*cx.broker;
     let Some(topics) = &request.topics else {
         if request.skip_lost {
             let message = "a request to skip lost offsets must name its partitions";
-            return refused(ErrorCode::InvalidRequest, message.to_owned());
+            return error_response(ErrorCode::InvalidRequest, message.to_owned());
         }
         broker.scrubber.request_all();
         return RepairLogsResponse::default();
@@ -38,7 +38,7 @@ pub(crate) async fn handle(
     let (wanted, has_more) = by_topic(named, PARTITIONS_MAX);
     if has_more {
         let message = format!("a request may name at most {PARTITIONS_MAX} partitions");
-        return refused(ErrorCode::InvalidRequest, message);
+        return error_response(ErrorCode::InvalidRequest, message);
     }
     let image = broker.metadata.image();
     let mut response = RepairLogsResponse::default();
@@ -100,7 +100,7 @@ async fn skip_lost(
     Ok(log)
 }
 
-fn refused(error_code: ErrorCode, message: String) -> RepairLogsResponse<'static> {
+fn error_response(error_code: ErrorCode, message: String) -> RepairLogsResponse<'static> {
     RepairLogsResponse {
         error_code,
         error_message: Some(message.into()),

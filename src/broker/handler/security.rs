@@ -48,7 +48,9 @@ impl From<SecurityError> for Failure {
 }
 
 /// Converts a result into the `error_code` and `error_message` fields of a response.
-pub(super) fn fields<T>(result: &Result<T, Failure>) -> (ErrorCode, Option<Cow<'static, str>>) {
+pub(super) fn error_fields<T>(
+    result: &Result<T, Failure>,
+) -> (ErrorCode, Option<Cow<'static, str>>) {
     match result {
         Ok(_) => (ErrorCode::None, None),
         Err(failure) => (failure.code, Some(failure.message.clone())),

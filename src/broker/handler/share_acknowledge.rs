@@ -15,7 +15,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: ShareAcknowledgeRequest<'_>,
 ) -> ShareAcknowledgeResponse<'static> {
-    answer(cx, &request)
+    acknowledge_records(cx, &request)
         .await
         .unwrap_or_else(|refusal| ShareAcknowledgeResponse {
             error_code: refusal.code,
@@ -24,7 +24,7 @@ pub(crate) async fn handle(
         })
 }
 
-async fn answer(
+async fn acknowledge_records(
     cx: &Context,
     request: &ShareAcknowledgeRequest<'_>,
 ) -> Result<ShareAcknowledgeResponse<'static>, Refusal> {

@@ -27,7 +27,7 @@ use crate::share::{self, Key, Refusal};
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
-struct Begun {
+struct StartedFetch {
     session: Arc<Session>,
     added: Vec<Key>,
     applied: Applied,
@@ -51,15 +51,18 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
         max_bytes,
         max_wait: Duration::from_millis(number(request.max_wait_ms)),
     };
-    match begin(&cx, &request) {
-        Ok(begun) => Reply::waiting(answer(cx, begun, limits)),
+    match update_session_and_acknowledge(&cx, &request) {
+        Ok(begun) => Reply::waiting(acquire_and_answer(cx, begun, limits)),
         Err(refusal) => Reply::waiting(refuse(cx, refusal, limits.max_wait)),
     }
 }
 
 /// Updates the session and applies the acknowledgements. This is synchronous, because it must follow the order of the connection's
 /// requests.
-fn begin(cx: &Context, request: &ShareFetchRequest<'_>) -> Result<Begun, Refusal> {
+fn update_session_and_acknowledge(
+    cx: &Context,
+    request: &ShareFetchRequest<'_>,
+) -> Result<StartedFetch, Refusal> {
     let name = share::admit_member(
         cx,
         request.group_id.as_deref(),
@@ -124,7 +127,7 @@ fn begin(cx: &Context, request: &ShareFetchRequest<'_>) -> Result<Begun, Refusal
     if request.share_session_epoch == CLOSE {
         session.close();
     }
-    Ok(Begun {
+    Ok(StartedFetch {
         session,
         added,
         applied,
@@ -146,8 +149,8 @@ async fn refuse(cx: Context, refusal: Refusal, max_wait: Duration) -> Reply {
     cx.respond(|writer| response.encode(writer, cx.version))
 }
 
-async fn answer(cx: Context, begun: Begun, limits: Limits) -> Reply {
-    let Begun {
+async fn acquire_and_answer(cx: Context, begun: StartedFetch, limits: Limits) -> Reply {
+    let StartedFetch {
         session,
         added,
         applied,

@@ -17,7 +17,7 @@ pub(crate) async fn handle<'r>(
     request: ShareGroupDescribeRequest<'r>,
 ) -> ShareGroupDescribeResponse<'r> {
     let mut groups = Vec::new();
-    for group_id in group::distinct(request.group_ids) {
+    for group_id in group::distinct_ids(request.group_ids) {
         let mut described =
             describe(cx, &group_id)
                 .await

@@ -16,7 +16,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: ShareGroupHeartbeatRequest<'r>,
 ) -> ShareGroupHeartbeatResponse<'r> {
-    answer(cx, request)
+    send_heartbeat(cx, request)
         .await
         .unwrap_or_else(|refusal| ShareGroupHeartbeatResponse {
             error_code: refusal.code,
@@ -25,7 +25,7 @@ pub(crate) async fn handle<'r>(
         })
 }
 
-async fn answer<'r>(
+async fn send_heartbeat<'r>(
     cx: &Context,
     request: ShareGroupHeartbeatRequest<'r>,
 ) -> Result<ShareGroupHeartbeatResponse<'r>, Refusal> {

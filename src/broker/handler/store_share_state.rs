@@ -13,7 +13,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: StoreShareStateRequest<'_>,
 ) -> StoreShareStateResponse<'static> {
-    let (error_code, state) = match answer(cx, &request).await {
+    let (error_code, state) = match load_or_save_state(cx, &request).await {
         Ok(state) => (ErrorCode::None, state),
         Err(code) => (code, Vec::new()),
     };
@@ -23,7 +23,10 @@ pub(crate) async fn handle(
     }
 }
 
-async fn answer(cx: &Context, request: &StoreShareStateRequest<'_>) -> Result<Vec<u8>, ErrorCode> {
+async fn load_or_save_state(
+    cx: &Context,
+    request: &StoreShareStateRequest<'_>,
+) -> Result<Vec<u8>, ErrorCode> {
     if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }

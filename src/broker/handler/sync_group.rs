@@ -35,7 +35,7 @@ async fn sync(cx: &Context, request: &SyncGroupRequest<'_>) -> Result<Synced, Er
         (MemberId::from(&*one.member_id), assignment)
     });
     let sync = Sync {
-        group: group::member_of(cx, &request.group_id)?,
+        group: group::check_member_access(cx, &request.group_id)?,
         by: group::identity(
             &request.member_id,
             request.group_instance_id.as_deref(),

@@ -194,11 +194,11 @@ impl World {
         created.unwrap()[0].as_ref().unwrap();
     }
 
-    async fn change(&self, to: BrokerState) {
-        self.change_of(1, to).await;
+    async fn set_own_state(&self, to: BrokerState) {
+        self.set_broker_state(1, to).await;
     }
 
-    async fn change_of(&self, broker: i32, to: BrokerState) {
+    async fn set_broker_state(&self, broker: i32, to: BrokerState) {
         let (broker, image) = (id(broker), self.broker.metadata.image());
         let epoch = image.brokers().find(broker).unwrap().epoch;
         let change = ChangeBroker { broker, epoch, to };
@@ -229,7 +229,7 @@ macro_rules! answered {
 use answered;
 
 #[test]
-fn api_versions_sends_a_client_of_another_node_away() {
+fn a_client_that_expects_another_node_must_rebootstrap() {
     use ottla_metadata::record::FEATURE_MAX;
     use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {

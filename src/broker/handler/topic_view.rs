@@ -5,7 +5,7 @@ use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 use crate::partitions::is_advertised;
 
 /// Converts broker ids to the protocol's integers.
-pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {
+pub(crate) fn wire_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 

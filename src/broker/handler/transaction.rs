@@ -9,7 +9,7 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
 /// Authorizes `operation` on the transactional id.
-pub(super) fn check(cx: &Context, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+pub(super) fn check_access(cx: &Context, operation: Operation, id: &str) -> Result<(), ErrorCode> {
     if authorize(cx, operation, Resource::TransactionalId(id)) {
         Ok(())
     } else {
@@ -18,7 +18,7 @@ pub(super) fn check(cx: &Context, operation: Operation, id: &str) -> Result<(), 
 }
 
 /// Maps a coordinator's error to a code that the request's version supports.
-pub(super) fn code(cx: &Context, error: TxnError) -> ErrorCode {
+pub(super) fn code_for_version(cx: &Context, error: TxnError) -> ErrorCode {
     let fenced_since = if cx.api == ApiKey::InitProducerId {
         4
     } else {

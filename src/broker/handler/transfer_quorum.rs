@@ -4,7 +4,7 @@ use ottla_raft::NodeId;
 use ottla_raft::members::Order;
 use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 
-use super::quorum_order::carry_out;
+use super::quorum_order::change_quorum;
 use crate::context::Context;
 
 pub(crate) async fn handle(
@@ -17,7 +17,7 @@ pub(crate) async fn handle(
         let to = request.voter_id.try_into().ok().map(NodeId);
         Ok(Order::Transfer { to })
     };
-    let (error_code, error_message) = carry_out(cx, None, order, request.timeout_ms).await;
+    let (error_code, error_message) = change_quorum(cx, None, order, request.timeout_ms).await;
     TransferQuorumResponse {
         throttle_time_ms: 0,
         error_code,

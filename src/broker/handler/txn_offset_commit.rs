@@ -24,11 +24,11 @@ use crate::partitions::{Named, find_leader_now};
 use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 
 /// The first version whose producers do not treat `COORDINATOR_LOAD_IN_PROGRESS` as fatal (KAFKA-7296).
-const LOADING_SINCE: i16 = 2;
+const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 4;
 /// The first API version that uses transaction version 2, in which the commit implicitly adds the group's partition to the transaction.
-const VERSION_2_SINCE: i16 = 5;
+const TXN_V2_SINCE: i16 = 5;
 /// The first version with topic ids, and with specific error codes for an unknown group and a stale member epoch.
 const TOPIC_IDS_SINCE: i16 = 6;
 
@@ -36,7 +36,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: TxnOffsetCommitRequest<'r>,
 ) -> TxnOffsetCommitResponse<'r> {
-    let (mut topics, offsets) = check(cx, &request);
+    let (mut topics, offsets) = check_partitions(cx, &request);
     let count = offsets.len();
     if count > 0 {
         let codes = commit(cx, &request, offsets)
@@ -45,7 +45,7 @@ pub(crate) async fn handle<'r>(
         let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let undecided = partitions.filter(|it| it.error_code == ErrorCode::None);
         for (partition, code) in undecided.zip(codes) {
-            partition.error_code = for_version(cx, code);
+            partition.error_code = code_for_version(cx, code);
         }
     }
     topics.retain(|topic| !topic.partitions.is_empty());
@@ -56,12 +56,12 @@ pub(crate) async fn handle<'r>(
 }
 
 /// Checks each partition. Returns the topics' responses with the errors found so far, and the valid offsets in the same order.
-fn check<'r>(
+fn check_partitions<'r>(
     cx: &Context,
     request: &TxnOffsetCommitRequest<'r>,
 ) -> (Vec<TxnOffsetCommitResponseTopic<'r>>, Vec<NewOffset>) {
-    let access = transaction::check(cx, Operation::Write, &request.transactional_id)
-        .and_then(|()| group::check(cx, Operation::Read, &request.group_id));
+    let access = transaction::check_access(cx, Operation::Write, &request.transactional_id)
+        .and_then(|()| group::check_access(cx, Operation::Read, &request.group_id));
     let image = cx.broker.metadata.load();
     let mut offsets = Vec::new();
     let topics = request.topics.iter().map(|topic| {
@@ -108,7 +108,7 @@ async fn commit(
             .ok_or(ErrorCode::InvalidProducerIdMapping)?,
         epoch: ProducerEpoch::from_wire(request.producer_epoch)
             .ok_or(ErrorCode::InvalidProducerEpoch)?,
-        version: if cx.version >= VERSION_2_SINCE {
+        version: if cx.version >= TXN_V2_SINCE {
             TxnVersion::V2
         } else {
             TxnVersion::V1
@@ -128,7 +128,7 @@ async fn commit(
         transaction: Some(InTransaction {
             producer: claim.producer,
             epoch: claim.epoch,
-            context: verify(cx, &request.group_id, &claim).await?,
+            context: verify_transaction(cx, &request.group_id, &claim).await?,
         }),
     };
     let results = group::ask(cx, &request.group_id, commit).await;
@@ -147,7 +147,11 @@ fn refusal_code(error: &GroupError) -> ErrorCode {
 }
 
 /// Ensures that the group's partition of `__consumer_offsets` is part of the transaction.
-async fn verify(cx: &Context, group: &str, claim: &Claim) -> Result<TxnContext, ErrorCode> {
+async fn verify_transaction(
+    cx: &Context,
+    group: &str,
+    claim: &Claim,
+) -> Result<TxnContext, ErrorCode> {
     let elsewhere = ErrorCode::NotCoordinator;
     let partition = group::partition(cx, group).ok_or(elsewhere)?.get();
     let replica = find_leader_now(&cx.broker, Named::Name(GROUP_TOPIC), partition).await;
@@ -183,9 +187,9 @@ async fn verify(cx: &Context, group: &str, claim: &Claim) -> Result<TxnContext, 
 }
 
 /// Maps an error code to the closest code that the request's version supports.
-fn for_version(cx: &Context, code: ErrorCode) -> ErrorCode {
+fn code_for_version(cx: &Context, code: ErrorCode) -> ErrorCode {
     match code {
-        ErrorCode::CoordinatorLoadInProgress if cx.version < LOADING_SINCE => {
+        ErrorCode::CoordinatorLoadInProgress if cx.version < LOAD_IN_PROGRESS_SINCE => {
             ErrorCode::CoordinatorNotAvailable
         }
         ErrorCode::TransactionAbortable if cx.version < ABORTABLE_SINCE => {

@@ -14,7 +14,7 @@ pub(crate) async fn handle<'r>(
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse<'r> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
-        return refused(ErrorCode::ClusterAuthorizationFailed, None);
+        return error_response(ErrorCode::ClusterAuthorizationFailed, None);
     }
     let image = cx.broker.metadata.image();
     let broker = BrokerId::from_wire(request.broker_id);
@@ -23,7 +23,7 @@ pub(crate) async fn handle<'r>(
             "Broker ID {} is not currently registered",
             request.broker_id
         );
-        return refused(ErrorCode::BrokerIdNotRegistered, Some(message));
+        return error_response(ErrorCode::BrokerIdNotRegistered, Some(message));
     };
     let change = ChangeBroker {
         broker: known.id,
@@ -39,12 +39,15 @@ pub(crate) async fn handle<'r>(
                 ..UnregisterBrokerResponse::default()
             }
         }
-        Ok(Err(error)) => refused(error.code(), Some(error.to_string())),
-        Err(error) => refused(error.code, Some(error.message)),
+        Ok(Err(error)) => error_response(error.code(), Some(error.to_string())),
+        Err(error) => error_response(error.code, Some(error.message)),
     }
 }
 
-fn refused<'r>(error_code: ErrorCode, message: Option<String>) -> UnregisterBrokerResponse<'r> {
+fn error_response<'r>(
+    error_code: ErrorCode,
+    message: Option<String>,
+) -> UnregisterBrokerResponse<'r> {
     UnregisterBrokerResponse {
         throttle_time_ms: 0,
         error_code,

@@ -18,14 +18,14 @@ pub(crate) async fn handle<'r>(
     request: UpdateFeaturesRequest<'r>,
 ) -> UpdateFeaturesResponse<'r> {
     if !authorize(cx, Operation::Alter, Resource::Cluster) {
-        return refused(ErrorCode::ClusterAuthorizationFailed, None);
+        return error_response(ErrorCode::ClusterAuthorizationFailed, None);
     }
-    let Some(command) = command(cx, &request) else {
+    let Some(command) = parse_command(cx, &request) else {
         let message = "The controller does not support the given upgrade type.";
-        return refused(ErrorCode::InvalidUpdateVersion, Some(message.to_owned()));
+        return error_response(ErrorCode::InvalidUpdateVersion, Some(message.to_owned()));
     };
     if let Err(error) = update_features(&cx.broker.metadata.image(), &command).outcome {
-        return failed(&error);
+        return feature_error_response(&error);
     }
     let updated = cx.broker.admin.controller.update_features(command);
     match cx.ask(request.timeout_ms, updated).await {
@@ -45,8 +45,8 @@ pub(crate) async fn handle<'r>(
                 ..UpdateFeaturesResponse::default()
             }
         }
-        Ok(Err(error)) => failed(&error),
-        Err(error) => refused(error.code, Some(error.message)),
+        Ok(Err(error)) => feature_error_response(&error),
+        Err(error) => error_response(error.code, Some(error.message)),
     }
 }
 
@@ -54,26 +54,26 @@ pub(crate) async fn handle<'r>(
 /// not be able to explain the rejection.
 pub(crate) fn is_refused_here(cx: &Context, body: &Body) -> bool {
     let request = UpdateFeaturesRequest::decode(&mut body.reader(), cx.version);
-    let command = request.ok().and_then(|request| command(cx, &request));
+    let command = request.ok().and_then(|request| parse_command(cx, &request));
     command.is_none_or(|command| {
         let decided = update_features(&cx.broker.metadata.image(), &command);
         decided.outcome.is_err()
     })
 }
 
-fn command(cx: &Context, request: &UpdateFeaturesRequest<'_>) -> Option<UpdateFeatures> {
+fn parse_command(cx: &Context, request: &UpdateFeaturesRequest<'_>) -> Option<UpdateFeatures> {
     let updates = request.feature_updates.iter();
     Some(UpdateFeatures {
         updates: updates
-            .map(|update| typed(cx, update))
+            .map(|update| parse_update(cx, update))
             .collect::<Option<_>>()?,
         validate_only: request.validate_only,
     })
 }
 
 /// Rejects the whole update with Kafka's message, which names the first feature that cannot be updated.
-fn failed<'r>(error: &FeatureError) -> UpdateFeaturesResponse<'r> {
-    refused(
+fn feature_error_response<'r>(error: &FeatureError) -> UpdateFeaturesResponse<'r> {
+    error_response(
         ErrorCode::InvalidUpdateVersion,
         Some(format!(
             "The update failed for all features since the following feature had an error: {error}"
@@ -81,7 +81,7 @@ fn failed<'r>(error: &FeatureError) -> UpdateFeaturesResponse<'r> {
     )
 }
 
-fn typed(cx: &Context, update: &FeatureUpdateKey<'_>) -> Option<FeatureUpdate> {
+fn parse_update(cx: &Context, update: &FeatureUpdateKey<'_>) -> Option<FeatureUpdate> {
     let change = match update.upgrade_type {
         _ if cx.version == 0 && update.allow_downgrade => FeatureChange::SafeDowngrade,
         1 => FeatureChange::Upgrade,
@@ -96,7 +96,10 @@ fn typed(cx: &Context, update: &FeatureUpdateKey<'_>) -> Option<FeatureUpdate> {
     })
 }
 
-fn refused<'r>(error_code: ErrorCode, message: Option<String>) -> UpdateFeaturesResponse<'r> {
+fn error_response<'r>(
+    error_code: ErrorCode,
+    message: Option<String>,
+) -> UpdateFeaturesResponse<'r> {
     UpdateFeaturesResponse {
         error_code,
         error_message: message.map(Into::into),

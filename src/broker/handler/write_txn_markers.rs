@@ -41,7 +41,7 @@ pub(crate) async fn handle<'r>(
     }
     let markers = outcomes
         .into_iter()
-        .map(|(producer_id, codes)| result(producer_id, &codes));
+        .map(|(producer_id, codes)| marker_result(producer_id, &codes));
     WriteTxnMarkersResponse {
         markers: markers.collect(),
     }
@@ -78,7 +78,7 @@ fn partitions_of(asked: &WritableTxnMarker<'_>) -> Vec<TopicPartition> {
     all.collect()
 }
 
-fn result(
+fn marker_result(
     producer_id: i64,
     codes: &BTreeMap<TopicPartition, ErrorCode>,
 ) -> WritableTxnMarkerResult<'static> {

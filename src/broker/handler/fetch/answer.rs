@@ -19,7 +19,7 @@ use ottla_wire::messages::fetch::{
 use ottla_wire::records::{ExternalRange, Records};
 
 use super::read::{PartitionRead, Reading};
-use super::{Admitted, Mode, Target, sessions};
+use super::{AdmittedFetch, SessionMode, Target, lock_sessions};
 use crate::context::Context;
 use crate::fetch_session::{PartitionKey, TopicKey};
 use crate::partitions;
@@ -34,25 +34,25 @@ pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
 }
 
 /// Encodes the response, and records in the session which offsets were sent to the client.
-pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Reply {
+pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: Reading) -> Reply {
     let session_id = match admitted.mode {
-        Mode::Sessionless => 0,
-        Mode::WantsSession => create_session(cx, admitted),
-        Mode::Incremental => admitted.fetch.session.session_id,
+        SessionMode::Sessionless => 0,
+        SessionMode::WantsSession => create_session(cx, admitted),
+        SessionMode::Incremental => admitted.fetch.session.session_id,
     };
     let Some(mut session) = admitted.visit.open() else {
         return refuse(cx, ErrorCode::InvalidFetchSessionEpoch);
     };
     let viewpoint = &admitted.fetch.viewpoint;
     for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
-        count(target, read, viewpoint.follower.is_some());
+        record_traffic(target, read, viewpoint.follower.is_some());
     }
-    let mut parts = Parts::default();
+    let mut parts = ResponseParts::default();
     let mut add =
         |key, target, read| parts.add(cx, (key, target), read, viewpoint.is_read_committed);
     session.end_turn(reading.bytes);
     let partitions = &mut session.partitions;
-    if admitted.mode == Mode::Incremental {
+    if admitted.mode == SessionMode::Incremental {
         for (target, read) in admitted.targets.iter().zip(reading.partitions) {
             if partitions.learn(target.place, &read.answer()) {
                 add(&target.key, Some(target), read);
@@ -92,14 +92,14 @@ pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Rep
 
 /// The parts of a response that is being built.
 #[derive(Default)]
-struct Parts<'a> {
+struct ResponseParts<'a> {
     responses: Vec<FetchableTopicResponse<'a>>,
     last_topic: Option<&'a TopicKey>,
     files: Vec<FileSlice>,
     leaders: BTreeMap<i32, NodeEndpoint<'static>>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> ResponseParts<'a> {
     /// Adds a partition to the response. `target` is `None` for an unchanged partition that the fetch has skipped.
     fn add(
         &mut self,
@@ -120,7 +120,7 @@ impl<'a> Parts<'a> {
             };
         }
         let id = target.and_then(|it| it.topic);
-        if let Some(id) = id.filter(|_| is_about_the_leader(data.error_code)) {
+        if let Some(id) = id.filter(|_| is_leader_change_error(data.error_code)) {
             data.current_leader = current_leader(cx, (id, key.partition), &mut self.leaders);
         }
         if let Some(topic) = self.responses.last_mut() {
@@ -130,7 +130,7 @@ impl<'a> Parts<'a> {
 }
 
 /// Adds the read of one partition to the replication throttle and to the metrics.
-fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
+fn record_traffic(target: &Target, read: &PartitionRead, is_follower: bool) {
     let bytes = read.range.as_ref().map_or(0, FileRange::len);
     if let Some(throttle) = &target.throttle {
         throttle.passed(clock::mono(), bytes);
@@ -149,10 +149,10 @@ fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
     }
 }
 
-fn create_session(cx: &Context, admitted: &Admitted) -> i32 {
+fn create_session(cx: &Context, admitted: &AdmittedFetch) -> i32 {
     let (ask, visit) = (&admitted.fetch.session, &admitted.visit);
     let holder = (!ask.is_follower).then(|| cx.holder());
-    let id = sessions(cx).create_for(
+    let id = lock_sessions(cx).create_for(
         holder.as_ref(),
         clock::mono(),
         ask,
@@ -222,10 +222,10 @@ fn is_failure(code: ErrorCode) -> bool {
         code,
         OffsetNotAvailable | OffsetOutOfRange | UnknownLeaderEpoch
     );
-    code.is_error() && !is_usual && !is_about_the_leader(code)
+    code.is_error() && !is_usual && !is_leader_change_error(code)
 }
 
-fn is_about_the_leader(code: ErrorCode) -> bool {
+fn is_leader_change_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch

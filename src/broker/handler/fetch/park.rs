@@ -16,7 +16,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::answer::{answer, refuse};
 use super::read::Reading;
-use super::{Admitted, steps, take_turn};
+use super::{AdmittedFetch, read_then_answer, steps};
 use crate::authorize::has_authorizer;
 use crate::context::Context;
 use crate::purgatory::Place;
@@ -26,7 +26,7 @@ use crate::reply::Reply;
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Waits until the follower's earlier fetches are answered and its limit on bytes in flight allows a response, and then serves the fetch.
-pub(super) async fn wait_in_line(cx: Context, mut admitted: Admitted) -> Reply {
+pub(super) async fn wait_for_turn(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     admitted.targets = Vec::new();
     let has_turn = tokio::select! {
         biased;
@@ -40,13 +40,13 @@ pub(super) async fn wait_in_line(cx: Context, mut admitted: Admitted) -> Reply {
         session.partitions.gather();
     }
     admitted.find_targets(&cx);
-    take_turn(cx, admitted)
+    read_then_answer(cx, admitted)
 }
 
 /// Waits until the response is due or the fetch times out, and then answers. `first` is the result of the initial read.
-pub(super) async fn wait(
+pub(super) async fn wait_for_records(
     cx: Context,
-    mut admitted: Admitted,
+    mut admitted: AdmittedFetch,
     first: Reading,
     mut place: Place,
 ) -> Reply {
@@ -58,7 +58,7 @@ pub(super) async fn wait(
             reading = read_again(&cx, &mut admitted).await;
         }
         must_look = !reading.is_due(&admitted.fetch)
-            && sleep(&cx, &admitted, &reading, &mut place, start).await;
+            && sleep_until_change(&cx, &admitted, &reading, &mut place, start).await;
         if !must_look {
             break;
         }
@@ -73,9 +73,9 @@ pub(super) async fn wait(
 
 /// Sleeps until a new read may find more than `reading`, and returns true. Returns false without sleeping if the fetch must stop waiting.
 /// The timeout is measured from `start`.
-async fn sleep(
+async fn sleep_until_change(
     cx: &Context,
-    admitted: &Admitted,
+    admitted: &AdmittedFetch,
     reading: &Reading,
     place: &mut Place,
     start: MonoMillis,
@@ -121,8 +121,9 @@ async fn sleep(
 }
 
 /// Reads the fetch's partitions again, including any that were skipped before and have changed since the last read.
-async fn read_again(cx: &Context, admitted: &mut Admitted) -> Reading {
-    let unknown = |admitted: &Admitted| admitted.targets.iter().filter(|it| it.is_unknown).count();
+async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> Reading {
+    let unknown =
+        |admitted: &AdmittedFetch| admitted.targets.iter().filter(|it| it.is_unknown).count();
     let unknown_before = unknown(admitted);
     let has_woken = admitted
         .visit

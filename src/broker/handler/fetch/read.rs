@@ -13,7 +13,7 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::EpochEndOffset;
 
-use super::{Admitted, Fetch, Follower, Target};
+use super::{AdmittedFetch, Fetch, Follower, Target};
 use crate::ToErrorCode as _;
 use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
 use crate::partitions::check_epoch;
@@ -108,7 +108,7 @@ pub(super) struct Reading {
 
 impl Reading {
     /// Starts a pass in which no partition has been read yet.
-    pub(super) fn new(admitted: &Admitted) -> Self {
+    pub(super) fn new(admitted: &AdmittedFetch) -> Self {
         Self {
             partitions: Vec::with_capacity(admitted.targets.len()),
             bytes: 0,
@@ -121,14 +121,14 @@ impl Reading {
     }
 
     /// The partitions that are still to be read, in their order.
-    pub(super) fn unread<'a>(&self, admitted: &'a Admitted) -> &'a [Target] {
+    pub(super) fn unread<'a>(&self, admitted: &'a AdmittedFetch) -> &'a [Target] {
         admitted
             .targets
             .get(self.partitions.len()..)
             .unwrap_or_default()
     }
 
-    pub(super) fn is_complete(&self, admitted: &Admitted) -> bool {
+    pub(super) fn is_complete(&self, admitted: &AdmittedFetch) -> bool {
         self.unread(admitted).is_empty()
     }
 
@@ -225,15 +225,15 @@ impl PartitionRead {
 pub(super) type ReadFn = fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
 /// The error for a partition whose log is not open yet. Clients retry it, and it does not signal a change of leader.
-const OPENING: ErrorCode = ErrorCode::OffsetNotAvailable;
+const LOG_OPENING_ERROR: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 fn is_opening(read: &PartitionRead) -> bool {
-    read.error_code == OPENING
+    read.error_code == LOG_OPENING_ERROR
 }
 
 pub(super) fn read_target(
     target: &Target,
-    admitted: &Admitted,
+    admitted: &AdmittedFetch,
     reading: &mut Reading,
     look: ReadFn,
 ) -> PartitionRead {
@@ -253,7 +253,7 @@ pub(super) fn read_target(
     let mut read_tiers = |moment: PartitionSnapshot<'_>| {
         let read = match &admitted.remote {
             Some(remote) => tiered::read((remote, replica), &moment, &ask, (reader, look), reading),
-            None => read_moment(&moment, &ask, reader, look),
+            None => read_snapshot(&moment, &ask, reader, look),
         };
         read.unwrap_or_else(PartitionRead::error)
     };
@@ -283,7 +283,7 @@ pub(super) fn read_target(
         View::Closed => {
             replica.ask_open();
             reading.is_opening = true;
-            PartitionRead::error(OPENING)
+            PartitionRead::error(LOG_OPENING_ERROR)
         }
     }
 }
@@ -294,10 +294,10 @@ pub(super) fn read_target(
 /// Returns the error code for this partition in the fetch response.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
     let look: ReadFn = |log, offset, limits| log.read(offset, limits).map(Some);
-    read_moment(&led.into(), &ask.continued(), reader, look)
+    read_snapshot(&led.into(), &ask.continued(), reader, look)
 }
 
-fn read_moment(
+fn read_snapshot(
     moment: &PartitionSnapshot<'_>,
     ask: &PartitionAsk,
     reader: Reader,
@@ -310,13 +310,13 @@ fn read_moment(
     if offset < log.log_start() {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    if let Some(diverging_epoch) = divergence(moment, offset, ask.last_fetched_epoch)? {
+    if let Some(diverging_epoch) = find_divergence(moment, offset, ask.last_fetched_epoch)? {
         return Ok(PartitionRead {
             diverging_epoch,
             ..read
         });
     }
-    read.must_send_log_start = reader.is_follower && is_unverifiable(moment, ask);
+    read.must_send_log_start = reader.is_follower && has_unverifiable_records(moment, ask);
     let limits = ReadLimits {
         bytes_max: u64::try_from(ask.max_bytes)
             .unwrap_or(0)
@@ -371,7 +371,7 @@ fn read_moment(
 /// read to the end are skipped, because their leaders already know the follower's offset.
 ///
 /// Nothing is reported for a partition if the offset is outside the leader's log, or if the follower's log has diverged.
-pub(super) fn note_progress(admitted: &Admitted) {
+pub(super) fn report_follower_progress(admitted: &AdmittedFetch) {
     let Some(follower) = admitted.fetch.viewpoint.follower else {
         return;
     };
@@ -403,25 +403,27 @@ pub fn progress_of(
     check_epoch(led.state.leader_epoch, ask.current_leader_epoch).ok()?;
     let offset = Offset::from_wire(ask.fetch_offset)?;
     let is_within = (led.log.log_start()..=led.log.log_end()).contains(&offset);
-    let is_same_log = divergence(&led.into(), offset, ask.last_fetched_epoch)
+    let is_same_log = find_divergence(&led.into(), offset, ask.last_fetched_epoch)
         .ok()?
         .is_none();
-    (is_within && is_same_log && !is_unverifiable(&led.into(), ask)).then(|| FollowerFetch {
-        follower: follower.id,
-        broker_epoch: follower.epoch,
-        is_eligible,
-        judged_by,
-        leader_epoch: led.state.leader_epoch,
-        offset,
-        log_start: Offset::from_wire(ask.log_start_offset).unwrap_or_default(),
-        leader_end: led.log.log_end(),
-        sent_end: ask.sent.and_then(|sent| Offset::from_wire(sent.end)),
+    (is_within && is_same_log && !has_unverifiable_records(&led.into(), ask)).then(|| {
+        FollowerFetch {
+            follower: follower.id,
+            broker_epoch: follower.epoch,
+            is_eligible,
+            judged_by,
+            leader_epoch: led.state.leader_epoch,
+            offset,
+            log_start: Offset::from_wire(ask.log_start_offset).unwrap_or_default(),
+            leader_end: led.log.log_end(),
+            sent_end: ask.sent.and_then(|sent| Offset::from_wire(sent.end)),
+        }
     })
 }
 
 /// Whether the follower's records are all from earlier leader epochs and end exactly at this log's start. They may have diverged, and the
 /// leader has deleted the epochs needed to check that. The follower's progress counts only after it has dropped those records.
-fn is_unverifiable(moment: &PartitionSnapshot<'_>, ask: &PartitionAsk) -> bool {
+fn has_unverifiable_records(moment: &PartitionSnapshot<'_>, ask: &PartitionAsk) -> bool {
     ask.fetch_offset == moment.log.log_start().get()
         && (0..ask.fetch_offset).contains(&ask.log_start_offset)
         && ask.last_fetched_epoch < moment.leader_epoch.get()
@@ -429,7 +431,7 @@ fn is_unverifiable(moment: &PartitionSnapshot<'_>, ask: &PartitionAsk) -> bool {
 
 /// Checks whether the client's log has diverged from this log, given the epoch of the client's last record. If so, returns the epoch and
 /// the end offset that the client needs for truncation.
-fn divergence(
+fn find_divergence(
     moment: &PartitionSnapshot<'_>,
     offset: Offset,
     last_fetched_epoch: i32,

@@ -8,15 +8,15 @@ use std::time::Duration;
 use ottla_storage::{FileRange, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
 
-use super::Admitted;
+use super::AdmittedFetch;
 use super::read::{ReadFn, Reading, read_target};
 use crate::cold_reads::{self, DiskReads};
 use crate::context::Context;
 
 /// The maximum number of partitions that a data core reads before it yields to its other connections.
-const CORE_STEP_COUNT: usize = 2048;
+const CORE_STEP_PARTITIONS_MAX: usize = 2048;
 /// After reading for this long, a data core checks whether it has accessed the disk. The check costs a system call.
-const CHECK_AFTER: Duration = Duration::from_micros(500);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 /// The time slice of a fetch on a `cold-read` thread. When it is used up, the fetch yields to other readers before its next partition.
 const THREAD_STEP_TIME: Duration = Duration::from_millis(20);
 /// After waiting this long for the disk, a fetch returns the records that it has, if any, and leaves the remaining partitions to the next
@@ -32,16 +32,16 @@ pub(super) enum Progress {
 }
 
 /// Reads the current state of every partition in `admitted.targets`, within the request's byte limit.
-pub(super) async fn read(cx: &Context, admitted: &mut Admitted) -> Reading {
+pub(super) async fn read(cx: &Context, admitted: &mut AdmittedFetch) -> Reading {
     let mut reading = Reading::new(admitted);
-    let progress = on_core(cx, admitted, &mut reading);
+    let progress = read_on_core(cx, admitted, &mut reading);
     finish(cx, admitted, reading, progress).await
 }
 
 /// Reads the remaining partitions. `progress` is the outcome of the previous step.
 pub(super) async fn finish(
     cx: &Context,
-    admitted: &mut Admitted,
+    admitted: &mut AdmittedFetch,
     mut reading: Reading,
     mut progress: Progress,
 ) -> Reading {
@@ -53,19 +53,23 @@ pub(super) async fn finish(
             Progress::Paused => tokio::task::yield_now().await,
             Progress::NeedsDisk => {
                 let deadline = *deadline.get_or_insert_with(|| clock::uptime() + DISK_WAIT_MAX);
-                reading = Box::pin(on_threads(cx, admitted, reading, deadline)).await;
+                reading = Box::pin(read_on_cold_threads(cx, admitted, reading, deadline)).await;
             }
         }
         if admitted.is_overtaken() {
             admitted.find_targets(cx);
             reading = Reading::new(admitted);
         }
-        progress = on_core(cx, admitted, &mut reading);
+        progress = read_on_core(cx, admitted, &mut reading);
     }
 }
 
-/// Reads up to `CORE_STEP_COUNT` more partitions on the data core. Stops at the first partition that may need the disk.
-pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) -> Progress {
+/// Reads up to `CORE_STEP_PARTITIONS_MAX` more partitions on the data core. Stops at the first partition that may need the disk.
+pub(super) fn read_on_core(
+    cx: &Context,
+    admitted: &AdmittedFetch,
+    reading: &mut Reading,
+) -> Progress {
     if reading.is_complete(admitted) {
         return Progress::Done;
     }
@@ -77,7 +81,11 @@ pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) 
     let mut checked_at = (admitted.targets.len() > 1).then(clock::uptime);
     let mut is_unchecked = false;
     let mut progress = Progress::Paused;
-    for target in reading.unread(admitted).iter().take(CORE_STEP_COUNT) {
+    for target in reading
+        .unread(admitted)
+        .iter()
+        .take(CORE_STEP_PARTITIONS_MAX)
+    {
         let found = read_target(target, admitted, reading, look);
         if found.is_deferred {
             progress = Progress::NeedsDisk;
@@ -86,16 +94,17 @@ pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) 
         let was_looked_up = found.range.as_ref().is_some_and(|it| !it.is_at_tail());
         reading.add(target, found);
         is_unchecked |= was_looked_up;
-        if was_looked_up && checked_at.is_some_and(|at| clock::uptime() > at + CHECK_AFTER) {
+        if was_looked_up && checked_at.is_some_and(|at| clock::uptime() > at + DISK_CHECK_INTERVAL)
+        {
             if cold_reads::has_core_read_from_disk() {
-                return start_again(admitted, reading);
+                return restart_after_disk_access(admitted, reading);
             }
             checked_at = Some(clock::uptime());
             is_unchecked = false;
         }
     }
     if is_unchecked && cold_reads::has_core_read_from_disk() {
-        return start_again(admitted, reading);
+        return restart_after_disk_access(admitted, reading);
     }
     if reading.is_complete(admitted) {
         return Progress::Done;
@@ -105,16 +114,16 @@ pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) 
 
 /// Discards the results so far, because the data core has accessed the disk. The records may have come from the disk instead of the page
 /// cache, so they must be verified even if they were written recently (S9).
-fn start_again(admitted: &Admitted, reading: &mut Reading) -> Progress {
+fn restart_after_disk_access(admitted: &AdmittedFetch, reading: &mut Reading) -> Progress {
     reading.ranges().for_each(FileRange::distrust);
     *reading = Reading::new(admitted);
     reading.has_needed_disk = true;
     Progress::NeedsDisk
 }
 
-async fn on_threads(
+async fn read_on_cold_threads(
     cx: &Context,
-    admitted: &Admitted,
+    admitted: &AdmittedFetch,
     mut reading: Reading,
     deadline: Duration,
 ) -> Reading {
@@ -123,7 +132,7 @@ async fn on_threads(
         let is_late = reading.has_needed_disk && reading.bytes > 0 && clock::uptime() >= deadline;
         let look: ReadFn = if is_late { read_if_at_end } else { load };
         let admitted = admitted.clone();
-        let step = move || on_thread(&admitted, reading, look);
+        let step = move || read_time_slice(&admitted, reading, look);
         reading = cx.broker.cold_reads.run(step).await;
     }
     if reading.has_needed_disk && reading.ranges().any(FileRange::has_more) {
@@ -132,7 +141,7 @@ async fn on_threads(
     reading
 }
 
-fn on_thread(admitted: &Admitted, mut reading: Reading, look: ReadFn) -> Reading {
+fn read_time_slice(admitted: &AdmittedFetch, mut reading: Reading, look: ReadFn) -> Reading {
     let before = DiskReads::now();
     let end = clock::uptime() + THREAD_STEP_TIME;
     for target in reading.unread(admitted) {

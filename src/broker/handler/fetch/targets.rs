@@ -9,7 +9,7 @@ use ottla_replica::throttle::{Side, Throttle};
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
-use super::{Admitted, Follower};
+use super::{AdmittedFetch, Follower};
 use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
 use crate::fetch_session::{PartitionAsk, PartitionKey, Place, TopicKey};
@@ -36,7 +36,7 @@ pub(super) struct Target {
     pub(super) throttle: Option<Arc<Throttle>>,
 }
 
-impl Admitted {
+impl AdmittedFetch {
     /// Collects the session's change notifications, and then calls `find_targets` and returns its result.
     pub(super) fn begin(&mut self, cx: &Context) -> bool {
         if let Some(mut session) = self.visit.open() {

@@ -14,34 +14,34 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 /// The name of the probe's file, which is unlinked as soon as it is open.
-const NAME: &str = ".fsync-probe";
+const PROBE_FILE_NAME: &str = ".fsync-probe";
 const SYNCS_MAX: usize = 10;
 /// A probe starts no further sync once it has run for this long.
-const BUDGET: Duration = Duration::from_secs(1);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const PROBE_TIME_BUDGET: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-static TURN: Semaphore = Semaphore::const_new(1);
+static PROBE_PERMIT: Semaphore = Semaphore::const_new(1);
 
 pub(super) async fn time(directory: &Path) -> Result<Duration, String> {
-    let Ok(Ok(turn)) = timeout(ANSWER_WITHIN, TURN.acquire()).await else {
+    let Ok(Ok(turn)) = timeout(PROBE_TIMEOUT, PROBE_PERMIT.acquire()).await else {
         return Err("an earlier measurement has not finished".to_owned());
     };
-    let (path, (sender, receiver)) = (directory.join(NAME), oneshot::channel());
+    let (path, (sender, receiver)) = (directory.join(PROBE_FILE_NAME), oneshot::channel());
     let probe = move || {
-        let _ = sender.send(fastest(&path));
+        let _ = sender.send(fastest_sync_time(&path));
         drop(turn);
     };
     let thread = thread::Builder::new().name("fsync-probe".to_owned());
     thread.spawn(probe).map_err(|error| error.to_string())?;
-    match timeout(ANSWER_WITHIN, receiver).await {
+    match timeout(PROBE_TIMEOUT, receiver).await {
         Ok(Ok(timed)) => timed.map_err(|error| error.to_string()),
         Ok(Err(error)) => Err(error.to_string()),
         // The probe has not finished, so report the timeout as a lower bound of the sync time.
-        Err(_) => Ok(ANSWER_WITHIN),
+        Err(_) => Ok(PROBE_TIMEOUT),
     }
 }
 
-fn fastest(path: &Path) -> io::Result<Duration> {
+fn fastest_sync_time(path: &Path) -> io::Result<Duration> {
     let mut file = File::create(path)?;
     fs::remove_file(path)?;
     let (began, mut fastest) = (clock::uptime(), Duration::MAX);
@@ -51,7 +51,7 @@ fn fastest(path: &Path) -> io::Result<Duration> {
         ottla_platform::file::sync_data(&file)?;
         let after = clock::uptime();
         fastest = fastest.min(after.saturating_sub(before));
-        if after.saturating_sub(began) > BUDGET {
+        if after.saturating_sub(began) > PROBE_TIME_BUDGET {
             break;
         }
     }

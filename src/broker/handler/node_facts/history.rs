@@ -21,7 +21,7 @@ pub(super) fn entries(cx: &Context, query: &str) -> Result<Vec<ConfigEntry>, Err
         permits(cx, Operation::Describe, Resource::Group(group))
             && permits(cx, Operation::Describe, Resource::Topic(topic))
     };
-    let is_shown = |problem: &Problem| may_see(cx, problem) && concerns(problem, &query.scope);
+    let is_shown = |problem: &Problem| may_see(cx, problem) && is_in_scope(problem, &query.scope);
     let mut entries = activity.history(&query, &sees_lag);
     entries.retain(|it| match it {
         Entry::Event(event) => event.problem.as_ref().is_none_or(is_shown),
@@ -47,7 +47,7 @@ fn check_access(cx: &Context, scope: &Scope) -> Result<(), ErrorCode> {
 }
 
 /// Whether the problem is relevant to `scope`. A problem that names no topic or group is relevant to every scope.
-fn concerns(problem: &Problem, scope: &Scope) -> bool {
+fn is_in_scope(problem: &Problem, scope: &Scope) -> bool {
     let mut affected = affected_resources(problem).peekable();
     affected.peek().is_none()
         || affected.any(|resource| match (scope, resource) {

@@ -30,28 +30,28 @@ use crate::members;
 use crate::peers::CLIENT_ID;
 
 // Both timeouts are shorter than the time after which `ottla cluster health` reports a broker as unreachable.
-const SURVEY_WITHIN: Duration = Duration::from_secs(1);
-const CONTROLLER_WITHIN: Duration = Duration::from_millis(1500);
+const LOCAL_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const CONTROLLER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The most problems of one code that a response lists for a node.
-const PER_CODE_MAX: usize = 100;
+const PROBLEMS_PER_CODE_MAX: usize = 100;
 
 pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
     if !authorize(cx, Operation::Describe, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
     let mut listing = match name.strip_prefix(OF_NODE) {
-        Some(id) if id.parse() == Ok(cx.broker.id.get()) => of_node(cx).await,
+        Some(id) if id.parse() == Ok(cx.broker.id.get()) => local_problems(cx).await,
         // The request was meant for another broker, whose advertised address leads to this node.
         Some(_) => return Err(ErrorCode::BrokerNotAvailable),
-        None => of_controllers(cx).await,
+        None => all_controller_problems(cx).await,
     };
     let (mut entries, mut shown, mut left_out) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     for problem in &listing.problems {
         let count = shown.entry((problem.node, &problem.code)).or_insert(0);
         let reason = if !may_see(cx, problem) {
             "you may not describe the topics, groups or settings that they affect"
-        } else if *count == PER_CODE_MAX {
+        } else if *count == PROBLEMS_PER_CODE_MAX {
             "too many have the same code"
         } else {
             *count += 1;
@@ -106,9 +106,13 @@ pub(super) fn affected_resources(problem: &Problem) -> impl Iterator<Item = Reso
         })
 }
 
-async fn of_node(cx: &Context) -> Listing {
+async fn local_problems(cx: &Context) -> Listing {
     let (broker, id) = (cx.broker.clone(), cx.broker.id.get());
-    if let Ok(Ok(listing)) = timeout(SURVEY_WITHIN, spawn_blocking(move || broker.problems())).await
+    if let Ok(Ok(listing)) = timeout(
+        LOCAL_CHECK_TIMEOUT,
+        spawn_blocking(move || broker.problems()),
+    )
+    .await
     {
         return listing;
     }
@@ -120,12 +124,12 @@ async fn of_node(cx: &Context) -> Listing {
     listing
 }
 
-async fn of_controllers(cx: &Context) -> Listing {
+async fn all_controller_problems(cx: &Context) -> Listing {
     let (image, quorum) = (cx.broker.metadata.image(), cx.broker.admin.quorum.metrics());
     let ids = members::all(&quorum).map(|(id, _)| id);
     let ids = ids.filter(|id| image.node(*id).is_some_and(|node| !node.is_broker));
     let calls: Vec<_> = ids
-        .map(|id| (id, spawn_local(of_controller(cx.clone(), id))))
+        .map(|id| (id, spawn_local(fetch_controller_problems(cx.clone(), id))))
         .collect();
     let mut all = Listing::default();
     for (id, call) in calls {
@@ -139,7 +143,7 @@ async fn of_controllers(cx: &Context) -> Listing {
 
 /// Fetches the problems of a dedicated controller, as the node's principal. This broker then filters them by the user's permissions,
 /// because the controller may have no authorizer.
-async fn of_controller(cx: Context, id: BrokerId) -> Option<Listing> {
+async fn fetch_controller_problems(cx: Context, id: BrokerId) -> Option<Listing> {
     let (api, version) = (
         ApiKey::DescribeConfigs,
         ApiKey::DescribeConfigs.served().max,
@@ -167,7 +171,9 @@ async fn of_controller(cx: Context, id: BrokerId) -> Option<Listing> {
         frame: frame.get(SIZE_BYTES..)?,
     };
     let channel = cx.broker.admin.channel();
-    let answer = channel.relay(id, call.encode()?, CONTROLLER_WITHIN).await?;
+    let answer = channel
+        .relay(id, call.encode()?, CONTROLLER_TIMEOUT)
+        .await?;
     let mut reader = Reader::new(&answer);
     decode_response_header(&mut reader, api, version).ok()?;
     let result = DescribeConfigsResponse::decode(&mut reader, version)

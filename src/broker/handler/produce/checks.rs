@@ -44,7 +44,7 @@ impl Checks {
 
     /// Validates as many batches as the data core's work limit allows. Returns whether all batches were checked.
     pub(super) fn begin(&mut self) -> bool {
-        self.go_on(CORE_WORK)
+        self.validate_more(CORE_WORK)
     }
 
     /// Validates the remaining batches on the worker threads.
@@ -54,7 +54,9 @@ impl Checks {
         }
         let mut checks = Some(self);
         let go_on = move |work_max| {
-            let is_done = checks.as_mut().is_some_and(|checks| checks.go_on(work_max));
+            let is_done = checks
+                .as_mut()
+                .is_some_and(|checks| checks.validate_more(work_max));
             checks.take_if(|_| is_done)
         };
         workers.finish(go_on).await
@@ -72,7 +74,7 @@ impl Checks {
         self.batches
     }
 
-    fn go_on(&mut self, mut work_left: usize) -> bool {
+    fn validate_more(&mut self, mut work_left: usize) -> bool {
         for batch in self.batches.iter_mut().skip(self.checked_count) {
             let result = check(&batch.bytes, &batch.policy, batch.arrival, &mut work_left);
             batch.result = Some(match result {

@@ -20,9 +20,9 @@ use crate::context::{Context, Unsent};
 use crate::registry::admission;
 use crate::workers::CORE_WORK;
 
-const PARTS: [&str; 2] = ["key", "value"];
+const RECORD_PARTS: [&str; 2] = ["key", "value"];
 const RECORDS_BYTES_MAX: usize = 64 << 20;
-const IDS_MAX: usize = 1000;
+const IDS_PER_BATCH_MAX: usize = 1000;
 
 /// The subject name strategies for a topic's keys and values, in that order. `None` means that no schema id is required.
 pub(super) type Required = [Option<Strategy>; 2];
@@ -30,7 +30,7 @@ pub(super) type Required = [Option<Strategy>; 2];
 pub(super) type Refusals = BTreeMap<usize, PartitionProduceResponse<'static>>;
 
 /// A schema id in a batch, with the index of the first record that uses it. `part` is "key" or "value".
-struct Use {
+struct SchemaUse {
     part: &'static str,
     strategy: Strategy,
     id: SchemaId,
@@ -111,7 +111,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
             // The registry was unavailable for an earlier batch of this request, so fail at once instead of waiting for it again.
             Err(unavailable(reason))
         } else {
-            check(cx, &topic.name, topic.schemas, &mut batch.bytes).await
+            check_schema_ids(cx, &topic.name, topic.schemas, &mut batch.bytes).await
         };
         let Err(Rejection {
             code,
@@ -150,13 +150,13 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
     }
 }
 
-async fn check(
+async fn check_schema_ids(
     cx: &Context,
     topic: &str,
     required: Required,
     bytes: &mut BytesMut,
 ) -> Result<(), Rejection> {
-    let found = if let Some(found) = uses(bytes, required, CORE_WORK) {
+    let found = if let Some(found) = find_schema_uses(bytes, required, CORE_WORK) {
         found
     } else {
         let mut lent = std::mem::take(bytes);
@@ -164,13 +164,16 @@ async fn check(
             .broker
             .workers
             .finish(move |work_max| {
-                Some((uses(&lent, required, work_max)?, std::mem::take(&mut lent)))
+                Some((
+                    find_schema_uses(&lent, required, work_max)?,
+                    std::mem::take(&mut lent),
+                ))
             })
             .await;
         *bytes = returned;
         found
     };
-    for Use {
+    for SchemaUse {
         part,
         strategy,
         id,
@@ -189,7 +192,11 @@ async fn check(
 }
 
 /// Returns the schema ids that a batch uses, or `None` if finding them means reading more than `work_max` bytes.
-fn uses(bytes: &[u8], required: Required, work_max: usize) -> Option<Result<Vec<Use>, Rejection>> {
+fn find_schema_uses(
+    bytes: &[u8],
+    required: Required,
+    work_max: usize,
+) -> Option<Result<Vec<SchemaUse>, Rejection>> {
     let batch = BatchView::parse(bytes)
         .ok()
         .filter(|_| bytes.len() <= work_max);
@@ -207,19 +214,19 @@ fn uses(bytes: &[u8], required: Required, work_max: usize) -> Option<Result<Vec<
     let mut found = Vec::new();
     let walked = records.iter().zip(0..).try_for_each(|(record, index)| {
         let record = record.map_err(|error| invalid(Some(index), error.to_string()))?;
-        add_uses(&mut found, required, &record, index)
+        add_schema_uses(&mut found, required, &record, index)
     });
     Some(walked.map(|()| found))
 }
 
-fn add_uses(
-    found: &mut Vec<Use>,
+fn add_schema_uses(
+    found: &mut Vec<SchemaUse>,
     required: Required,
     record: &Record<'_>,
     index: i32,
 ) -> Result<(), Rejection> {
     let parts = [(record.key, KEY_HEADER), (record.value, VALUE_HEADER)];
-    for ((part, strategy), (bytes, header)) in PARTS.into_iter().zip(required).zip(parts) {
+    for ((part, strategy), (bytes, header)) in RECORD_PARTS.into_iter().zip(required).zip(parts) {
         let Some((strategy, bytes)) = strategy.zip(bytes) else {
             continue;
         };
@@ -238,7 +245,7 @@ fn add_uses(
             )
         })?;
         if !found.iter().any(|it| it.id == id && it.part == part) {
-            found.push(Use {
+            found.push(SchemaUse {
                 part,
                 strategy,
                 id,
@@ -246,10 +253,12 @@ fn add_uses(
             });
         }
     }
-    if found.len() > IDS_MAX {
+    if found.len() > IDS_PER_BATCH_MAX {
         return Err(invalid(
             None,
-            format!("The batch has more than {IDS_MAX} different ids: send smaller batches."),
+            format!(
+                "The batch has more than {IDS_PER_BATCH_MAX} different ids: send smaller batches."
+            ),
         ));
     }
     Ok(())

@@ -33,20 +33,20 @@ use crate::wait::Wait;
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;
 /// The first API version that uses transaction version 2, in which a batch implicitly adds its partition to the transaction.
-const VERSION_2_SINCE: i16 = 12;
+const TXN_V2_SINCE: i16 = 12;
 /// How often a batch that waits for its transaction's first batch checks whether that batch was rejected. It has to poll, because a
 /// rejection does not change the partition and so wakes no watcher.
-const REFUSAL_CHECK: Duration = Duration::from_millis(20);
+const REFUSAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the batch's header if the batch is transactional.
-pub(super) fn header_of(batch: &[u8]) -> Option<BatchHeader> {
+pub(super) fn transactional_header(batch: &[u8]) -> Option<BatchHeader> {
     let header = *BatchView::parse(batch).ok()?.header();
     header.attributes().is_transactional().then_some(header)
 }
 
 /// Identifies the producer of a request's transactional batches, and fails if they name different producers. Batches without a producer are
 /// ignored here, because validation rejects them.
-pub(super) fn claim(
+pub(super) fn identify_producer(
     cx: &Context,
     transactional_id: &str,
     headers: &[BatchHeader],
@@ -64,7 +64,7 @@ pub(super) fn claim(
         transactional_id: transactional_id.into(),
         producer,
         epoch,
-        version: if cx.version >= VERSION_2_SINCE {
+        version: if cx.version >= TXN_V2_SINCE {
             TxnVersion::V2
         } else {
             TxnVersion::V1
@@ -73,7 +73,7 @@ pub(super) fn claim(
 }
 
 /// Returns the part's replica and base sequence, if its batch is transactional and has not been rejected.
-fn transactional(part: &Part) -> Option<(&Arc<Replica>, Sequence)> {
+fn transactional_target(part: &Part) -> Option<(&Arc<Replica>, Sequence)> {
     part.target.as_ref().ok().zip(part.sequence_in_transaction)
 }
 
@@ -82,11 +82,11 @@ pub(super) fn is_verified(plan: &Plan) -> bool {
     let Some(claim) = &plan.claim else {
         return true;
     };
-    let mut batches = plan.parts.iter().filter_map(transactional);
-    batches.all(|(replica, _)| is_open(replica, claim))
+    let mut batches = plan.parts.iter().filter_map(transactional_target);
+    batches.all(|(replica, _)| is_transaction_open(replica, claim))
 }
 
-fn is_open(replica: &Replica, claim: &Claim) -> bool {
+fn is_transaction_open(replica: &Replica, claim: &Claim) -> bool {
     matches!(&**replica.view(), View::Led(led) if led.log.has_open_transaction(claim.producer, claim.epoch))
 }
 
@@ -96,7 +96,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
     let Some(claim) = &plan.claim else { return };
     let mut asked = Vec::new();
     for part in &mut plan.parts {
-        let Some((replica, sequence)) = transactional(part) else {
+        let Some((replica, sequence)) = transactional_target(part) else {
             continue;
         };
         let (replica, topic) = (replica.clone(), replica.topic().clone());
@@ -133,7 +133,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
     let mut first_unsent = cx.connection.learned.first_unsent.borrow_mut();
     for (part, of, replica, unsent) in asked {
         if let Some(why) = refusals.get(&of) {
-            part.target = Err(code(cx, *why));
+            part.target = Err(unverified_error_code(cx, *why));
         }
         if part.target.as_ref().is_err_and(|code| !code.is_retriable()) {
             first_unsent.remove(&replica.key());
@@ -144,7 +144,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
             .or_insert_with(|| unsent.clone());
         if !first.precedes(&unsent) {
             *first = unsent;
-        } else if !is_open(&replica, claim) {
+        } else if !is_transaction_open(&replica, claim) {
             part.target = Err(ErrorCode::NotEnoughReplicas);
         }
     }
@@ -170,10 +170,10 @@ async fn await_first_batch(
     std::future::poll_fn(|task| {
         changed.set(task.waker());
         let now = clock::mono();
-        if request.is_decided() || is_open(replica, claim) || now >= deadline {
+        if request.is_decided() || is_transaction_open(replica, claim) || now >= deadline {
             return Poll::Ready(());
         }
-        let next = now.saturating_add(REFUSAL_CHECK).min(deadline);
+        let next = now.saturating_add(REFUSAL_POLL_INTERVAL).min(deadline);
         timer = Some(cx.core.timer(next, task.waker().clone()));
         Poll::Pending
     })
@@ -181,8 +181,8 @@ async fn await_first_batch(
 }
 
 /// If the batch is the first of its transaction in the partition, records its request so that later batches can wait for the outcome.
-pub(super) fn submitted(cx: &Context, part: &Part, request: &Arc<Wait>) {
-    let Some((replica, sequence)) = transactional(part) else {
+pub(super) fn note_batch_submitted(cx: &Context, part: &Part, request: &Arc<Wait>) {
+    let Some((replica, sequence)) = transactional_target(part) else {
         return;
     };
     let mut first_unsent = cx.connection.learned.first_unsent.borrow_mut();
@@ -194,18 +194,16 @@ pub(super) fn submitted(cx: &Context, part: &Part, request: &Arc<Wait>) {
 }
 
 /// Called when a batch is answered with `code`. Unless the client will retry the batch, later batches no longer have to wait for it.
-pub(super) fn answered(cx: &Context, part: &Part, code: ErrorCode) {
-    if let Some((replica, _)) = transactional(part).filter(|_| !code.is_retriable()) {
+pub(super) fn note_batch_answered(cx: &Context, part: &Part, code: ErrorCode) {
+    if let Some((replica, _)) = transactional_target(part).filter(|_| !code.is_retriable()) {
         let first_unsent = &cx.connection.learned.first_unsent;
         first_unsent.borrow_mut().remove(&replica.key());
     }
 }
 
-fn code(cx: &Context, why: Unverified) -> ErrorCode {
+fn unverified_error_code(cx: &Context, why: Unverified) -> ErrorCode {
     match why {
-        Unverified::Concurrent if cx.version >= VERSION_2_SINCE => {
-            ErrorCode::ConcurrentTransactions
-        }
+        Unverified::Concurrent if cx.version >= TXN_V2_SINCE => ErrorCode::ConcurrentTransactions,
         // Every producer retries after `NOT_ENOUGH_REPLICAS`, without looking for another leader.
         Unverified::NoAnswer | Unverified::Concurrent => ErrorCode::NotEnoughReplicas,
         Unverified::NotAdded if cx.version >= ABORTABLE_SINCE => ErrorCode::TransactionAbortable,

@@ -21,7 +21,7 @@ fn resource(kind: i8, name: &str) -> DescribeConfigsResource<'_> {
     }
 }
 
-fn describe(resources: Vec<DescribeConfigsResource<'_>>) -> DescribeConfigsRequest<'_> {
+fn describe_request(resources: Vec<DescribeConfigsResource<'_>>) -> DescribeConfigsRequest<'_> {
     DescribeConfigsRequest {
         resources,
         include_synonyms: true,
@@ -29,7 +29,7 @@ fn describe(resources: Vec<DescribeConfigsResource<'_>>) -> DescribeConfigsReque
     }
 }
 
-fn value<'a>(result: &'a DescribeConfigsResult<'_>, key: &str) -> Option<(&'a str, i8)> {
+fn value_and_source<'a>(result: &'a DescribeConfigsResult<'_>, key: &str) -> Option<(&'a str, i8)> {
     let config = result.configs.iter().find(|config| config.name == key)?;
     Some((config.value.as_deref()?, config.config_source))
 }
@@ -79,7 +79,8 @@ fn values_are_described_with_their_source() {
                 .all(|r| r.error_code == ErrorCode::None)
         );
         for version in 1..=4 {
-            let request = describe(vec![resource(2, "t"), resource(4, "1"), resource(4, "")]);
+            let request =
+                describe_request(vec![resource(2, "t"), resource(4, "1"), resource(4, "")]);
             let response = answered!(
                 world,
                 DescribeConfigs,
@@ -90,13 +91,31 @@ fn values_are_described_with_their_source() {
             let [topic, broker, cluster] = response.results.as_slice() else {
                 panic!()
             };
-            assert_eq!(value(topic, "segment.bytes"), Some(("1048576", 1)));
-            assert_eq!(value(topic, "index.interval.bytes"), Some(("8192", 2)));
-            assert_eq!(value(topic, "max.message.bytes"), Some(("2097152", 3)));
-            assert_eq!(value(topic, "retention.ms"), Some(("7200000", 4)));
-            assert_eq!(value(topic, "cleanup.policy"), Some(("delete", 5)));
-            assert_eq!(value(broker, "message.max.bytes"), Some(("2097152", 3)));
-            assert_eq!(value(broker, "num.io.threads"), Some(("8", 5)));
+            assert_eq!(
+                value_and_source(topic, "segment.bytes"),
+                Some(("1048576", 1))
+            );
+            assert_eq!(
+                value_and_source(topic, "index.interval.bytes"),
+                Some(("8192", 2))
+            );
+            assert_eq!(
+                value_and_source(topic, "max.message.bytes"),
+                Some(("2097152", 3))
+            );
+            assert_eq!(
+                value_and_source(topic, "retention.ms"),
+                Some(("7200000", 4))
+            );
+            assert_eq!(
+                value_and_source(topic, "cleanup.policy"),
+                Some(("delete", 5))
+            );
+            assert_eq!(
+                value_and_source(broker, "message.max.bytes"),
+                Some(("2097152", 3))
+            );
+            assert_eq!(value_and_source(broker, "num.io.threads"), Some(("8", 5)));
             let names: Vec<_> = cluster.configs.iter().map(|config| &*config.name).collect();
             assert_eq!(names, ["message.max.bytes"]);
         }
@@ -131,7 +150,7 @@ fn only_the_wanted_keys_and_parts_are_shown() {
 }
 
 #[test]
-fn each_wrong_resource_has_its_code() {
+fn each_invalid_resource_gets_its_own_error_code() {
     with_world(&[], |world| async move {
         let table = [
             (resource(2, "x"), ErrorCode::UnknownTopicOrPartition),
@@ -147,7 +166,7 @@ fn each_wrong_resource_has_its_code() {
             DescribeConfigs,
             4,
             describe_configs::handle,
-            describe(resources)
+            describe_request(resources)
         );
         let found: Vec<_> = response
             .results
@@ -159,7 +178,7 @@ fn each_wrong_resource_has_its_code() {
 }
 
 #[test]
-fn each_wrong_change_has_its_code_and_the_others_are_made() {
+fn invalid_config_changes_fail_and_valid_ones_are_applied() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let table = [
@@ -225,7 +244,7 @@ fn each_wrong_change_has_its_code_and_the_others_are_made() {
 }
 
 #[test]
-fn the_old_api_replaces_all_overrides() {
+fn legacy_alter_configs_replaces_all_overrides() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         for version in 0..=2 {
@@ -258,7 +277,7 @@ fn the_old_api_replaces_all_overrides() {
 }
 
 #[test]
-fn a_group_has_configs_of_its_own_and_is_listed_then() {
+fn a_group_with_config_overrides_is_described_and_listed() {
     with_world(&[], |world| async move {
         let request = IncrementalAlterConfigsRequest {
             resources: vec![change(32, "g", "consumer.session.timeout.ms", 0, "50000")],
@@ -272,14 +291,15 @@ fn a_group_has_configs_of_its_own_and_is_listed_then() {
             request
         );
         assert_eq!(altered.responses[0].error_code, ErrorCode::None);
-        let request = describe(vec![resource(32, "g"), resource(32, "h"), resource(32, "")]);
+        let request =
+            describe_request(vec![resource(32, "g"), resource(32, "h"), resource(32, "")]);
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [own, other, nameless] = response.results.as_slice() else {
             panic!()
         };
         let key = "consumer.session.timeout.ms";
-        assert_eq!(value(own, key), Some(("50000", 8)));
-        assert_eq!(value(other, key), Some(("45000", 5)));
+        assert_eq!(value_and_source(own, key), Some(("50000", 8)));
+        assert_eq!(value_and_source(other, key), Some(("45000", 5)));
         assert_eq!(nameless.error_code, ErrorCode::InvalidRequest);
         for (version, types, expected) in [
             (0, vec![], vec![]),
@@ -306,14 +326,14 @@ fn a_group_has_configs_of_its_own_and_is_listed_then() {
 }
 
 #[test]
-fn loggers_are_those_of_the_broker_that_is_asked() {
+fn a_broker_serves_only_its_own_loggers_and_validates_changes() {
     with_world(&[], |world| async move {
-        let request = describe(vec![resource(8, "1"), resource(8, "2")]);
+        let request = describe_request(vec![resource(8, "1"), resource(8, "2")]);
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [own, other] = response.results.as_slice() else {
             panic!()
         };
-        assert!(value(own, "ottla.net").is_some_and(|(_, source)| source == 6));
+        assert!(value_and_source(own, "ottla.net").is_some_and(|(_, source)| source == 6));
         assert_eq!(other.error_code, ErrorCode::InvalidRequest);
         let request = IncrementalAlterConfigsRequest {
             resources: vec![
@@ -374,7 +394,7 @@ fn a_change_without_effect_is_rejected_with_the_reason() {
                 "{key}: {refusal:?}"
             );
         }
-        let request = describe(vec![resource(4, "1")]);
+        let request = describe_request(vec![resource(4, "1")]);
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let read_only = |name: &str| {
             let mut all = response.results[0].configs.iter();
@@ -409,7 +429,7 @@ fn a_dynamic_setting_reaches_the_running_node() {
 }
 
 #[test]
-fn a_broker_that_is_gone_for_good_is_forgotten() {
+fn unregister_broker_removes_the_registration() {
     with_world(&[], |world| async move {
         for (broker_id, code) in [(9, ErrorCode::BrokerIdNotRegistered), (1, ErrorCode::None)] {
             let request = UnregisterBrokerRequest { broker_id };
@@ -497,13 +517,16 @@ fn a_dynamic_key_without_use_is_stored_and_described_as_unused() {
         assert_eq!(altered.responses[0].error_code, ErrorCode::None);
         let request = DescribeConfigsRequest {
             include_documentation: true,
-            ..describe(vec![resource(4, "1")])
+            ..describe_request(vec![resource(4, "1")])
         };
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let broker = &response.results[0];
-        assert_eq!(value(broker, "log.retention.ms"), Some(("1000", 2)));
+        assert_eq!(
+            value_and_source(broker, "log.retention.ms"),
+            Some(("1000", 2))
+        );
         for key in unused {
-            assert_eq!(value(broker, key), Some(("10", 2)));
+            assert_eq!(value_and_source(broker, key), Some(("10", 2)));
             let config = broker
                 .configs
                 .iter()

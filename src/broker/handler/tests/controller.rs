@@ -49,12 +49,12 @@ struct RecordingController {
 }
 
 impl RecordingController {
-    fn last(&self) -> Option<BrokerHeartbeatRequest> {
+    fn last_heartbeat(&self) -> Option<BrokerHeartbeatRequest> {
         self.told.lock().last().cloned()
     }
 
     /// Waits until a heartbeat that was sent after this call has been answered.
-    async fn answered(&self) {
+    async fn wait_for_heartbeat_response(&self) {
         let count = || self.told.lock().len();
         let before = count();
         // Wait for three heartbeats: the first may already be in flight, and the third proves that the second was answered.
@@ -97,9 +97,9 @@ impl Carry for RecordingController {
 
 /// A quorum with the given leader, or with no leader.
 #[derive(Debug)]
-struct LedBy(Option<NodeId>);
+struct QuorumLedBy(Option<NodeId>);
 
-impl QuorumView for LedBy {
+impl QuorumView for QuorumLedBy {
     fn metrics(&self) -> Metrics {
         let mut metrics = FixedQuorum.metrics();
         let other = metrics.voters[&NodeId(1)].clone();
@@ -119,7 +119,7 @@ fn service(world: &World, quorum: impl QuorumView + 'static) -> ControllerServic
     )
 }
 
-fn epoch(world: &World) -> BrokerEpoch {
+fn broker_epoch(world: &World) -> BrokerEpoch {
     let image = world.broker.metadata.image();
     image.brokers().find(id(1)).unwrap().epoch
 }
@@ -129,7 +129,7 @@ fn envelope(world: &World) -> Envelope {
     Envelope {
         cluster: CLUSTER,
         sender: 1,
-        sender_epoch: epoch(world).get(),
+        sender_epoch: broker_epoch(world).get(),
         addressee: 1,
         image_version: image.version().0,
         image_digest: image.digest(),
@@ -146,7 +146,12 @@ fn heartbeat(world: &World, epoch: i64) -> BrokerHeartbeatRequest {
     }
 }
 
-async fn ask(service: &ControllerService, envelope: Envelope, api_key: i16, body: &[u8]) -> Served {
+async fn call_service(
+    service: &ControllerService,
+    envelope: Envelope,
+    api_key: i16,
+    body: &[u8],
+) -> Served {
     let call = BrokerCall {
         envelope,
         api_key,
@@ -156,23 +161,23 @@ async fn ask(service: &ControllerService, envelope: Envelope, api_key: i16, body
     service.answer(&call.encode().unwrap()).await
 }
 
-fn bytes(request: &BrokerHeartbeatRequest) -> Vec<u8> {
+fn encode_heartbeat(request: &BrokerHeartbeatRequest) -> Vec<u8> {
     let mut writer = Writer::new();
     request.encode(&mut writer, VERSION);
     writer.finish().unwrap().into_bytes().unwrap().into()
 }
 
 #[test]
-fn a_heartbeat_is_answered_and_vouches_for_its_registration() {
+fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     with_world(&[], |world| async move {
         let service = service(&world, FixedQuorum);
         for (given, code) in [
-            (epoch(&world).get(), ErrorCode::None),
-            (epoch(&world).get() + 1, ErrorCode::StaleBrokerEpoch),
+            (broker_epoch(&world).get(), ErrorCode::None),
+            (broker_epoch(&world).get() + 1, ErrorCode::StaleBrokerEpoch),
             (-1, ErrorCode::StaleBrokerEpoch),
         ] {
-            let body = bytes(&heartbeat(&world, given));
-            let served = ask(&service, envelope(&world), 63, &body).await;
+            let body = encode_heartbeat(&heartbeat(&world, given));
+            let served = call_service(&service, envelope(&world), 63, &body).await;
             let Ok(Answer::Ok { body, .. }) = Answer::decode(&served.bytes) else {
                 panic!("no answer: {served:?}");
             };
@@ -201,7 +206,7 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
             image_digest: !right.image_digest,
             ..right
         };
-        let body = bytes(&heartbeat(&world, epoch(&world).get()));
+        let body = encode_heartbeat(&heartbeat(&world, broker_epoch(&world).get()));
         let leading = service(&world, FixedQuorum);
         for (given, expected) in [
             (Envelope { cluster, ..right }, Answer::Stranger),
@@ -214,17 +219,17 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
             ),
             (diverged, Answer::Diverged),
         ] {
-            let served = ask(&leading, given, 63, &body).await;
+            let served = call_service(&leading, given, 63, &body).await;
             assert_eq!(Answer::decode(&served.bytes), Ok(expected));
             assert_eq!(served.broker, None);
         }
-        let served = ask(&leading, behind, 63, &body).await;
+        let served = call_service(&leading, behind, 63, &body).await;
         assert!(matches!(
             Answer::decode(&served.bytes),
             Ok(Answer::Ok { .. })
         ));
-        let following = service(&world, LedBy(Some(NodeId(2))));
-        let served = ask(&following, right, 63, &body).await;
+        let following = service(&world, QuorumLedBy(Some(NodeId(2))));
+        let served = call_service(&following, right, 63, &body).await;
         let expected = Answer::NotController { leader: Some(2) };
         assert_eq!(Answer::decode(&served.bytes), Ok(expected));
     });
@@ -243,7 +248,7 @@ fn a_malformed_call_is_rejected_explicitly() {
         };
         assert!(told(service.answer(b"").await));
         for (key, body) in [(63, &b"\xff"[..]), (3, b""), (-1, b"")] {
-            let served = ask(&service, envelope(&world), key, body).await;
+            let served = call_service(&service, envelope(&world), key, body).await;
             assert!(told(served), "key {key}");
         }
     });
@@ -251,7 +256,7 @@ fn a_malformed_call_is_rejected_explicitly() {
 
 /// Returns a channel that reaches the quorum's leader, node 2, through `carry`.
 fn channel_to_leader(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
-    let led_by = || LedBy(Some(NodeId(2)));
+    let led_by = || QuorumLedBy(Some(NodeId(2)));
     let runtime = tokio::runtime::Handle::current();
     let quorum = Arc::new(led_by());
     ControllerChannel::new(service(world, led_by()), quorum, Box::new(carry), runtime)
@@ -262,11 +267,12 @@ fn channel_to_leader(world: &World, carry: impl Carry + 'static) -> ControllerCh
 #[test]
 fn a_node_that_knows_no_leader_asks_any_member() {
     with_world(&[], |world| async move {
-        let quorum = Arc::new(LedBy(None));
+        let quorum = Arc::new(QuorumLedBy(None));
         let clerk = Box::new(RecordingController::default());
         let runtime = tokio::runtime::Handle::current();
-        let channel = ControllerChannel::new(service(&world, LedBy(None)), quorum, clerk, runtime);
-        let request = heartbeat(&world, epoch(&world).get());
+        let channel =
+            ControllerChannel::new(service(&world, QuorumLedBy(None)), quorum, clerk, runtime);
+        let request = heartbeat(&world, broker_epoch(&world).get());
         let answered = channel.ask(&request, Duration::from_secs(20)).await;
         assert!(answered.is_ok(), "{answered:?}");
     });
@@ -304,7 +310,7 @@ fn a_broker_asks_to_be_fenced_while_a_data_core_hangs() {
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
         let until = async |wants_fence| {
-            while clerk.last().map(|beat| beat.want_fence) != Some(wants_fence) {
+            while clerk.last_heartbeat().map(|beat| beat.want_fence) != Some(wants_fence) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -337,10 +343,10 @@ fn after_a_pause_the_broker_waits_for_a_conclusive_heartbeat_response() {
             (ErrorCode::StaleBrokerEpoch, true),
         ] {
             *clerk.code.lock() = code;
-            clerk.answered().await;
+            clerk.wait_for_heartbeat_response().await;
             let now = ottla_telemetry::clock::mono();
             contact.pretend_pause(now);
-            clerk.answered().await;
+            clerk.wait_for_heartbeat_response().await;
             assert_eq!(!contact.is_waking(now), is_proof, "{code:?}");
         }
     });
@@ -381,7 +387,7 @@ fn a_failed_directory_is_reported_at_once() {
 
 /// A retry is pointless, because the controller would send the same answer again.
 #[test]
-fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
+fn a_call_with_an_undecodable_answer_is_not_retried() {
     with_world(&[], |world| async move {
         // The cases are an answer that lacks its image version, `Answer::Unanswerable`, and an answer that only a later release knows.
         for says in [&b"\0"[..], b"\x04", b"\x7f"] {
@@ -390,7 +396,7 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
                 ..FixedAnswerTransport::default()
             };
             let calls = parrot.calls.clone();
-            let request = heartbeat(&world, epoch(&world).get());
+            let request = heartbeat(&world, broker_epoch(&world).get());
             let channel = channel_to_leader(&world, parrot);
             let answered = channel.ask(&request, Duration::from_secs(5)).await;
             assert_eq!(answered, Err(Unanswered::OutcomeUnknown), "{says:?}");
@@ -399,7 +405,7 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
         // An empty answer means that the node is still starting, so the call is retried.
         let parrot = FixedAnswerTransport::default();
         let calls = parrot.calls.clone();
-        let request = heartbeat(&world, epoch(&world).get());
+        let request = heartbeat(&world, broker_epoch(&world).get());
         let channel = channel_to_leader(&world, parrot);
         let stopping = async {
             while calls.load(Ordering::Relaxed) < 2 {
@@ -428,7 +434,7 @@ fn a_malformed_request_is_forwarded_only_once() {
         let calls = parrot.calls.clone();
         let channel = channel_to_leader(&world, parrot);
         let controller = world.broker.admin.controller.clone();
-        let quorum = Arc::new(LedBy(Some(NodeId(2))));
+        let quorum = Arc::new(QuorumLedBy(Some(NodeId(2))));
         let admin = Admin::new(CLUSTER_ID.into(), controller, quorum, channel);
         let (config, metadata) = (world.broker.config.clone(), world.broker.metadata.clone());
         let replicas = world.broker.replicas.clone();
@@ -464,17 +470,17 @@ fn a_malformed_request_is_forwarded_only_once() {
 }
 
 #[test]
-fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
+fn a_local_controller_needs_no_network_and_an_unreachable_one_times_out() {
     with_world(&[], |world| async move {
         let runtime = tokio::runtime::Handle::current();
         let way = |led_by: Option<NodeId>, within| {
             let channel = ControllerChannel::new(
-                service(&world, LedBy(led_by)),
-                Arc::new(LedBy(led_by)),
+                service(&world, QuorumLedBy(led_by)),
+                Arc::new(QuorumLedBy(led_by)),
                 Box::new(FailingTransport),
                 runtime.clone(),
             );
-            let request = heartbeat(&world, epoch(&world).get());
+            let request = heartbeat(&world, broker_epoch(&world).get());
             async move { channel.ask(&request, within).await }
         };
         let answered = way(Some(NodeId(1)), Duration::from_mins(1)).await.unwrap();
@@ -493,7 +499,7 @@ fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
 fn a_node_that_stops_waits_for_no_controller() {
     with_world(&[], |world| async move {
         let channel = channel_to_leader(&world, FailingTransport);
-        let request = heartbeat(&world, epoch(&world).get());
+        let request = heartbeat(&world, broker_epoch(&world).get());
         let asking = channel.ask(&request, Duration::from_hours(1));
         let stopping = async {
             tokio::time::sleep(Duration::from_millis(20)).await;

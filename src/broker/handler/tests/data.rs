@@ -90,7 +90,7 @@ impl World {
 }
 
 /// The outcome of a request: the bytes of its response, no response, or a closed connection.
-type Ended = Result<Option<Bytes>, CloseReason>;
+type RequestOutcome = Result<Option<Bytes>, CloseReason>;
 
 impl Client {
     fn start<R: Request>(&self, request: &R, version: i16) -> Reply {
@@ -106,14 +106,14 @@ impl Client {
     }
 
     async fn call<R: Request>(&self, request: &R, version: i16) -> Bytes {
-        ended(self.start(request, version))
+        await_outcome(self.start(request, version))
             .await
             .unwrap()
             .expect("an answer")
     }
 }
 
-async fn ended(mut reply: Reply) -> Ended {
+async fn await_outcome(mut reply: Reply) -> RequestOutcome {
     loop {
         match reply {
             Reply::Ready(response) => {
@@ -154,18 +154,18 @@ fn decoded<R: Request>(bytes: &Bytes, version: i16) -> R::Response<'_> {
 
 /// A batch of `count` records of `size` bytes each.
 fn batch_of(count: usize, size: usize) -> Vec<u8> {
-    build(BatchBuilder::new(), count, size)
+    build_batch(BatchBuilder::new(), count, size)
 }
 
-fn compressed(codec: Compression) -> Vec<u8> {
-    build(
+fn compressed_batch(codec: Compression) -> Vec<u8> {
+    build_batch(
         BatchBuilder::new().compression(codec, CompressionLevels::default()),
         3,
         100,
     )
 }
 
-fn build(mut builder: BatchBuilder, count: usize, size: usize) -> Vec<u8> {
+fn build_batch(mut builder: BatchBuilder, count: usize, size: usize) -> Vec<u8> {
     let value = vec![b'v'; size];
     for _ in 0..count {
         let record = NewRecord {

@@ -103,7 +103,7 @@ fn a_cursor_must_name_something_that_was_asked_for() {
 fn eligible_leaders_are_shown() {
     with_world(&[], |world| async move {
         world.create("a", 1).await;
-        world.change(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
         let request = DescribeTopicPartitionsRequest::default();
         let response = answered!(
             world,
@@ -151,7 +151,7 @@ fn the_cluster_is_described_by_its_brokers() {
             let response = answered!(world, DescribeCluster, 1, describe_cluster::handle, request);
             assert_eq!(response.error_code, code);
         }
-        world.change(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
         for (include_fenced_brokers, count) in [(false, 0), (true, 1)] {
             let request = DescribeClusterRequest {
                 include_fenced_brokers,
@@ -164,7 +164,7 @@ fn the_cluster_is_described_by_its_brokers() {
 }
 
 #[test]
-fn the_quorum_is_one_partition() {
+fn the_quorum_is_described_as_the_metadata_partition() {
     with_world(&[], |world| async move {
         let request = |name: &'static str, partition_index| DescribeQuorumRequest {
             topics: vec![RequestedTopicData {

@@ -17,11 +17,11 @@ use super::*;
 use crate::assign_replicas;
 use crate::lifecycle::{Lifecycle, Registration};
 
-const TWO: &[(&str, &str)] = &[("log.dirs", "/data0,/data1")];
+const TWO_LOG_DIRS: &[(&str, &str)] = &[("log.dirs", "/data0,/data1")];
 
 impl World {
     /// Starts the task that reports each replica's directory to the controller.
-    fn report(&self) {
+    fn start_directory_reports(&self) {
         let channel = self.broker.admin.channel().clone();
         let epoch = self
             .broker
@@ -36,7 +36,7 @@ impl World {
     }
 
     /// The directory and the leader of each partition of "t", according to the metadata.
-    fn shown(&self) -> Vec<(DirectoryId, Option<BrokerId>)> {
+    fn directories_and_leaders(&self) -> Vec<(DirectoryId, Option<BrokerId>)> {
         let image = self.broker.metadata.image();
         let topic = image.topics().by_name("t").unwrap();
         let all = topic.partitions().map(|(_, partition)| {
@@ -46,37 +46,39 @@ impl World {
         all.collect()
     }
 
-    async fn until(&self, what: impl Fn(&[(DirectoryId, Option<BrokerId>)]) -> bool) {
+    async fn wait_for_placement(&self, what: impl Fn(&[(DirectoryId, Option<BrokerId>)]) -> bool) {
         let reached = async {
-            while !what(&self.shown()) {
+            while !what(&self.directories_and_leaders()) {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
         let reached = tokio::time::timeout(Duration::from_secs(20), reached).await;
-        assert!(reached.is_ok(), "{:?}", self.shown());
+        assert!(reached.is_ok(), "{:?}", self.directories_and_leaders());
     }
 }
 
 #[test]
 fn the_metadata_show_replica_directories_and_the_loss_of_a_hanging_one() {
-    with_world(TWO, |world| async move {
+    with_world(TWO_LOG_DIRS, |world| async move {
         let [first, second] = [0, 1].map(|at| world.broker.replicas.directories()[at].id());
         world.create("t", 6).await;
         assert!(
             world
-                .shown()
+                .directories_and_leaders()
                 .iter()
                 .all(|(home, _)| *home == DIRECTORY_UNASSIGNED)
         );
-        world.report();
+        world.start_directory_reports();
         let led = Some(id(1));
         let in_first =
             |shown: &[(DirectoryId, _)]| shown.iter().filter(|(home, _)| *home == first).count();
         world
-            .until(|shown| shown.iter().all(|(home, _)| [first, second].contains(home)))
+            .wait_for_placement(|shown| {
+                shown.iter().all(|(home, _)| [first, second].contains(home))
+            })
             .await;
-        assert_eq!(in_first(&world.shown()), 3);
-        let before = world.shown();
+        assert_eq!(in_first(&world.directories_and_leaders()), 3);
+        let before = world.directories_and_leaders();
         world.broker.replicas.set_hanging([first].into());
         let expected = |is_hanging: bool| {
             let all = before.iter().map(move |(home, _)| match *home {
@@ -85,25 +87,29 @@ fn the_metadata_show_replica_directories_and_the_loss_of_a_hanging_one() {
             });
             all.collect::<Vec<_>>()
         };
-        world.until(|shown| shown == expected(true)).await;
+        world
+            .wait_for_placement(|shown| shown == expected(true))
+            .await;
         world.broker.replicas.set_hanging(BTreeSet::new());
-        world.until(|shown| shown == expected(false)).await;
+        world
+            .wait_for_placement(|shown| shown == expected(false))
+            .await;
     });
 }
 
 /// Clients see the same offline replicas that the broker reports to the controller.
 #[test]
 fn a_directory_that_is_gone_is_shown_with_its_replicas_offline() {
-    with_world(TWO, |world| async move {
+    with_world(TWO_LOG_DIRS, |world| async move {
         let first = world.broker.replicas.directories()[0].clone();
         world.create("t", 6).await;
-        world.report();
+        world.start_directory_reports();
         world
-            .until(|shown| shown.iter().all(|(home, _)| *home != DIRECTORY_UNASSIGNED))
+            .wait_for_placement(|shown| shown.iter().all(|(home, _)| *home != DIRECTORY_UNASSIGNED))
             .await;
         world.broker.replicas.set_hanging([first.id()].into());
         world
-            .until(|shown| shown.iter().any(|(home, _)| *home == DIRECTORY_LOST))
+            .wait_for_placement(|shown| shown.iter().any(|(home, _)| *home == DIRECTORY_LOST))
             .await;
         let topic = MetadataRequestTopic {
             topic_id: Uuid::nil(),
@@ -136,7 +142,7 @@ fn a_directory_that_is_gone_is_shown_with_its_replicas_offline() {
 
 #[test]
 fn a_replica_that_is_to_move_is_shown_in_both_directories() {
-    with_world(TWO, |world| async move {
+    with_world(TWO_LOG_DIRS, |world| async move {
         world.create("t", 2).await;
         world.broker.caught_up().await;
         let ask = async |path: &'static str, topic: &'static str, partition| {
@@ -194,7 +200,7 @@ fn a_replica_that_is_to_move_is_shown_in_both_directories() {
 /// If a topic is deleted before its replicas' directories are reported, the other topics are still reported.
 #[test]
 fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
-    with_world(TWO, |world| async move {
+    with_world(TWO_LOG_DIRS, |world| async move {
         world.create("gone", 3).await;
         world.create("t", 3).await;
         let command = DeleteTopics {
@@ -202,9 +208,9 @@ fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
         };
         let controller = &world.broker.admin.controller;
         controller.delete_topics(command).await.unwrap();
-        world.report();
+        world.start_directory_reports();
         world
-            .until(|shown| shown.iter().all(|(home, _)| *home != DIRECTORY_UNASSIGNED))
+            .wait_for_placement(|shown| shown.iter().all(|(home, _)| *home != DIRECTORY_UNASSIGNED))
             .await;
     });
 }
@@ -213,7 +219,7 @@ fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
 #[test]
 fn a_node_exits_if_its_quorum_directory_hangs_permanently() {
     for (at, must_end) in [(0, true), (1, false)] {
-        with_world(TWO, |world| async move {
+        with_world(TWO_LOG_DIRS, |world| async move {
             let dirs = world.broker.replicas.directories().iter();
             let command = RegisterBroker {
                 directories: dirs.map(|dir| dir.id()).collect(),

@@ -7,7 +7,7 @@ use super::*;
 
 /// The protocol is disabled if `group.coordinator.rebalance.protocols` does not list `consumer`.
 #[test]
-fn the_new_protocol_is_refused_where_it_is_switched_off() {
+fn the_consumer_protocol_is_refused_when_disabled() {
     let flags = [("group.coordinator.rebalance.protocols", "classic")];
     with_world(&flags, |world| async move {
         for version in 0..=1 {

@@ -9,7 +9,7 @@ use super::super::metadata::handle;
 use super::*;
 use crate::partitions::endpoint;
 
-fn named(name: &str) -> MetadataRequestTopic<'_> {
+fn topic_by_name(name: &str) -> MetadataRequestTopic<'_> {
     MetadataRequestTopic {
         topic_id: Uuid::nil(),
         name: Some(name.into()),
@@ -25,7 +25,7 @@ fn request(topics: Option<Vec<MetadataRequestTopic<'_>>>, create: bool) -> Metad
 }
 
 #[test]
-fn a_cluster_of_one_shows_itself() {
+fn a_single_broker_lists_itself_and_its_topics() {
     with_world(&[], |world| async move {
         world.create("b", 2).await;
         world.create("a", 1).await;
@@ -67,7 +67,13 @@ fn a_cluster_of_one_shows_itself() {
 #[test]
 fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
     with_world(&[], |world| async move {
-        let topics = || Some(vec![named("new"), named("bad name"), named("new")]);
+        let topics = || {
+            Some(vec![
+                topic_by_name("new"),
+                topic_by_name("bad name"),
+                topic_by_name("new"),
+            ])
+        };
         let response = answered!(world, Metadata, 12, handle, request(topics(), false));
         let codes: Vec<_> = response
             .topics
@@ -90,7 +96,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
         assert_eq!(codes, [ErrorCode::None, ErrorCode::InvalidTopicException]);
         assert_eq!(response.topics[0].partitions[0].leader_id, 1);
         // A metadata request does not create internal topics.
-        let internal = request(Some(vec![named("__consumer_offsets")]), true);
+        let internal = request(Some(vec![topic_by_name("__consumer_offsets")]), true);
         let response = answered!(world, Metadata, 12, handle, internal);
         assert_eq!(
             response.topics[0].error_code,
@@ -106,7 +112,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
                 Metadata,
                 4,
                 handle,
-                request(Some(vec![named("t")]), true)
+                request(Some(vec![topic_by_name("t")]), true)
             );
             assert_eq!(
                 response.topics[0].error_code,
@@ -124,7 +130,7 @@ fn a_topic_that_cannot_be_created_says_why() {
             Metadata,
             4,
             handle,
-            request(Some(vec![named("t")]), true)
+            request(Some(vec![topic_by_name("t")]), true)
         );
         assert_eq!(
             response.topics[0].error_code,
@@ -191,9 +197,9 @@ fn operations_are_shown_on_request() {
 
 /// After an empty broker list, librdkafka forgets all brokers and sends no request for five minutes.
 #[test]
-fn a_broker_that_is_fenced_like_all_others_names_itself() {
+fn a_broker_lists_itself_when_all_brokers_are_fenced() {
     with_world(&[], |world| async move {
-        world.change(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
         for version in 0..=13 {
             let response = answered!(world, Metadata, version, handle, request(None, false));
             let shown: Vec<_> = response
@@ -212,9 +218,9 @@ fn fenced_brokers_are_not_handed_to_clients() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         testing::join(&world.broker.admin.controller, registration(2)).await;
-        world.change(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
         for version in 0..=13 {
-            let topics = Some(vec![named("t")]);
+            let topics = Some(vec![topic_by_name("t")]);
             let response = answered!(world, Metadata, version, handle, request(topics, false));
             let shown: Vec<_> = response
                 .brokers
@@ -246,7 +252,7 @@ fn fenced_brokers_are_not_handed_to_clients() {
 
 /// Regression: librdkafka waited an extra second if the response that named a new leader no longer listed the old leader.
 #[test]
-fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
+fn a_dead_broker_stays_listed_briefly_for_librdkafka() {
     use ottla_controller::command::CreateTopics;
     use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {
@@ -270,13 +276,13 @@ fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
             .await
             .unwrap();
         applied().await;
-        world.change_of(2, BrokerState::Fenced).await;
+        world.set_broker_state(2, BrokerState::Fenced).await;
         for (software, topics, count) in [
-            ("librdkafka", Some(vec![named("t")]), 2),
-            ("confluent-kafka-go", Some(vec![named("t")]), 2),
+            ("librdkafka", Some(vec![topic_by_name("t")]), 2),
+            ("confluent-kafka-go", Some(vec![topic_by_name("t")]), 2),
             ("librdkafka", Some(Vec::new()), 1),
             ("librdkafka", None, 1),
-            ("sarama", Some(vec![named("t")]), 1),
+            ("sarama", Some(vec![topic_by_name("t")]), 1),
         ] {
             let cx = world.context(ApiKey::Metadata, 12);
             let hello = ApiVersionsRequest {
@@ -312,7 +318,7 @@ fn a_missing_listener_is_distinguished_from_a_missing_leader() {
 
 /// Regression: only the number of topics was limited, so a data core described any number of partitions in one step.
 #[test]
-fn a_short_request_about_many_partitions_is_long() {
+fn a_response_with_many_partitions_is_built_outside_the_data_core() {
     with_world(&[], |world| async move {
         world.create("wide", 2001).await;
         world.create("small", 1).await;

@@ -21,7 +21,7 @@ fn creatable(name: &str, partitions: i32) -> CreatableTopic<'_> {
     }
 }
 
-fn create(topics: Vec<CreatableTopic<'_>>) -> CreateTopicsRequest<'_> {
+fn create_request(topics: Vec<CreatableTopic<'_>>) -> CreateTopicsRequest<'_> {
     CreateTopicsRequest {
         topics,
         ..CreateTopicsRequest::default()
@@ -38,7 +38,7 @@ fn a_created_topic_is_described_by_its_answer() {
                 name: "retention.ms".into(),
                 value: Some("1h".into()),
             }];
-            let request = create(vec![topic, creatable("bad name", 1)]);
+            let request = create_request(vec![topic, creatable("bad name", 1)]);
             let response = answered!(world, CreateTopics, version, create_topics::handle, request);
             let [good, bad] = response.topics.as_slice() else {
                 panic!("{response:?}")
@@ -70,7 +70,7 @@ fn a_created_topic_is_described_by_its_answer() {
 #[test]
 fn a_name_given_twice_is_answered_once() {
     with_world(&[], |world| async move {
-        let request = create(vec![
+        let request = create_request(vec![
             creatable("a", 1),
             creatable("b", 1),
             creatable("a", 2),
@@ -261,7 +261,7 @@ fn without_a_controller_the_answer_is_retriable() {
                 term: 2,
                 node: None,
             });
-        let request = create(vec![creatable("a", 1)]);
+        let request = create_request(vec![creatable("a", 1)]);
         let response = answered!(world, CreateTopics, 7, create_topics::handle, request);
         assert_eq!(response.topics[0].error_code, ErrorCode::NotController);
         assert!(response.topics[0].error_code.is_retriable());

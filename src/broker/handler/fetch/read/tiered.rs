@@ -9,7 +9,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::{
     PartitionAsk, PartitionRead, PartitionSnapshot, ReadFn, Reader, Reading, check_epoch,
-    read_moment,
+    read_snapshot,
 };
 use crate::remote::Remote;
 
@@ -28,17 +28,17 @@ pub(super) fn read(
             // Send the consumer to the leader. This follower may have dropped uploaded records before its metadata show the upload.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        return read_moment(moment, ask, reader, look);
+        return read_snapshot(moment, ask, reader, look);
     };
     if reader.is_follower && is_local {
-        return read_moment(moment, ask, reader, look);
+        return read_snapshot(moment, ask, reader, look);
     }
     let mut read = if offset.get() < log.start {
         return Err(ErrorCode::OffsetOutOfRange);
     } else if reader.is_follower {
         return Err(ErrorCode::OffsetMovedToTieredStorage);
     } else if is_local {
-        read_moment(moment, ask, reader, look)?
+        read_snapshot(moment, ask, reader, look)?
     } else if reader.bytes_left == 0 && !reader.is_one_batch_due {
         PartitionRead::of(moment)
     } else {
@@ -50,7 +50,7 @@ pub(super) fn read(
             // last epoch is older than that of the record before `offset`. A mirror has then copied a record that was later replaced.
             let before = chunk.epoch_at(offset.saturating_sub(1));
             let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
-            read_moment(
+            read_snapshot(
                 &PartitionSnapshot {
                     log: &chunk,
                     led: None,

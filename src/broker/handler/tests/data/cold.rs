@@ -8,7 +8,7 @@ use ottla_wire::messages::fetch::FetchRequest;
 use ottla_wire::messages::produce::ProduceRequest;
 use ottla_wire::records::Records;
 
-use super::fetch::{is_waiting, partition, request};
+use super::fetch::{assert_waiting, partition, request};
 use super::*;
 
 async fn write(world: &World, index: i32, batch: &[u8]) {
@@ -23,7 +23,7 @@ async fn write(world: &World, index: i32, batch: &[u8]) {
 }
 
 /// Makes a partition of "t" treat its records as not recently written, as it does after ten seconds without a write.
-fn cool(world: &World, index: i32) {
+fn mark_cold(world: &World, index: i32) {
     let topic = TopicId::new(world.topic_id("t"));
     let index = PartitionIndex::from_wire(index).unwrap();
     let view = world
@@ -39,7 +39,7 @@ fn cool(world: &World, index: i32) {
 }
 
 /// The size of each partition's records in a fetch response, in bytes.
-async fn sizes(answer: impl Future<Output = Ended>) -> Vec<usize> {
+async fn record_sizes(answer: impl Future<Output = RequestOutcome>) -> Vec<usize> {
     let bytes = answer.await.unwrap().unwrap();
     let response = decoded::<FetchRequest<'_>>(&bytes, 12);
     let partitions = response.responses[0].partitions.iter();
@@ -56,13 +56,16 @@ fn a_fetch_goes_on_from_its_first_cold_partition_on_another_thread() {
         for index in 0..4 {
             write(&world, index, &batch).await;
         }
-        cool(&world, 1);
+        mark_cold(&world, 1);
         let mut ask = request(&world, (0..4).map(|index| partition(index, 0)).collect());
         ask.max_bytes = i32::try_from(3 * batch.len()).unwrap();
         let reply = world.client().start(&ask, 12);
         assert!(matches!(reply, Reply::Waiting(_)), "{reply:?}");
         let size = batch.len();
-        assert_eq!(sizes(ended(reply)).await, [size, size, size, 0]);
+        assert_eq!(
+            record_sizes(await_outcome(reply)).await,
+            [size, size, size, 0]
+        );
 
         let at_end = request(&world, vec![partition(1, 1)]);
         let reply = world.client().start(&at_end, 12);
@@ -76,13 +79,13 @@ fn a_fetch_with_too_few_cold_records_is_woken_by_new_ones() {
         world.create("t", 1).await;
         let batch = batch_of(1, 100);
         write(&world, 0, &batch).await;
-        cool(&world, 0);
+        mark_cold(&world, 0);
         let mut ask = request(&world, vec![partition(0, 0)]);
         ask.max_wait_ms = i32::MAX;
         ask.min_bytes = i32::try_from(2 * batch.len()).unwrap();
-        let mut waiting = pin!(ended(world.client().start(&ask, 12)));
-        is_waiting(&mut waiting).await;
+        let mut waiting = pin!(await_outcome(world.client().start(&ask, 12)));
+        assert_waiting(&mut waiting).await;
         write(&world, 0, &batch).await;
-        assert_eq!(sizes(waiting).await, [2 * batch.len()]);
+        assert_eq!(record_sizes(waiting).await, [2 * batch.len()]);
     });
 }

@@ -35,23 +35,23 @@ pub(super) fn request(world: &World, partitions: Vec<FetchPartition>) -> FetchRe
     }
 }
 
-async fn fetch_one(client: &Client, request: &FetchRequest<'_>, version: i16) -> Seen {
+async fn fetch_one(client: &Client, request: &FetchRequest<'_>, version: i16) -> PartitionSummary {
     let bytes = client.call(request, version).await;
     let response = decoded::<FetchRequest<'_>>(&bytes, version);
     assert_eq!(response.error_code, ErrorCode::None);
-    Seen::of(&response.responses[0].partitions[0])
+    PartitionSummary::of(&response.responses[0].partitions[0])
 }
 
 /// The fields of a partition's response that the tests compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
+struct PartitionSummary {
     code: ErrorCode,
     high_watermark: i64,
     bytes: usize,
     diverging: (i32, i64),
 }
 
-impl Seen {
+impl PartitionSummary {
     fn of(data: &PartitionData<'_>) -> Self {
         let records = data.records.as_ref().and_then(Records::as_slice);
         Self {
@@ -149,7 +149,7 @@ fn limits_count_from_the_second_batch_on() {
         let sizes: Vec<_> = response.responses[0]
             .partitions
             .iter()
-            .map(|data| Seen::of(data).bytes)
+            .map(|data| PartitionSummary::of(data).bytes)
             .collect();
         assert_eq!(sizes, [batch.len(), 0]);
         let two = FetchPartition {
@@ -189,7 +189,7 @@ fn unknown_topics_and_partitions_are_answered_at_once() {
 
 /// A fetch keeps waiting until `min_bytes` are available.
 #[test]
-fn a_fetch_waits_for_its_bytes() {
+fn a_fetch_waits_for_min_bytes() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -198,15 +198,15 @@ fn a_fetch_waits_for_its_bytes() {
         let mut ask = request(&world, vec![partition(0, 1)]);
         ask.max_wait_ms = 60_000;
         ask.min_bytes = i32::try_from(2 * batch.len()).unwrap();
-        let mut waiting = pin!(ended(client.start(&ask, 11)));
-        is_waiting(&mut waiting).await;
+        let mut waiting = pin!(await_outcome(client.start(&ask, 11)));
+        assert_waiting(&mut waiting).await;
         assert_eq!(world.broker.purgatory.parked(), 1);
         produce(&world, &client, 9, &batch).await;
-        is_waiting(&mut waiting).await;
+        assert_waiting(&mut waiting).await;
         produce(&world, &client, 9, &batch).await;
         let bytes = waiting.await.unwrap().unwrap();
         let response = decoded::<FetchRequest<'_>>(&bytes, 11);
-        let seen = Seen::of(&response.responses[0].partitions[0]);
+        let seen = PartitionSummary::of(&response.responses[0].partitions[0]);
         assert_eq!((seen.bytes, seen.high_watermark), (2 * batch.len(), 3));
         assert_eq!(world.broker.purgatory.parked(), 0);
     });
@@ -231,7 +231,7 @@ fn an_unknown_partition_does_not_end_a_consumers_wait() {
                     partitions: vec![partition(0, 0)],
                 },
             );
-            is_waiting(&mut pin!(ended(client.start(&ask, version)))).await;
+            assert_waiting(&mut pin!(await_outcome(client.start(&ask, version)))).await;
             // In contrast, an offset that is out of range ends the wait at once.
             ask.topics[1].partitions[0].fetch_offset = 7;
             let bytes = client.call(&ask, version).await;
@@ -265,7 +265,7 @@ fn a_follower_hears_at_once_that_a_topic_is_unknown() {
         produce(&world, &client, 9, &batch_of(1, 100)).await;
         let mut ask = request(&world, vec![partition(0, 1)]);
         (ask.replica_id, ask.max_wait_ms) = (1, 600_000);
-        is_waiting(&mut pin!(ended(client.start(&ask, 13)))).await;
+        assert_waiting(&mut pin!(await_outcome(client.start(&ask, 13)))).await;
         ask.topics.push(FetchTopic {
             topic_id: Uuid::from_u128(99),
             partitions: vec![partition(0, 0)],
@@ -276,7 +276,7 @@ fn a_follower_hears_at_once_that_a_topic_is_unknown() {
 }
 
 /// Polls a request for a short time, and asserts that it does not complete.
-pub(super) async fn is_waiting(waiting: &mut (impl Future<Output = Ended> + Unpin)) {
+pub(super) async fn assert_waiting(waiting: &mut (impl Future<Output = RequestOutcome> + Unpin)) {
     let some_time = Duration::from_millis(30);
     assert!(
         tokio::time::timeout(some_time, waiting).await.is_err(),
@@ -285,7 +285,7 @@ pub(super) async fn is_waiting(waiting: &mut (impl Future<Output = Ended> + Unpi
 }
 
 #[test]
-fn a_fetch_that_waited_long_enough_returns_what_there_is() {
+fn a_fetch_returns_less_than_min_bytes_after_max_wait() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -301,7 +301,7 @@ fn a_fetch_that_waited_long_enough_returns_what_there_is() {
 /// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even a fetch that had enough bytes. For a follower,
 /// this also delayed the acknowledgement of its other partitions.
 #[test]
-fn a_log_that_is_not_open_holds_nothing_back() {
+fn a_closed_log_does_not_delay_the_other_partitions() {
     with_world(&[], |world| async move {
         world.create("t", 2).await;
         let client = world.client();
@@ -312,12 +312,12 @@ fn a_log_that_is_not_open_holds_nothing_back() {
         ask.max_wait_ms = 60_000;
         let reply = client.start(&ask, 11);
         assert!(matches!(reply, Reply::Ready(_)), "{reply:?}");
-        let bytes = ended(reply).await.unwrap().unwrap();
+        let bytes = await_outcome(reply).await.unwrap().unwrap();
         let response = decoded::<FetchRequest<'_>>(&bytes, 11);
         let [full, closed] = &response.responses[0].partitions[..] else {
             panic!("{response:?}");
         };
-        assert_eq!(Seen::of(full).bytes, batch.len());
+        assert_eq!(PartitionSummary::of(full).bytes, batch.len());
         assert_eq!(closed.error_code, ErrorCode::OffsetNotAvailable);
     });
 }
@@ -334,7 +334,7 @@ fn only_a_consumer_waits_for_a_log_to_be_opened() {
         ask.replica_id = 1;
         let follower = client.start(&ask, 11);
         assert!(matches!(follower, Reply::Ready(_)), "{follower:?}");
-        let bytes = ended(consumer).await.unwrap().unwrap();
+        let bytes = await_outcome(consumer).await.unwrap().unwrap();
         let response = decoded::<FetchRequest<'_>>(&bytes, 11);
         let code = response.responses[0].partitions[0].error_code;
         assert_eq!(code, ErrorCode::None, "it was opened meanwhile");
@@ -349,8 +349,8 @@ fn a_waiting_fetch_is_answered_when_the_node_stops() {
         produce(&world, &client, 9, &batch_of(1, 100)).await;
         let mut ask = request(&world, vec![partition(0, 1)]);
         ask.max_wait_ms = 60_000;
-        let mut waiting = pin!(ended(client.start(&ask, 11)));
-        is_waiting(&mut waiting).await;
+        let mut waiting = pin!(await_outcome(client.start(&ask, 11)));
+        assert_waiting(&mut waiting).await;
         world.broker.purgatory.close();
         assert!(waiting.await.unwrap().is_some());
     });
@@ -365,8 +365,8 @@ fn a_deleted_topic_ends_the_wait() {
         produce(&world, &client, 9, &batch_of(1, 100)).await;
         let mut ask = request(&world, vec![partition(0, 1)]);
         ask.max_wait_ms = 60_000;
-        let mut waiting = pin!(ended(client.start(&ask, 11)));
-        is_waiting(&mut waiting).await;
+        let mut waiting = pin!(await_outcome(client.start(&ask, 11)));
+        assert_waiting(&mut waiting).await;
         let image = world.broker.metadata.image();
         let topic = image.topics().by_name("t").unwrap().id();
         let partition = ottla_metadata::PartitionIndex::ZERO;
@@ -382,18 +382,18 @@ fn a_deleted_topic_ends_the_wait() {
 }
 
 /// The index and the size of the records, in bytes, of each partition in a response.
-pub(super) fn named(response: &FetchResponse<'_>) -> Vec<(i32, usize)> {
+pub(super) fn partition_sizes(response: &FetchResponse<'_>) -> Vec<(i32, usize)> {
     let partitions = response
         .responses
         .iter()
         .flat_map(|topic| &topic.partitions);
     partitions
-        .map(|data| (data.partition_index, Seen::of(data).bytes))
+        .map(|data| (data.partition_index, PartitionSummary::of(data).bytes))
         .collect()
 }
 
 #[test]
-fn a_session_names_only_what_changed() {
+fn an_incremental_fetch_lists_only_changed_partitions() {
     for version in [12, 17] {
         with_world(&[], |world| async move {
             world.create("t", 2).await;
@@ -402,14 +402,17 @@ fn a_session_names_only_what_changed() {
             (ask.session_id, ask.session_epoch) = (0, 0);
             let bytes = client.call(&ask, version).await;
             let first = decoded::<FetchRequest<'_>>(&bytes, version);
-            assert_eq!(named(&first), [(0, 0), (1, 0)]);
+            assert_eq!(partition_sizes(&first), [(0, 0), (1, 0)]);
             assert!(first.session_id > 0);
 
             let mut next = request(&world, Vec::new());
             next.topics.clear();
             (next.session_id, next.session_epoch) = (first.session_id, 1);
             let bytes = client.call(&next, version).await;
-            assert_eq!(named(&decoded::<FetchRequest<'_>>(&bytes, version)), []);
+            assert_eq!(
+                partition_sizes(&decoded::<FetchRequest<'_>>(&bytes, version)),
+                []
+            );
 
             let batch = batch_of(1, 10);
             produce(&world, &client, 9, &batch).await;
@@ -417,7 +420,7 @@ fn a_session_names_only_what_changed() {
             let bytes = client.call(&next, version).await;
             let third = decoded::<FetchRequest<'_>>(&bytes, version);
             assert_eq!(
-                (named(&third), third.session_id),
+                (partition_sizes(&third), third.session_id),
                 (vec![(0, batch.len())], next.session_id)
             );
 
@@ -444,7 +447,7 @@ fn a_session_names_only_what_changed() {
 
 /// A superseded fetch is rejected at once, because it would be rejected at the end of its wait anyway.
 #[test]
-fn a_fetch_whose_session_has_moved_on_waits_no_more() {
+fn a_superseded_fetch_is_rejected_at_once() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -457,15 +460,15 @@ fn a_fetch_whose_session_has_moved_on_waits_no_more() {
         next.topics.clear();
         next.max_wait_ms = 60_000;
         (next.session_id, next.session_epoch) = (session_id, 1);
-        let mut first = pin!(ended(client.start(&next, 17)));
-        is_waiting(&mut first).await;
+        let mut first = pin!(await_outcome(client.start(&next, 17)));
+        assert_waiting(&mut first).await;
         next.session_epoch = 2;
-        let mut second = pin!(ended(client.start(&next, 17)));
-        is_waiting(&mut second).await;
+        let mut second = pin!(await_outcome(client.start(&next, 17)));
+        assert_waiting(&mut second).await;
         let bytes = first.await.unwrap().unwrap();
         let refused = decoded::<FetchRequest<'_>>(&bytes, 17);
         assert_eq!(refused.error_code, ErrorCode::InvalidFetchSessionEpoch);
-        is_waiting(&mut second).await;
+        assert_waiting(&mut second).await;
     });
 }
 
@@ -490,7 +493,7 @@ fn a_broker_without_a_replica_cannot_fetch_as_a_follower() {
 
 /// KIP-903: the process that sent the fetch has exited, and the broker's log may have changed since then.
 #[test]
-fn a_fetch_of_an_older_process_of_a_broker_is_refused() {
+fn a_fetch_with_a_stale_broker_epoch_is_refused() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();

@@ -17,7 +17,7 @@ use ottla_wire::messages::offset_fetch::{
 use super::*;
 
 /// Finds the coordinator, and polls until it has loaded its log.
-async fn serving(client: &Client) {
+async fn wait_for_coordinator(client: &Client) {
     let request = FindCoordinatorRequest {
         key: "g".into(),
         ..FindCoordinatorRequest::default()
@@ -94,7 +94,7 @@ fn what_is_committed_in_any_version_is_fetched_in_every_version() {
     with_world(&[], async |world| {
         world.create("t", 1).await;
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         let commits = ApiKey::OffsetCommit.served();
         let fetches = ApiKey::OffsetFetch.served();
         for version in commits.min..=commits.max {
@@ -111,11 +111,11 @@ fn what_is_committed_in_any_version_is_fetched_in_every_version() {
 
 /// Regression: the coordinator answered `NOT_COORDINATOR`, after which a librdkafka consumer never read again.
 #[test]
-fn a_coordinator_without_a_controller_goes_on_telling_offsets() {
+fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
     with_world(&[("broker.session.timeout.ms", "200")], async |world| {
         world.create("t", 1).await;
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
         world.broker.contact.heard(clock::mono());
         tokio::time::sleep(Duration::from_millis(250)).await;
@@ -129,11 +129,11 @@ fn a_coordinator_without_a_controller_goes_on_telling_offsets() {
 
 /// C2: a new coordinator may have acknowledged newer offsets.
 #[test]
-fn a_stale_coordinator_tells_no_offsets_and_sends_clients_away_once_it_is_fenced() {
+fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
     with_world(&[], async |world| {
         world.create("t", 1).await;
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
         let own = world.broker.metadata.load().version();
         let unknown = own.next();
@@ -154,7 +154,7 @@ fn offsets_of_partitions_that_do_not_exist_are_refused() {
     with_world(&[], async |world| {
         world.create("t", 1).await;
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         let partition = |index| OffsetCommitRequestPartition {
             partition_index: index,
             ..OffsetCommitRequestPartition::default()
@@ -189,7 +189,7 @@ fn groups_and_topics_are_answered_in_the_order_of_the_request() {
     with_world(&[], async |world| {
         world.create("t", 1).await;
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
         let groups = ["z", "g", "z", "a"].map(Into::into).to_vec();
         let request = DescribeGroupsRequest {
@@ -224,10 +224,10 @@ fn groups_and_topics_are_answered_in_the_order_of_the_request() {
 }
 
 #[test]
-fn a_consumer_group_refuses_in_the_words_of_kafka() {
+fn consumer_group_errors_match_those_of_kafka() {
     with_world(&[], async |world| {
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         for (assignor, message) in [
             (
                 "funny",
@@ -295,7 +295,7 @@ fn a_consumer_group_refuses_in_the_words_of_kafka() {
 fn all_offsets_of_a_repeated_group_are_listed_once() {
     with_world(&[], async |world| {
         let client = world.client();
-        serving(&client).await;
+        wait_for_coordinator(&client).await;
         let groups = ["g", "h", "g"].map(|name| OffsetFetchRequestGroup {
             group_id: name.into(),
             topics: None,

@@ -18,7 +18,7 @@ use super::produce::produce;
 use super::*;
 use crate::partitions::{self, Named, open_view};
 
-async fn list(client: &Client, version: i16, timestamp: i64) -> (ErrorCode, i64, i32) {
+async fn list_offset(client: &Client, version: i16, timestamp: i64) -> (ErrorCode, i64, i32) {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![ListOffsetsTopic {
@@ -41,26 +41,29 @@ fn special_timestamps_give_the_ends_of_the_log() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
-        assert_eq!(list(&client, 1, -1).await, (ErrorCode::None, 0, -1));
+        assert_eq!(list_offset(&client, 1, -1).await, (ErrorCode::None, 0, -1));
         produce(&world, &client, 9, &batch_of(3, 10)).await;
         for version in 1..=11 {
             let epoch = if version >= 4 { 0 } else { -1 };
             assert_eq!(
-                list(&client, version, -1).await,
+                list_offset(&client, version, -1).await,
                 (ErrorCode::None, 3, epoch)
             );
             assert_eq!(
-                list(&client, version, -2).await,
+                list_offset(&client, version, -2).await,
                 (ErrorCode::None, 0, epoch)
             );
-            assert_eq!(list(&client, version, 0).await, (ErrorCode::None, 0, epoch));
+            assert_eq!(
+                list_offset(&client, version, 0).await,
+                (ErrorCode::None, 0, epoch)
+            );
             let future = clock::wall().as_millis() + 1_000_000;
             assert_eq!(
-                list(&client, version, future).await,
+                list_offset(&client, version, future).await,
                 (ErrorCode::None, -1, -1)
             );
             for (timestamp, since, offset) in [(-3, 7, 0), (-4, 8, 0), (-5, 9, -1), (-6, 11, -1)] {
-                let (code, found, _) = list(&client, version, timestamp).await;
+                let (code, found, _) = list_offset(&client, version, timestamp).await;
                 let expected = if version >= since {
                     (ErrorCode::None, offset)
                 } else {
@@ -82,7 +85,10 @@ fn a_partition_without_records_is_served_from_a_full_disk() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         world.disk.limit_space(Some(0));
-        assert_eq!(list(&world.client(), 5, -1).await, (ErrorCode::None, 0, 0));
+        assert_eq!(
+            list_offset(&world.client(), 5, -1).await,
+            (ErrorCode::None, 0, 0)
+        );
     });
 }
 
@@ -114,7 +120,7 @@ fn a_partition_asked_twice_is_refused() {
 }
 
 #[test]
-fn the_end_of_an_epoch_is_told_and_never_guessed() {
+fn only_a_known_leader_epoch_has_an_end_offset() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -148,7 +154,7 @@ fn the_end_of_an_epoch_is_told_and_never_guessed() {
     });
 }
 
-async fn delete(client: &Client, version: i16, offset: i64) -> (ErrorCode, i64) {
+async fn delete_records_before(client: &Client, version: i16, offset: i64) -> (ErrorCode, i64) {
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: "t".into(),
@@ -179,21 +185,21 @@ fn records_are_deleted_up_to_the_high_watermark() {
             (2, -1, (ErrorCode::None, 10)),
         ] {
             assert_eq!(
-                delete(&client, version, offset).await,
+                delete_records_before(&client, version, offset).await,
                 expected,
                 "offset {offset}"
             );
         }
-        assert_eq!(list(&client, 5, -2).await.1, 10);
+        assert_eq!(list_offset(&client, 5, -2).await.1, 10);
     });
 }
 
 #[test]
-fn a_topic_that_only_compacts_loses_no_records_by_offset() {
+fn delete_records_is_refused_for_a_compact_only_topic() {
     with_world(&[("log.cleanup.policy", "compact")], |world| async move {
         world.create("t", 1).await;
         assert_eq!(
-            delete(&world.client(), 2, 0).await,
+            delete_records_before(&world.client(), 2, 0).await,
             (ErrorCode::PolicyViolation, -1)
         );
     });
@@ -243,19 +249,19 @@ fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
         let records = batch_of(3, 10);
         let ask = produce::request("t", world.topic_id("t"), 1, &records);
         client.call(&ask, 9).await;
-        assert_eq!(list(&client, 5, -1).await, (ErrorCode::None, 0, 0));
+        assert_eq!(list_offset(&client, 5, -1).await, (ErrorCode::None, 0, 0));
         // With the ISR below `min.insync.replicas`, the leader commits nothing. It is then re-elected, and its new epoch starts at offset
         // 3.
-        world.change_of(2, BrokerState::Fenced).await;
-        world.change(BrokerState::Fenced).await;
-        world.change(BrokerState::Unfenced).await;
+        world.set_broker_state(2, BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Unfenced).await;
         for (version, code) in [
             (4, ErrorCode::LeaderNotAvailable),
             (5, ErrorCode::OffsetNotAvailable),
             (11, ErrorCode::OffsetNotAvailable),
         ] {
-            assert_eq!(list(&client, version, -1).await, (code, -1, -1));
-            assert_eq!(list(&client, version, -2).await.0, ErrorCode::None);
+            assert_eq!(list_offset(&client, version, -1).await, (code, -1, -1));
+            assert_eq!(list_offset(&client, version, -2).await.0, ErrorCode::None);
         }
     });
 }
@@ -278,8 +284,8 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
         let some_time = Duration::from_millis(30);
         let early = tokio::time::timeout(some_time, &mut led).await;
         assert!(early.is_err(), "{early:?}");
-        world.change(BrokerState::Fenced).await;
-        world.change(BrokerState::Unfenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Unfenced).await;
         // The partition has no leader between the two changes, so a lookup at that moment fails and is repeated.
         let led = match led.await {
             Ok(led) => led,
@@ -309,8 +315,8 @@ fn a_follower_checks_the_epoch_and_tells_a_debugger_where_its_log_ends() {
             .as_ref()
             .unwrap();
         // Broker 2 becomes the leader in epoch 1.
-        world.change(BrokerState::Fenced).await;
-        world.change(BrokerState::Unfenced).await;
+        world.set_own_state(BrokerState::Fenced).await;
+        world.set_own_state(BrokerState::Unfenced).await;
         let client = world.client();
         for (replica_id, current_leader_epoch, code) in [
             (-1, 0, ErrorCode::FencedLeaderEpoch),

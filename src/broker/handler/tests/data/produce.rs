@@ -82,7 +82,7 @@ fn produce_before_version_three_is_refused_per_partition() {
             assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion);
             let records = batch_of(1, 10);
             let unanswered = client.start(&request("t", Uuid::nil(), 0, &records), version);
-            assert!(ended(unanswered).await.is_err());
+            assert!(await_outcome(unanswered).await.is_err());
         }
     });
 }
@@ -112,8 +112,10 @@ fn each_kind_of_bad_batch_has_its_error() {
             ),
             (&batch_of(1, 2 << 20), ErrorCode::MessageTooLarge),
             (
-                &build(
-                    BatchBuilder::new().producer(stamp(0)).transactional(true),
+                &build_batch(
+                    BatchBuilder::new()
+                        .producer(producer_stamp(0))
+                        .transactional(true),
                     1,
                     1,
                 ),
@@ -124,7 +126,7 @@ fn each_kind_of_bad_batch_has_its_error() {
             let answer = produce(&world, &client, 9, records).await;
             assert_eq!((answer.error_code, answer.base_offset), (code, -1));
         }
-        let zstd = compressed(Compression::Zstd);
+        let zstd = compressed_batch(Compression::Zstd);
         let early = produce(&world, &client, 6, &zstd).await;
         assert_eq!(early.error_code, ErrorCode::UnsupportedCompressionType);
         assert_eq!(
@@ -141,7 +143,7 @@ fn each_kind_of_bad_batch_has_its_error() {
 }
 
 /// A batch with a valid CRC whose records cannot be decompressed with `codec`.
-fn garbage(codec: Compression) -> Vec<u8> {
+fn undecompressable_batch(codec: Compression) -> Vec<u8> {
     let mut bytes = batch_of(1, 10);
     let mut batch = BatchMut::parse(&mut bytes).unwrap();
     batch.set_attributes(Attributes::from_bits(codec.id()));
@@ -150,18 +152,19 @@ fn garbage(codec: Compression) -> Vec<u8> {
 
 /// Regression: a batch that could not be decompressed was acknowledged, and no consumer could read past it.
 #[test]
-fn what_is_acknowledged_can_be_read() {
+fn a_batch_that_cannot_be_decompressed_is_rejected() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
         for codec in Compression::ALL.into_iter().skip(1) {
             for version in [7, 8, 13] {
-                let answer = produce(&world, &client, version, &garbage(codec)).await;
+                let answer =
+                    produce(&world, &client, version, &undecompressable_batch(codec)).await;
                 assert_eq!(answer.error_code, ErrorCode::InvalidRecord, "{codec:?}");
             }
         }
         for codec in Compression::ALL {
-            let answer = produce(&world, &client, 9, &compressed(codec)).await;
+            let answer = produce(&world, &client, 9, &compressed_batch(codec)).await;
             assert_eq!(answer.error_code, ErrorCode::None, "{codec:?}");
         }
     });
@@ -169,7 +172,7 @@ fn what_is_acknowledged_can_be_read() {
 
 /// An operator who trusts the producers can turn off the validation of compressed records.
 #[test]
-fn compressed_records_are_looked_at_where_the_settings_say_so() {
+fn compressed_records_are_validated_as_configured() {
     for (value, code) in [
         ("full", ErrorCode::InvalidRecord),
         ("auto", ErrorCode::None),
@@ -177,17 +180,23 @@ fn compressed_records_are_looked_at_where_the_settings_say_so() {
     ] {
         with_world(&[("validate.records", value)], |world| async move {
             world.create("t", 1).await;
-            let answer = produce(&world, &world.client(), 9, &garbage(Compression::Gzip)).await;
+            let answer = produce(
+                &world,
+                &world.client(),
+                9,
+                &undecompressable_batch(Compression::Gzip),
+            )
+            .await;
             assert_eq!(answer.error_code, code, "{value}");
         });
     }
 }
 
 #[test]
-fn each_record_that_is_wrong_is_named() {
+fn record_errors_list_each_invalid_record() {
     with_world(&[("log.cleanup.policy", "compact")], |world| async move {
         world.create("t", 1).await;
-        let records = compressed(Compression::Lz4);
+        let records = compressed_batch(Compression::Lz4);
         let bytes = world
             .client()
             .call(&request("t", Uuid::nil(), -1, &records), 8)
@@ -209,7 +218,7 @@ fn a_long_validation_runs_outside_the_data_core() {
         let client = world.client();
         let zeros = vec![0; 40 << 20];
         let mut builder = BatchBuilder::new()
-            .producer(stamp(0))
+            .producer(producer_stamp(0))
             .compression(Compression::Zstd, CompressionLevels::default());
         let record = NewRecord {
             timestamp: clock::wall(),
@@ -220,13 +229,13 @@ fn a_long_validation_runs_outside_the_data_core() {
         let long = builder.build().unwrap();
         let reply = client.start(&request("t", Uuid::nil(), -1, &long), 9);
         assert!(matches!(reply, Reply::Held(_)), "{reply:?}");
-        let bytes = ended(reply).await.unwrap().unwrap();
+        let bytes = await_outcome(reply).await.unwrap().unwrap();
         let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
         let code = response.responses[0].partition_responses[0].error_code;
         assert_eq!(code, ErrorCode::None);
-        let short = build(
+        let short = build_batch(
             BatchBuilder::new()
-                .producer(stamp(1))
+                .producer(producer_stamp(1))
                 .compression(Compression::Zstd, CompressionLevels::default()),
             1,
             100,
@@ -236,7 +245,7 @@ fn a_long_validation_runs_outside_the_data_core() {
     });
 }
 
-fn stamp(sequence: i32) -> ProducerStamp {
+fn producer_stamp(sequence: i32) -> ProducerStamp {
     ProducerStamp {
         id: ProducerId::from_wire(7).unwrap(),
         epoch: ProducerEpoch::ZERO,
@@ -250,7 +259,13 @@ fn a_batch_sent_twice_is_appended_once() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
-        let batch = |sequence| build(BatchBuilder::new().producer(stamp(sequence)), 2, 10);
+        let batch = |sequence| {
+            build_batch(
+                BatchBuilder::new().producer(producer_stamp(sequence)),
+                2,
+                10,
+            )
+        };
         for (sequence, code, offset) in [
             (0, ErrorCode::None, 0),
             (2, ErrorCode::None, 2),
@@ -304,7 +319,7 @@ fn a_batch_with_zero_timeout_still_opens_its_log() {
         let records = batch_of(1, 10);
         let mut ask = request("t", world.topic_id("t"), 0, &records);
         ask.timeout_ms = 0;
-        assert_eq!(ended(client.start(&ask, 9)).await, Ok(None));
+        assert_eq!(await_outcome(client.start(&ask, 9)).await, Ok(None));
         let next = produce(&world, &client, 9, &records).await;
         assert_eq!(next.base_offset, 1);
     });
@@ -341,10 +356,10 @@ fn without_acks_a_failure_closes_the_connection() {
         let records = batch_of(1, 10);
         let id = world.topic_id("t");
         let silent = client.start(&request("t", id, 0, &records), 9);
-        assert_eq!(ended(silent).await, Ok(None));
+        assert_eq!(await_outcome(silent).await, Ok(None));
         let failed = client.start(&request("nobody", id, 0, &records), 9);
         assert_eq!(
-            ended(failed).await,
+            await_outcome(failed).await,
             Err(CloseReason::UnacknowledgedProduceFailed)
         );
         let next = produce(&world, &client, 9, &records).await;
@@ -413,7 +428,7 @@ fn a_failed_flush_is_answered_as_a_storage_error() {
 
 /// If the disk hangs, the request gets `REQUEST_TIMED_OUT` at its deadline. That error means that the batch may still be appended.
 #[test]
-fn a_deadline_is_kept_while_a_disk_hangs() {
+fn a_produce_times_out_if_its_flush_misses_the_deadline() {
     with_world(&[("flush.on.ack", "true")], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -431,7 +446,7 @@ fn a_deadline_is_kept_while_a_disk_hangs() {
 }
 
 #[test]
-fn bytes_behind_a_request_are_ignored() {
+fn trailing_bytes_after_a_request_are_ignored() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -447,7 +462,7 @@ fn bytes_behind_a_request_are_ignored() {
         let mut bytes = encoded.into_bytes().unwrap().to_vec();
         bytes.push(0);
         let reply = client.dispatcher.start(BytesMut::from(&bytes[4..]));
-        assert!(ended(reply).await.is_ok());
+        assert!(await_outcome(reply).await.is_ok());
     });
 }
 
@@ -472,7 +487,7 @@ fn after_a_pause_a_write_waits_for_the_controller() {
                 world.broker.heard_of_fence(unknown);
             }
             contact.caught_up(woke);
-            let bytes = ended(unanswered).await.unwrap().expect("an answer");
+            let bytes = await_outcome(unanswered).await.unwrap().expect("an answer");
             let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
             let part = &response.responses[0].partition_responses[0];
             assert_eq!(part.error_code, expected);

@@ -5,12 +5,12 @@ use std::pin::pin;
 use ottla_controller::command::{DeleteTopics, TopicRef};
 use ottla_wire::messages::fetch::FetchRequest;
 
-use super::fetch::{is_waiting, named, partition, request};
+use super::fetch::{assert_waiting, partition, partition_sizes, request};
 use super::produce::produce;
 use super::*;
 
 /// The number of fetches after which the logs are open, and further fetches skip the unchanged partitions.
-const SETTLING_COUNT: usize = 4;
+const WARM_UP_FETCH_COUNT: usize = 4;
 
 /// A consumer of the three partitions of `t`, with or without a session.
 struct Consumer {
@@ -25,7 +25,7 @@ impl Consumer {
         ask.session_epoch = if has_session { 0 } else { -1 };
         let client = world.client();
         let mut consumer = Self { client, ask };
-        for _ in 0..SETTLING_COUNT {
+        for _ in 0..WARM_UP_FETCH_COUNT {
             consumer.fetch().await;
         }
         consumer
@@ -43,12 +43,12 @@ impl Consumer {
     }
 }
 
-fn named_in(bytes: &Bytes) -> Vec<(i32, usize)> {
-    named(&decoded::<FetchRequest<'_>>(bytes, 17))
+fn decode_partition_sizes(bytes: &Bytes) -> Vec<(i32, usize)> {
+    partition_sizes(&decoded::<FetchRequest<'_>>(bytes, 17))
 }
 
 /// The total number of partition reads that fetches have made.
-fn look_count(world: &World) -> u64 {
+fn partition_read_count(world: &World) -> u64 {
     world.broker.replicas.counters().traffic.total.fetches.get()
 }
 
@@ -58,14 +58,14 @@ fn a_fetch_looks_only_at_the_partitions_that_have_changed() {
         with_world(&[], |world| async move {
             let mut consumer = Consumer::resting(&world, has_session).await;
             let others: &[_] = if has_session { &[] } else { &[(1, 0), (2, 0)] };
-            let before = look_count(&world);
+            let before = partition_read_count(&world);
             consumer.fetch().await;
-            assert_eq!(look_count(&world), before);
+            assert_eq!(partition_read_count(&world), before);
             let batch = batch_of(1, 10);
             produce(&world, &world.client(), 9, &batch).await;
             let expected = [&[(0, batch.len())], others].concat();
-            assert_eq!(named_in(&consumer.fetch().await), expected);
-            assert_eq!(look_count(&world), before + 1);
+            assert_eq!(decode_partition_sizes(&consumer.fetch().await), expected);
+            assert_eq!(partition_read_count(&world), before + 1);
         });
     }
 }
@@ -78,13 +78,13 @@ fn a_resting_partition_wakes_a_fetch_that_waits() {
             let batch = batch_of(1, 100);
             consumer.ask.max_wait_ms = 600_000;
             consumer.ask.min_bytes = i32::try_from(batch.len() + 1).unwrap();
-            let mut waiting = pin!(ended(consumer.client.start(&consumer.ask, 17)));
+            let mut waiting = pin!(await_outcome(consumer.client.start(&consumer.ask, 17)));
             for _ in 0..2 {
-                is_waiting(&mut waiting).await;
+                assert_waiting(&mut waiting).await;
                 produce(&world, &world.client(), 9, &batch).await;
             }
             let bytes = waiting.await.unwrap().unwrap();
-            assert_eq!(named_in(&bytes)[0], (0, 2 * batch.len()));
+            assert_eq!(decode_partition_sizes(&bytes)[0], (0, 2 * batch.len()));
         });
     }
 }
@@ -96,9 +96,9 @@ fn a_full_answer_repeats_the_offsets_of_a_resting_partition() {
         produce(&world, &world.client(), 9, &batch_of(2, 10)).await;
         consumer.ask.topics[0].partitions[0].fetch_offset = 2;
         let looked_at = consumer.fetch().await;
-        let before = look_count(&world);
+        let before = partition_read_count(&world);
         let repeated = consumer.fetch().await;
-        assert_eq!(look_count(&world), before);
+        assert_eq!(partition_read_count(&world), before);
         let [looked_at, repeated] =
             [&looked_at, &repeated].map(|bytes| decoded::<FetchRequest<'_>>(bytes, 17));
         assert_eq!(repeated, looked_at);
@@ -112,8 +112,8 @@ fn a_fetch_that_waits_hears_that_its_resting_partitions_are_deleted() {
         with_world(&[], |world| async move {
             let mut consumer = Consumer::resting(&world, has_session).await;
             consumer.ask.max_wait_ms = 600_000;
-            let mut waiting = pin!(ended(consumer.client.start(&consumer.ask, 17)));
-            is_waiting(&mut waiting).await;
+            let mut waiting = pin!(await_outcome(consumer.client.start(&consumer.ask, 17)));
+            assert_waiting(&mut waiting).await;
             let topics = vec![TopicRef::Name("t".to_owned())];
             let controller = &world.broker.admin.controller;
             let deleted = controller.delete_topics(DeleteTopics { topics }).await;

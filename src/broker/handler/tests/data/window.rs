@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use ottla_wire::messages::fetch::{FetchGrant, FetchPartition, FetchRequest};
 
-use super::fetch::{is_waiting, named, partition, request};
+use super::fetch::{assert_waiting, partition, partition_sizes, request};
 use super::*;
 
 /// A follower with a session for partition 0 of "t", which has one record.
@@ -40,26 +40,26 @@ impl Follower {
         &mut self,
         in_flight: i32,
         (stream_id, offset): (i32, i64),
-    ) -> impl Future<Output = Ended> + use<> {
+    ) -> impl Future<Output = RequestOutcome> + use<> {
         self.ask.session_epoch += 1;
         self.ask.grant.in_flight = in_flight;
         self.ask.topics[0].partitions[0] = FetchPartition {
             stream_id,
             ..partition(0, offset)
         };
-        ended(self.client.start(&self.ask, 18))
+        await_outcome(self.client.start(&self.ask, 18))
     }
 }
 
 /// Returns a response's stream id, the offset from which it was read, and its number of batches.
-fn sent(answer: Ended) -> (i32, i64, usize) {
+fn stream_position_and_batch_count(answer: RequestOutcome) -> (i32, i64, usize) {
     let bytes = answer.unwrap().unwrap();
     let response = decoded::<FetchRequest<'_>>(&bytes, 18);
     let stream = &response.responses[0].partitions[0].stream;
     (
         stream.id,
         stream.offset,
-        named(&response)[0].1 / batch_of(1, 10).len(),
+        partition_sizes(&response)[0].1 / batch_of(1, 10).len(),
     )
 }
 
@@ -70,11 +70,14 @@ fn each_answer_continues_the_last_until_the_follower_begins_a_new_stream() {
         let fetches = [0, 1, 2].map(|in_flight| follower.fetch(in_flight, (1, 1)));
         for (offset, fetch) in (1..).zip(fetches) {
             let mut fetch = pin!(fetch);
-            is_waiting(&mut fetch).await;
+            assert_waiting(&mut fetch).await;
             world.append().await;
-            assert_eq!(sent(fetch.await), (1, offset, 1));
+            assert_eq!(stream_position_and_batch_count(fetch.await), (1, offset, 1));
         }
-        assert_eq!(sent(follower.fetch(0, (2, 2)).await), (2, 2, 2));
+        assert_eq!(
+            stream_position_and_batch_count(follower.fetch(0, (2, 2)).await),
+            (2, 2, 2)
+        );
     });
 }
 
@@ -84,11 +87,11 @@ fn a_follower_that_confirms_nothing_gets_no_more_than_its_window() {
         let mut follower = Follower::new(&world, 10).await;
         let [first, second] = [0, 1].map(|in_flight| follower.fetch(in_flight, (1, 1)));
         world.append().await;
-        assert_eq!(sent(first.await), (1, 1, 1));
+        assert_eq!(stream_position_and_batch_count(first.await), (1, 1, 1));
         world.append().await;
         let mut second = pin!(second);
-        is_waiting(&mut second).await;
+        assert_waiting(&mut second).await;
         let _third = follower.fetch(1, (1, 2));
-        assert_eq!(sent(second.await), (1, 2, 1));
+        assert_eq!(stream_position_and_batch_count(second.await), (1, 2, 1));
     });
 }
