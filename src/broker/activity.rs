@@ -37,7 +37,7 @@ pub trait Activity: Send + Sync {
         None
     }
 
-    /// This broker's part of the recent history. The function tells whether the caller may see a group's progress in a topic.
+    /// This broker's part of the recent history. `_sees_lag` tells whether the caller may see a group's lag in a topic.
     fn history(&self, _query: &Query, _sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
         Vec::new()
     }

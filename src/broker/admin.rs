@@ -155,7 +155,8 @@ impl Broker {
     /// Allocates a producer id that is unique in the cluster.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, NoAnswer> {
         let mut block = self.admin.producer_ids.lock().await;
-        // A block from before a mirror's promotion may have ids that the source has used.
+        // Replace a block that is far below the cluster's next id. It may predate a mirror's promotion, and the source cluster may have
+        // used its ids.
         let floor = self.metadata.load().next_producer_id() - PRODUCER_ID_MARGIN;
         if block.is_none_or(|block| block.count == 0 || block.first < floor) {
             *block = Some(self.fetch_producer_ids().await?);

@@ -28,8 +28,8 @@ use tokio::time::timeout;
 use super::Broker;
 use super::controller_channel::ControllerChannel;
 
-/// The pause before a retry, and after a request that was not full. Every node has to store and apply each request, so the thousands of
-/// proposals after a restart must not go a few at a time.
+/// The pause before a retry, and after a request with fewer than `BATCH_MAX` proposals. It lets proposals accumulate: a restart causes
+/// thousands of them, and each request becomes a Raft entry that every node has to store and apply.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The timeout of one request, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
@@ -116,11 +116,11 @@ async fn send(
     tracing::debug!(partitions = asked.len(), "asks for other in-sync sets");
     let body = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => {
-            // First apply the settings under which the controller decided. Otherwise an ISR that is too small for a raised
-            // min.insync.replicas could commit records under the old value.
+            // Before passing on the results, wait until this broker has applied the controller's metadata version. Otherwise an ISR that
+            // is too small for a raised min.insync.replicas could commit records under the old value.
             let mut applied = broker.applied.subscribe();
             let is_there = applied.wait_for(|applied| *applied >= answered.version);
-            // Resending is harmless, and a longer wait would delay the other proposals.
+            // After a timeout, the proposals are resent. That is harmless, and a longer wait would delay the other proposals.
             if !matches!(timeout(CALL_WITHIN, is_there).await, Ok(Ok(_))) {
                 return false;
             }

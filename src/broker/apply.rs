@@ -145,8 +145,8 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
                         is_other
                     });
                 }
-                // This can happen because earlier releases stored settings that they did not use, and because the controller does
-                // not know each node's static settings.
+                // The metadata can hold an invalid setting, because earlier releases stored settings that they did not use, and because
+                // the controller does not know each node's static settings.
                 Err(error) => {
                     tracing::error!(%error, "the dynamic settings have no effect on this node, \
                         because one is invalid: correct it with `ottla broker config set` or \
@@ -166,7 +166,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             broker.live.borrow().is_assignment_interval_given;
         if let Some(topic) = image.topics().by_name(ottla_metadata::GROUP_TOPIC) {
             let segment_size = topic_config(broker.here(), &image, topic.id()).segment_size;
-            // A follower always accepts a fetch response of this size, even if it asked for less.
+            // The coordinator's batches must fit in a fetch response. A follower accepts one of this size even if it asked for less.
             let fetched = broker.config.replica.fetch_response_size_max;
             let fetched = fetched.saturating_add(broker.config.network.request_size_max);
             groups.limit_events(segment_size.min(fetched));
@@ -342,8 +342,8 @@ fn notify_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVers
     }
 }
 
-/// Tells this broker's leaders not to wait for followers whose directory is offline, or that are kept out of the ISR because their
-/// disk is full or their broker is sidelined.
+/// Tells this broker's leaders not to wait for certain followers: those whose directory is offline, and those that the controller keeps
+/// out of the ISR because their disk is full or their broker is slow or cut off from the others.
 fn notify_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {

@@ -24,7 +24,7 @@ use targets::Target;
 
 /// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// The most audit lines with the same error that one request can produce.
+/// The most failed targets per error code that get an audit line of their own in one request. One more line counts the rest.
 const FAILURES_MAX: usize = 20;
 
 /// Why a request is recorded.

@@ -33,7 +33,7 @@ pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
         .unwrap_or_default()
 }
 
-/// The backlog at each position. `None` if no thread is free.
+/// Returns the backlog for each consumer position (a partition and an offset). `None` if no thread becomes free in time.
 pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Vec<Backlog>> {
     let permit = broker.backlog_lookups.clone().acquire_owned();
     let permit = tokio::time::timeout(START_WITHIN, permit)
@@ -62,7 +62,7 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
     Some(backlogs)
 }
 
-/// The position's partition, if only the object store has its first unread record.
+/// Returns the partition's key if this broker leads it and the consumer's first unread record is only in the object store.
 fn tiered_partition(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
     let replica = replica(broker, position)?;
     let first = broker.remote.log(replica.key())?.start.max(position.offset);

@@ -1,6 +1,6 @@
 //! The metrics that clients push (KIP-714). This module holds the current subscriptions and each client instance's latest values.
 //!
-//! - A data core only checks whether subscriptions exist. Only the threads for long requests and for HTTP pages take the lock.
+//! - A data core only checks whether subscriptions exist. Only the threads for long requests and for HTTP pages lock `instances`.
 //! - A payload is decompressed and decoded outside the lock.
 //! - The values are kept only in this node's memory. If a client switches to another node, its sums restart from 0 there.
 

@@ -18,12 +18,12 @@ use crate::workers::ThreadPool;
 
 /// The most jobs that run at once.
 const RUNNING_MAX: usize = 64;
-/// A job that takes longer no longer counts as running, so that a disk that hangs does not stop the reads of other disks.
+/// After this time a job stops counting against `RUNNING_MAX`, so that a hung disk does not block the reads of other disks.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// The most threads, including those that overdue jobs occupy.
 const THREAD_COUNT_MAX: usize = 4 * RUNNING_MAX;
-/// After a cold read, this many further reads of the connection are treated as cold. That is more than one read-ahead covers. It is
-/// still small, because the threads are wasted on cached records, and a few evicted pages must not keep a fast reader on them.
+/// After a read that needed the disk, this many further reads of the connection go straight to the thread pool. The number exceeds what
+/// one kernel read-ahead covers. It is still small, so that a few evicted pages do not keep a reader of cached records on the pool.
 const EXPECTED_COUNT: u8 = 32;
 
 /// A broker's pool of threads for cold reads.

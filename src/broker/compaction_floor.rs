@@ -22,14 +22,15 @@ use tokio::task::JoinSet;
 use super::Broker;
 use super::handler::named_logs::PARTITIONS_MAX;
 
-/// The floors are set several times per `log.cleaner.backoff.ms`, so that a log usually has its floor before its first round.
+/// How many times per `log.cleaner.backoff.ms` each log is told below which offset it may remove tombstones and markers. With several
+/// updates, a log usually knows that offset before it is first compacted.
 const TICKS_PER_BACKOFF: u32 = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(40);
 
 /// The offset up to which one other broker has cleaned each log.
 type Cleaned = BTreeMap<ReplicaKey, Offset>;
 
-/// Keeps the floors up to date until the future is dropped. It must run inside a `LocalSet`.
+/// Keeps telling each compacted log below which offset it may remove tombstones and markers. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let mut settings = broker.live.subscribe();
     let mut answers: BTreeMap<BrokerId, Cleaned> = BTreeMap::new();
@@ -65,7 +66,8 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Sets the floor of every open compacted log, and returns the logs about which each other broker has to be asked.
+/// Tells every open compacted log below which offset it may remove tombstones and markers, based on the other brokers' `answers`.
+/// Returns the logs about which each of those brokers has to be asked next.
 fn set_floors(
     broker: &Broker,
     answers: &BTreeMap<BrokerId, Cleaned>,

@@ -23,7 +23,7 @@ use staleness::Staleness;
 const SESSION_PART: u32 = 4;
 /// How many times the clock is read within the shortest gap that counts as a pause.
 const TICKS_PER_PAUSE: u32 = 3;
-/// The longest time for which requests wait after a pause.
+/// After the whole process was paused, requests wait at most this long for the controller to answer a heartbeat.
 const WAKE_WAIT: Duration = Duration::from_secs(3);
 /// How often a waiting request checks again.
 const WAKE_POLL: Duration = Duration::from_millis(10);
@@ -58,7 +58,7 @@ pub struct Contact {
     heard: AtomicTime,
     /// The last regular clock reading. It is unset before the broker starts and after it has stopped.
     last_tick: AtomicTime,
-    /// When the last pause ended. It is cleared once the controller answers a later heartbeat.
+    /// When the process last resumed from a pause. It is cleared once the controller answers a heartbeat sent after that.
     resumed_at: AtomicTime,
     staleness: Mutex<Staleness>,
     /// This flag and the next copy the results of `staleness`, so that they can be read without its lock.
@@ -85,7 +85,7 @@ impl Contact {
         self.heard.set(Some(sent));
     }
 
-    /// Whether the controller has answered within the last session. A broker that has only just started assumes so.
+    /// Whether the controller has answered a heartbeat within the session timeout. Also `true` before the first answer.
     pub(super) fn has_controller(&self, now: MonoMillis) -> bool {
         let heard = self.heard.get();
         heard.is_none_or(|sent| now.since(sent) < self.session)
@@ -177,7 +177,7 @@ impl Contact {
         self.is_pause(now) || self.resumed_at.get().is_some_and(is_recent)
     }
 
-    /// Waits while the broker [is waking](Self::is_waking), and at most for [`WAKE_WAIT`].
+    /// If the process has just resumed from a pause, waits until it has heard from the controller, for at most [`WAKE_WAIT`].
     pub(super) async fn awake(&self) {
         let start = clock::mono();
         let mut now = start;

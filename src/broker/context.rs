@@ -93,7 +93,7 @@ pub struct Learned {
     pub(crate) last_fetch: LastFetch,
     /// The share sessions that were opened over this connection. They close with it.
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
-    /// The client id of the last produce request, and that client's account in the ledger of clients' state.
+    /// The client id of the last produce request, and the cached account to which that client's producer state is charged.
     pub(crate) producer: RefCell<Option<(String, Holder)>>,
     /// For each partition, the first batch of a transaction, until it is appended or fails with a non-retriable error.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
@@ -107,7 +107,7 @@ pub(crate) struct Unsent {
     /// The producer and its epoch. The leader epoch is included because, once it changes, the batch may have gone to another broker.
     pub(crate) writer: (ProducerId, ProducerEpoch, LeaderEpoch),
     pub(crate) sequence: Sequence,
-    /// The outcome of the request that carries the batch. It is set once the batch has been submitted to its partition.
+    /// The request that carries the batch, through which its result is awaited. It is set once the batch is submitted to its partition.
     pub(crate) request: Weak<crate::wait::Wait>,
 }
 
@@ -195,7 +195,7 @@ impl Context {
         (!self.is_own_work()).then(caller)
     }
 
-    /// The client's account in the ledger of clients' state. This takes a lock.
+    /// The account to which memory held for this client is charged (`client.state.max.bytes`). This takes a lock.
     pub(crate) fn holder(&self) -> Holder {
         let client_id = self.client_id.as_deref().unwrap_or_default();
         let holdings = &self.broker.replicas.counters().holdings;

@@ -146,7 +146,7 @@ struct Inner {
     is_stopping: AtomicBool,
 }
 
-/// A call whose envelope is not written yet.
+/// The contents of a call to the controller. Each attempt adds an envelope with the sender, the addressee and the metadata version.
 enum Call {
     Broker {
         api_key: i16,
@@ -383,7 +383,8 @@ impl Inner {
         Some(Target { leader, peer })
     }
 
-    /// Completes once this node learns of a new leader other than `asked`. Forwarded requests get `HANDOVER_GRACE` on top.
+    /// Completes once this node learns of a new quorum leader other than `asked`. For a forwarded request, it completes
+    /// `HANDOVER_GRACE` later, so that the former leader can still answer.
     async fn leader_changed(&self, asked: BrokerId, class: CarryClass) {
         // Only a change counts, because `asked` may come from a hint that is newer than this node's view.
         let known = self.quorum.leader();

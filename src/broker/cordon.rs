@@ -20,7 +20,7 @@ fn configured(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
     cordoned.map(|dir| dir.id()).collect()
 }
 
-/// Reads the setting again, after the broker's settings or the feature level have changed.
+/// Applies `cordoned.log.dirs`. Call it after the broker's settings or the feature level have changed.
 pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
     let cordoned = configured(broker, image);
     if cordoned.is_empty() && broker.replicas.cordoned().is_empty() {

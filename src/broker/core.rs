@@ -16,7 +16,7 @@ use super::timer::{TimerId, Timers};
 #[derive(Debug)]
 pub struct Core {
     timers: RefCell<Timers>,
-    /// Wakes the timer task when the alarm has moved to an earlier time.
+    /// Wakes the timer task when a new timer is due before the task's planned wake-up.
     alarm_moved: Notify,
 }
 

@@ -22,7 +22,7 @@ const BROKER: i8 = 4;
 /// Kafka's code of the config operation `SET`.
 const SET: i8 = 0;
 
-/// Runs until the node stops. It must run inside a `LocalSet`.
+/// Removes the throttle whenever this broker's moves between directories have finished. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let resource = ConfigResource::Broker(broker.id);
     let core = Core::start();

@@ -327,7 +327,7 @@ pub fn is_for_controller(api: ApiKey) -> bool {
     )
 }
 
-/// Whether authentication on the client listeners is the only access control, which anonymous use of the quorum's listener would bypass.
+/// Whether authentication on the client listeners is the only access control. An anonymous client on the quorum's listener would bypass it.
 fn relies_on_logins(broker: &Broker) -> bool {
     if broker.security.access.has_authorizer() {
         return false;
@@ -593,7 +593,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             inspect_share_partitions::InspectSharePartitionsRequest
         ),
-        // This must not block later requests, because another broker saves many partitions over one connection.
+        // Run concurrently with the connection's later requests: another broker saves many share partitions over one connection.
         ApiKey::StoreShareState => {
             handle!(waiting, cx, body, store_share_state::StoreShareStateRequest)
         }
@@ -639,7 +639,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest
         ),
         ApiKey::PushTelemetry => handle!(cx, body, push_telemetry::PushTelemetryRequest),
-        // This must not block later requests, because another broker verifies many transactions over one connection.
+        // Run concurrently with the connection's later requests: another broker verifies many transactions over one connection.
         ApiKey::AddPartitionsToTxn
             if cx.version >= handler::add_partitions_to_txn::SENT_BY_BROKERS_SINCE =>
         {

@@ -11,7 +11,7 @@
 //! - Partitions that returned records move to the end of the order, so that a small byte limit starves no partition.
 //! - Sessions are limited in number and in memory, and the broker may always decline to create one. A session that outgrows the
 //!   limits is closed, and its client starts over with a full request, as after an eviction.
-//! - The sessions of clients count in the ledger of clients' state (decision 0053). Those of followers do not.
+//! - The memory of consumers' sessions counts against `client.state.max.bytes` (decision 0053). That of followers' sessions does not.
 //! - Unknown partitions stay in the session, as in Kafka, so the client is told when they are created.
 //!
 //! The caller supplies the time, and the random numbers for session ids.
@@ -35,7 +35,8 @@ use line::FetchQueue;
 pub use line::Grant;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
-/// A session can be evicted for any new session once it has been idle this long, and for a larger one once it is this old.
+/// Any new session may evict a session that has been idle this long. A new session with more partitions may also evict one that was
+/// created this long ago, except that a consumer cannot evict a follower in this way.
 const EVICTION_AFTER: Duration = Duration::from_mins(2);
 
 /// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
@@ -52,7 +53,7 @@ const PARTITION_BYTES: usize = 320;
 const SESSION_BYTES_MAX: usize = 40 << 20;
 /// The memory limit of all sessions together. It is raised on a broker with many replicas.
 const CACHE_BYTES_MAX: usize = 80 << 20;
-/// The cache always has enough memory for this many sessions that each contain all of the broker's replicas.
+/// On a broker with many replicas, the cache's memory limit is raised to this many times the size of a session that fetches all of them.
 const READERS_PER_REPLICA: usize = 4;
 
 /// The epoch of a full request that asks for a new session.
@@ -262,7 +263,7 @@ struct Slot {
     is_follower: bool,
     partition_count: usize,
     size: usize,
-    /// The session's entry in the ledger of clients' state. `None` for a follower's session.
+    /// The charge for the session's memory against `client.state.max.bytes`. `None` for a follower's session.
     hold: Option<Hold>,
 }
 
@@ -369,7 +370,7 @@ impl SessionCache {
         for key in &ask.forgotten {
             partitions.forget(key);
         }
-        // Deduplicate the awake list now, so that requests that are never served, such as those over their quota, cannot grow it.
+        // Deduplicate the list of partitions to read now. Otherwise requests that are never served (over quota, say) would keep growing it.
         partitions.sort_awake();
         partitions.end_wait();
         self.size = self.size - slot.size + partitions.size();
@@ -457,7 +458,7 @@ impl SessionCache {
         }
     }
 
-    /// Like [`SessionCache::make_room`], but first checks the client's limit in the ledger, and reports a full cache as a problem.
+    /// Like [`SessionCache::make_room`], but first checks that the client may hold more memory. A full cache is reported as a problem.
     fn make_room_for(&mut self, holder: &Holder, now: MonoMillis, new: &Slot) -> bool {
         if holder.admit(Kind::Sessions, new.held_size()).is_err() {
             return false;

@@ -2,7 +2,7 @@
 //! fetch sessions and clients' metrics expire here too.
 //!
 //! One task does it for all partitions, on the thread that also applies metadata, so that no core waits for it. A round visits only
-//! the replicas that have put themselves on the agenda, so an idle partition costs nothing.
+//! the replicas that have registered for that kind of work, so an idle partition costs nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const TURN_COUNT: usize = 16;
 
 /// The longest delay of the first retention check, as in Kafka. It ensures that a node that restarts often still deletes old data.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
-/// The pause between two slices of a long chore, during which producers can use the partition.
+/// Long work on one partition is done in slices. This is the pause between two slices, during which producers can use the partition.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 /// How often idle fetch sessions and clients' metrics are checked for expiry.
@@ -71,7 +71,7 @@ async fn every(broker: &Broker, (first, interval): (Duration, Duration), chore: 
             replica.attend(chore);
             while replica.has_more_of(chore) {
                 tokio::time::sleep(SLICE_PAUSE).await;
-                // On a busy partition, another thread does the slice during the pause, and that may have been the last one.
+                // Check again: on a busy partition, another thread may have finished the work during the pause.
                 if replica.has_more_of(chore) {
                     replica.attend(chore);
                 }

@@ -22,16 +22,16 @@ use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 use crate::Broker;
 use crate::transactions::write_deferred;
 
-/// How often kept topics are checked for expiry while the metadata do not change.
+/// How often deleted topics that can still be restored are checked for expiry while the metadata do not change.
 const EXPIRY_STEP: Duration = Duration::from_secs(1);
-/// The pause before markers are sent again.
+/// The pause before the transaction markers that a restored topic lacks are sent again.
 const MARKER_STEP: Duration = Duration::from_millis(100);
 /// How often the disks are checked. It leaves time to remove the files of the topics that the last check has purged.
 const SPACE_STEP: Duration = Duration::from_secs(10);
 /// How long the controller may take to purge a topic.
 const TIMEOUT_MS: i32 = 5000;
 
-/// Runs until the node stops. It must run inside a `LocalSet`.
+/// Purges deleted topics that have expired or whose space is needed, until the node stops. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     tokio::join!(control(&broker), watch_disks(&broker));
 }

@@ -126,7 +126,7 @@ pub struct Broker {
     pub pulses: Pulses,
     /// Unused, and kept only for compatibility. `contact` has replaced it.
     pub pauses: Pauses,
-    /// Whether this broker can trust its leaderships.
+    /// Tracks contact with the controller and other nodes, to decide whether this broker may still act as its partitions' leader.
     pub contact: Contact,
     /// The time that the clock has jumped over, which does not count towards the age of a backup.
     pub clock_jumps: watch::Sender<ottla_telemetry::clock::Jumps>,
@@ -252,7 +252,7 @@ impl Broker {
         self.contact.heard(sent);
     }
 
-    /// Whether the controller has answered within the last session.
+    /// Whether the controller has answered within the session timeout. Also `true` before its first answer.
     pub fn has_controller(&self) -> bool {
         self.contact.has_controller(ottla_telemetry::clock::mono())
     }

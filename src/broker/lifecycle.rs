@@ -122,7 +122,7 @@ pub struct Life {
     next: MonoMillis,
     /// The deadline of the controlled shutdown.
     shutdown_deadline: Option<MonoMillis>,
-    /// When the broker stops waiting for its handovers, and asks to be fenced instead.
+    /// When a stopping broker gives up waiting for its leaderships to be handed over, and asks to be fenced instead.
     handover_deadline: Option<MonoMillis>,
     /// The time of the controller's last answer, or of the start of the shutdown if that is later.
     heard: MonoMillis,
@@ -245,7 +245,7 @@ impl Life {
         self.next = now.saturating_add(pause);
     }
 
-    /// The next call goes out as soon as it can, unless the last one failed.
+    /// Schedules the next call to the controller as early as possible. It does not shorten the back-off after a failed call.
     fn hurry(&mut self, now: MonoMillis) {
         if self.call != Call::Idle {
             self.call = Call::InFlightThenUrgent;

@@ -32,7 +32,7 @@ pub(crate) fn endpoint(member: &Member) -> Option<(String, u16)> {
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
-/// The running nodes that may be about to get a vote. While there are any, stopping a voter may cost the majority.
+/// The running nodes that may be about to become voters. While there are any, stopping a voter may cost the quorum its majority.
 ///
 /// Only the leader knows whether a node that is not a broker is running. Any other node counts only the brokers and itself.
 pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {

@@ -14,7 +14,7 @@ use crate::context::{Body, Context};
 use crate::dispatch::handle_locally;
 use crate::rehearsal::{ask_if_authorized, message_of, with_message};
 
-/// Asks the controller for all of a request except its changes of loggers, which this broker applies.
+/// Forwards a request to the controller, except for its changes of loggers, which this broker applies itself.
 pub(crate) async fn apply_and_forward(cx: Context, body: Body) -> Reply {
     if !names_loggers(&cx, &body) {
         return ask_if_authorized(cx, body).await;
@@ -35,7 +35,7 @@ fn is_loggers(resource: &AlterConfigsResource<'_>) -> bool {
     resource.resource_type == LOGGERS
 }
 
-/// Has each part answered, and merges the results in the order of the request.
+/// Handles the loggers locally and forwards the other resources, then merges the results in the order of the request.
 async fn answer_in_parts(cx: &Context, body: &Body) -> Option<Reply> {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version).ok()?;
     let part = |of_loggers: bool| {

@@ -20,7 +20,7 @@ use crate::{Broker, registry, share};
 
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
 
-/// The state that is kept between surveys.
+/// The state that is kept between two checks of the node for problems.
 #[derive(Debug)]
 pub(crate) struct Survey {
     of_state: Reporter,
@@ -59,7 +59,7 @@ impl Broker {
             }
             survey.of_metadata.replace(derived, Vec::new());
         }
-        // The recovery comes first. If it has finished, the next two checks see all that it has found.
+        // Check for a running log recovery first. If it has finished, the next two checks are sure to see all the damage that it found.
         found.extend(node::of_recovery(self));
         found.extend(node::of_possible_losses(self, &image));
         found.extend(node::of_replicas(self));

@@ -25,9 +25,9 @@ use super::context::{ConnectionContext, Context};
 
 pub use ottla_net::Bucket;
 
-/// From this number of buckets on, those that have neither a connection nor a debt are removed.
+/// Once there are this many token buckets, those that no connection uses and that are not overdrawn are removed.
 const SWEEP_FROM: usize = 1_024;
-/// From this number of buckets on, unused ones are removed even if they have a debt, because clients can invent any number of ids.
+/// Once there are this many token buckets, unused ones are removed even if overdrawn, because clients can invent any number of ids.
 const BUCKETS_MAX: usize = 100_000;
 /// The shortest throttle time, because timers and responses count whole milliseconds. A smaller debt stays in the bucket.
 const THROTTLE_MIN: Duration = Duration::from_millis(1);
@@ -312,7 +312,7 @@ impl Mutations<'_> {
         is_admitted
     }
 
-    /// Charges for the partitions that really changed.
+    /// Charges the mutation quota for the partitions that were actually created or deleted.
     pub(super) fn settle(self, partitions: u64) {
         let (meter, key) = (self.cx.meter(), QuotaKey::ControllerMutationRate);
         if self.left.is_none() || self.has_refused {

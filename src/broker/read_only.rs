@@ -51,7 +51,8 @@ const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     }
 }
 
-/// Like [`refusal`], for a change of a group's settings. Those APIs cannot be rejected as a whole, because they also change local settings.
+/// Like [`refusal`], for a change of a group's settings. The config APIs cannot be rejected as a whole, because a read-only cluster can
+/// still change other settings, such as those of its brokers.
 pub(crate) fn refuses_group_settings(cx: &Context) -> bool {
     !cx.is_own_work() && cx.broker.metadata.load().read_only().is_some()
 }
@@ -60,7 +61,7 @@ pub(crate) fn refuses_group_settings(cx: &Context) -> bool {
 mod tests {
     use super::*;
 
-    /// X7
+    /// X7: a read-only cluster rejects clients' changes, with these exceptions on a standby.
     #[test]
     fn only_a_standby_allows_deleting_topics_and_changing_users_that_it_does_not_copy() {
         let standby = ReadOnly::Standby("m".to_owned());

@@ -35,7 +35,7 @@ impl Context {
         self.connection.learned.rehearsal.is_some()
     }
 
-    /// Records a denial during a rehearsal, so that the request is not forwarded unchanged.
+    /// Records a denial during the dry run that authorizes a request before forwarding, so that the request is not forwarded unchanged.
     pub(crate) fn note_unauthorized(&self) {
         if let Some(has_denied) = &self.connection.learned.rehearsal {
             has_denied.store(true, Ordering::Relaxed);
@@ -74,7 +74,7 @@ pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether an item with this error code has passed the rehearsal. A quota error passes, because only the controller enforces that quota.
+/// Whether an item with this result in the local dry run is forwarded. A quota error is, because only the controller enforces that quota.
 fn has_passed(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -82,8 +82,8 @@ fn has_passed(code: ErrorCode) -> bool {
     )
 }
 
-/// Forwards the items that were not denied, and merges their results into the rehearsal's response. Only five APIs authorize their
-/// items separately. For all others, the rehearsal's response is final.
+/// Forwards the items that the local dry run did not deny, and merges their results into its response, `rehearsed`. Only five APIs
+/// authorize their items separately. For all others, `rehearsed` is returned unchanged.
 async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
     macro_rules! narrow {
         ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {

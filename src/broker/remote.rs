@@ -45,8 +45,8 @@ pub enum Call {
     /// Given `(offset, timestamp)`, finds the first chunk from that offset on that has a record at or after that timestamp. The answer is
     /// the chunk's first offset and highest timestamp.
     Locate(ReplicaKey, (i64, i64), Answer<Option<(Offset, i64)>>),
-    /// Searches the backups for the first records of a hole. An unsuccessful search is repeated only if the flag is set, which means
-    /// that an operator has asked for it.
+    /// Searches the backups for the first records of a range that a replica has lost. The `bool` says whether an operator has asked for
+    /// the search. Only then is a search repeated that found nothing before.
     Lend(ReplicaKey, Range<Offset>, bool, Answer<Option<Lent>>),
     /// Uploads a partition's records that are due, and applies its local retention.
     Upload(ReplicaKey, Answer<()>),
@@ -88,7 +88,7 @@ impl Remote {
             .copied()
     }
 
-    /// The start of both tiers, which is the log start that clients see.
+    /// The log start offset that clients see, which covers both the local log and the object store.
     pub fn log_start(&self, key: ReplicaKey, local: &LogView) -> Offset {
         self.visible_start(key, local.log_start())
     }
@@ -205,7 +205,7 @@ impl Broker {
         Ok(None)
     }
 
-    /// See [`Call::Lend`].
+    /// Asks the tiering thread to search the backups for the first records of `offsets`. See [`Call::Lend`].
     async fn ask_backups(
         &self,
         key: ReplicaKey,

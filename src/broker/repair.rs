@@ -92,7 +92,7 @@ impl Broker {
         self.replicas.damaged().into_iter().map(troubled).collect()
     }
 
-    /// A replica's holes, divided so that each part is either lost (`true`) or may still be repaired.
+    /// Splits a replica's missing offset ranges into parts, each marked `true` if it is lost and `false` if it may still be repaired.
     pub(crate) fn judged_holes(
         &self,
         key: ReplicaKey,
@@ -104,7 +104,8 @@ impl Broker {
         ranges::divided(holes, &self.lost(key))
     }
 
-    /// The offsets that cannot be repaired. Without another replica or a mirror's source, these are all offsets beyond the remote log.
+    /// The offset ranges in which this replica's missing records count as lost. Normally these are the losses that the repair task has
+    /// found. If there is neither another replica nor a mirror's source, it is every offset not yet uploaded to the object store.
     fn lost(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
             && !self.has_source(key)
@@ -152,7 +153,7 @@ pub async fn run(broker: Arc<Broker>) {
             () = tokio::time::sleep(due.unwrap_or(now).since(now)), if due.is_some() => {}
             Some(Ok((key, has_repaired))) = attempts.join_next() => {
                 turns.ended(key, has_repaired == Some(true), clock::mono());
-                // The replica was deleted.
+                // `None` means that the replica was deleted, so drop it from the schedule.
                 if has_repaired.is_none() {
                     refresh(&broker, &mut turns);
                 }

@@ -55,15 +55,15 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 /// A topic id and a partition index from a request. The partition may not exist.
 pub(crate) type Key = (Uuid, i32);
 
-/// The share sessions and the lenders of a broker.
+/// A broker's share sessions, and its delivery state for each group and partition (a `Lender`).
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     sessions: Arc<session::Sessions>,
     lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<Lender>>>,
-    /// The serial number of the last `Claim` with which a lender on this broker loaded its progress.
+    /// Numbers this broker's loads of a group's progress, so that the coordinator can tell a later load from an earlier one.
     claims: AtomicI64,
     warned: Mutex<warnings::Recent>,
-    /// When each broker last left a bid unanswered.
+    /// When a `TakeShareTurn` request to each broker last timed out. Such a broker is not asked again for a while.
     silent_brokers: Mutex<BTreeMap<BrokerId, MonoMillis>>,
     downloads: Mutex<downloads::Waits>,
 }

@@ -49,7 +49,7 @@ pub(crate) async fn ask(broker: &Broker, id: &str, operation: Operation) -> Resp
     ask_for(None, broker, id, operation).await
 }
 
-/// Like `ask`, but also charges the transactional id to `caller` in the ledger of clients' state.
+/// Like `ask`, but also charges the transactional id's state to the client `caller`.
 pub(crate) async fn ask_for(
     caller: Option<Caller>,
     broker: &Broker,

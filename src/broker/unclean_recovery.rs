@@ -94,7 +94,7 @@ pub(crate) async fn complete(
     Ok(())
 }
 
-/// An `Inquiry` and its requests in flight.
+/// The state of the unclean elections in progress: the replicas' answers so far, and the `DescribeLogs` requests in flight.
 struct Recovery {
     broker: Arc<Broker>,
     settings: Settings,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use ottla_platform::sync::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-/// The budget for work on a data core, in the unit of [`ottla_storage::validate::check`]. It takes less than a millisecond.
+/// The budget for work on a data core, in the unit of [`ottla_storage::validate::check`]. That much work takes less than a millisecond.
 pub(crate) const CORE_WORK: usize = 1 << 19;
 /// The budget on a thread for short work. It takes some tens of milliseconds.
 const SHORT_WORK: usize = 16 << 20;

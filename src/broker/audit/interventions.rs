@@ -1,7 +1,7 @@
-//! Audits the requests that applications use for their own state, but with which an operator can also change an application's state.
+//! Audits *interventions*: requests with which an operator changes an application's state, such as an `OffsetCommit` that resets offsets.
 //!
-//! Applications send them all the time, so only some are recorded. The protocol does not mark an operator's request, which leaves
-//! the client id as the only sign. The abort of an open transaction is recorded whatever the client id is.
+//! Applications use the same APIs all the time, so only some requests are recorded. The protocol does not mark an operator's request,
+//! which leaves the client id as the only sign. The abort of an open transaction and the export of credentials are always recorded.
 
 use ottla_coordinator::transaction::request::{Answer, Operation};
 use ottla_coordinator::transaction::state::State;

@@ -7,7 +7,8 @@ use ottla_wire::reader::Reader;
 
 use super::targets::Target;
 
-/// Adds the source to the only target of an `UpdateMirror` request, and adds a target for each topic, ACL and quota.
+/// Completes the audit entries of an `UpdateMirror` request. It adds the source cluster's address to the mirror's own entry, and appends
+/// an entry for each affected topic, ACL and quota.
 pub(super) fn expand(
     targets: &mut Vec<Target>,
     before: &MetadataImage,

@@ -559,7 +559,7 @@ fn joined(parts: impl Iterator<Item = String>) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// The value is shown only if its key is known not to be a secret.
+/// Formats a setting as `key=value` for the audit log. The value is hidden unless the key is known not to hold a secret.
 fn setting(kind: i8, key: &str, value: Option<&str>) -> String {
     let is_public = kind == LOGGERS
         || topic_keys::find(key).is_some()

@@ -1,4 +1,4 @@
-//! Counts pushed series in the ledger of clients' state (decision 0053).
+//! Charges the memory of pushed series to their client, so that it counts against `client.state.max.bytes` (decision 0053).
 
 use ottla_telemetry::holdings::{Hold, Kind, Size};
 

@@ -22,7 +22,7 @@ pub(super) const INSTANCE_SIZE_MAX: usize = 2 << 20;
 /// How long an instance is kept after its last request, so that a scrape can still see its last values. While its connection is
 /// open, it is kept for at least three push intervals.
 const RETENTION_MIN: Duration = Duration::from_mins(1);
-/// The shortest time between two sweeps that requests trigger.
+/// A request triggers a scan for expired instances only if the last scan was at least this long ago.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// How early a request may arrive. Clients count whole milliseconds on their own clocks, so a punctual client can appear early.
 const TOLERANCE: Duration = Duration::from_millis(5);
@@ -132,7 +132,7 @@ impl Instances {
         }
     }
 
-    /// Makes the checks on a push that do not require decoding its payload, and returns the client's terms.
+    /// Makes the checks on a push that do not require decoding its payload. Returns the metrics and the interval requested from the client.
     pub(super) fn admit(
         &mut self,
         now: MonoMillis,
@@ -175,7 +175,7 @@ impl Instances {
         let Some(instance) = self.by_key.get_mut(key) else {
             return 0;
         };
-        // The instance's terms may have changed while the payload was decoded.
+        // Filter again, because the subscriptions may have changed while the payload was decoded.
         points.retain(|point| instance.terms.wants(&point.id.name));
         let pushed_count = points.len();
         let new = points.iter().filter(|it| !instance.series.contains(&it.id));

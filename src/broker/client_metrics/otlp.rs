@@ -15,7 +15,7 @@ use super::terms::Terms;
 /// The most bytes in a metric's name, or in an attribute's name or value. The longest topic name fits.
 pub(super) const TEXT_SIZE_MAX: usize = 256;
 pub(super) const ATTRIBUTE_COUNT_MAX: usize = 16;
-/// `AGGREGATION_TEMPORALITY_DELTA`.
+/// OTLP's `AGGREGATION_TEMPORALITY_DELTA`, which marks a sum whose values are increments since the previous push.
 pub(super) const DELTA: i32 = 1;
 
 /// Decodes a push. Returns the points that `terms` requests, and the number of points dropped for exceeding a limit.

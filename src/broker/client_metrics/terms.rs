@@ -31,7 +31,7 @@ pub(crate) struct Client {
     pub(crate) software_version: String,
     pub(crate) address: String,
     pub(crate) port: String,
-    /// Can no longer be upgraded once the connection has closed.
+    /// Shows whether the client's connection is still open: this reference is dead once it has closed.
     pub(crate) connection: Weak<()>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    /// All metrics of the subscriptions that match, at the shortest of their intervals.
+    /// Requests the metrics of all subscriptions that match `client`, at the shortest of their intervals and the default interval.
     pub(super) fn new(subscriptions: &Subscriptions, client: &Client) -> Self {
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
         for subscription in &subscriptions.all {

@@ -53,7 +53,7 @@ impl Staleness {
         own: ImageVersion,
         controllers: ImageVersion,
     ) {
-        // Disregard a fence at a version beyond the controller's. The node that reported it has a fork of the metadata.
+        // Cap the version of a reported fence at the controller's version. A node that reported a higher one has diverged metadata.
         self.fenced_in = self.fenced_in.min(controllers);
         let is_behind = own < controllers;
         let before = self.stuck.filter(|(version, ..)| *version == own);
@@ -75,7 +75,8 @@ impl Staleness {
 mod tests {
     use super::*;
 
-    /// The verdict after each heartbeat, given the controller's version, the broker's, and whether the broker is deaf.
+    /// Whether the metadata are stale after each heartbeat. Each input holds the controller's metadata version, the broker's version,
+    /// and whether calls from other nodes fail to reach the broker.
     fn verdicts<const N: usize>(answers: [(u64, u64, bool); N]) -> [bool; N] {
         let (mut staleness, mut now) = (Staleness::default(), MonoMillis::ZERO);
         answers.map(|(controllers, own, is_deaf)| {
@@ -108,7 +109,7 @@ mod tests {
         assert_eq!(verdicts([(5, 4, true), (5, 5, false)]), [true, false]);
     }
 
-    /// N1.
+    /// N1: a broker must not act on its metadata while they lack a fence that another node has reported.
     #[test]
     fn a_broker_counts_as_replaced_until_it_has_the_fence_that_another_node_has_seen() {
         let mut staleness = Staleness::default();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
-/// The most fetches in flight that a follower can claim. This limits the length of `FetchQueue::unconfirmed`.
+/// The cap on the number of fetches in flight that a follower reports. It limits the length of `FetchQueue::unconfirmed`.
 const IN_FLIGHT_MAX: u64 = 128;
 
 /// The flow-control window: how much a follower allows its leader to send without an acknowledgement.
@@ -26,9 +26,9 @@ pub(super) struct FetchQueue {
     /// The oldest fetch that may still be answered.
     front: u64,
     latest: u64,
-    /// The grant of the latest fetch.
+    /// The flow-control window that came with the latest fetch, if any.
     grant: Option<Grant>,
-    /// The numbers and sizes of the answers that the follower has not confirmed.
+    /// The fetch number and the bytes of records of each response that the follower has not confirmed.
     unconfirmed: VecDeque<(u64, u64)>,
     waiting: BTreeMap<u64, Waker>,
 }

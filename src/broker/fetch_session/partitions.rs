@@ -25,12 +25,12 @@ use ottla_replica::{Replica, Watching};
 use super::{PARTITION_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
 use crate::handler::fetch::Follower;
 
-/// Writers stop recording changes for an absent reader after `UNREAD_CHANGES_BASE` changes, plus `UNREAD_CHANGES_PER_PARTITION` for each
-/// of its partitions. By then, recording them has cost about as much as watching all partitions again would.
+/// Replicas stop queueing change notices for a client that no longer fetches. The limit is `UNREAD_CHANGES_BASE` notices, plus
+/// `UNREAD_CHANGES_PER_PARTITION` for each partition. By then, the notices have cost about as much as watching all partitions anew.
 const UNREAD_CHANGES_BASE: usize = 256;
 const UNREAD_CHANGES_PER_PARTITION: usize = 16;
 
-/// The inputs, other than the replica, on which a partition's result depends. If they change, all partitions wake.
+/// The inputs, other than the replica, on which a partition's fetch result depends. If they change, all partitions are read again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Viewpoint {
     /// The version of the brokers' registrations and of the ACLs.
@@ -75,7 +75,7 @@ impl Offsets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Resting,
-    /// The partition is awake, and may rest after the response to the current fetch.
+    /// The current fetch reads the partition. If the result has nothing more to report, later fetches skip it.
     Awake,
     /// The partition has changed since the current fetch began, so the next fetch must read it again.
     Changed,
@@ -114,7 +114,7 @@ pub struct Partitions {
     entries: Vec<Option<Entry>>,
     places: HashMap<PartitionKey, Place>,
     free: Vec<Place>,
-    /// All awake partitions. Until `sort_awake` runs, the list may also contain duplicates, and resting or removed partitions.
+    /// The partitions that a fetch must read. Until `sort_awake` runs, it may also contain duplicates, and idle or removed partitions.
     awake: Vec<Place>,
     /// The partitions of the last full request, in its order.
     named: Vec<Place>,
@@ -143,7 +143,7 @@ impl Default for Partitions {
 }
 
 impl Partitions {
-    /// How many partitions there are, awake or not.
+    /// The number of partitions, including the idle ones that fetches skip.
     pub fn count(&self) -> usize {
         self.places.len()
     }
@@ -188,7 +188,7 @@ impl Partitions {
         }
     }
 
-    /// Replaces all partitions with those of a full request. A resting partition whose parameters are unchanged keeps resting.
+    /// Replaces all partitions with those of a full request. An idle partition is still skipped if its parameters are unchanged.
     pub(super) fn replace(&mut self, asks: &[(PartitionKey, PartitionAsk)]) {
         let first_turn = self.next_turn;
         self.named.clear();
@@ -229,7 +229,7 @@ impl Partitions {
         }
     }
 
-    /// The place of a partition, which is added if it is new.
+    /// Returns a partition's index in `entries`, after adding the partition if it is new.
     fn place_for(&mut self, key: &PartitionKey, ask: PartitionAsk) -> Place {
         if let Some(place) = self.places.get(key) {
             return *place;
@@ -275,7 +275,7 @@ impl Partitions {
         self.begun_count
     }
 
-    /// Wakes the partitions whose replicas have changed. Returns whether any woke, in which case call [`Partitions::find`] again.
+    /// Marks the partitions whose replicas have changed for reading. Returns `true` if the caller must call [`Partitions::find`] again.
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
         let Ok(changed) = self.news.take(self.unread_changes_max()) else {
@@ -311,7 +311,8 @@ impl Partitions {
             let target = find(*place, &entry.key, &entry.ask);
             let (now, before) = (replica(&target), entry.watched.as_ref());
             if now.map(Arc::as_ptr) != before.map(|(before, _)| Arc::as_ptr(before)) {
-                // The metadata may have changed after they were loaded and before the watch begins.
+                // Make the next fetch read the partition too. Its metadata may have changed after the caller loaded them and before this
+                // watch begins.
                 entry.state = State::Changed;
                 entry.watched = now.map(|replica| {
                     let subscriber = Subscriber::new(self.news.clone(), *place, weigh);

@@ -80,7 +80,7 @@ fn create(
     cache.create(now, ask, &Visit::first(ask), candidate)
 }
 
-/// A cache with one session over `partitions`, all of which were answered with `quiet` and are awake.
+/// A cache with one session over `partitions`. Each was answered without records, and is still marked to be read by the next fetch.
 fn with_session(partitions: &[i32]) -> (SessionCache, i32) {
     let mut cache = SessionCache::new(10);
     let first = ask(0, 0, partitions);
@@ -101,7 +101,7 @@ fn admitted(result: Result<Admission, SessionError>) -> Visit {
     }
 }
 
-/// The partitions that are awake, with their places and fetch offsets. None rests here, because no fetch begins.
+/// The slot, index and fetch offset of each partition that a fetch would read. None is skipped, because these tests never call `begin`.
 fn awake(visit: &Visit) -> Vec<(Place, i32, i64)> {
     let find =
         |place, key: &PartitionKey, ask: &PartitionAsk| (place, key.partition, ask.fetch_offset);

@@ -425,7 +425,7 @@ async fn beat(
     };
     let version = BrokerHeartbeatRequest::API.served().max;
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
-    // If the answer proves its version, then that version contains any fence from before the answer.
+    // If the answer comes from the current controller, its metadata version includes any earlier fencing of this broker.
     let is_proof = response.as_ref().is_ok_and(proves_the_version);
     let may_lead = response.as_ref().is_ok_and(confirms_unfenced);
     if is_proof && (is_waking || may_lead) && partitions::catch_up(&broker, answered.version).await
@@ -458,8 +458,8 @@ async fn beat(
     })
 }
 
-/// Whether the response proves that its sender was still the controller, and so that its metadata version was current. These codes
-/// follow a barrier read or an applied entry. A deposed controller can return any other error, with an old version, without the quorum.
+/// Whether the response proves that its sender was still the controller, and so that its metadata version was current. The controller
+/// returns these codes only after a majority has confirmed its leadership. A deposed one can return any other error, with an old version.
 fn proves_the_version(response: &BrokerHeartbeatResponse) -> bool {
     matches!(
         response.error_code,

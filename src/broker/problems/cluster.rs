@@ -60,7 +60,7 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         .collect()
 }
 
-/// Reports a read-only cluster that is not a standby. That state is usually left over from an interrupted switch.
+/// Reports a read-only cluster that is not a standby. That state is usually left over from an interrupted switch to another cluster.
 fn of_read_only(image: &MetadataImage) -> Option<Problem> {
     if image.read_only() != Some(ReadOnly::Ordered) {
         return None;

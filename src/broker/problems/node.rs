@@ -12,8 +12,8 @@ use super::cluster::of_partitions;
 use crate::Broker;
 use crate::repair::Troubled;
 
-/// The most replicas reported individually for a broken invariant, because restored metadata can stop every replica. The rest are
-/// only reported as offline.
+/// The most replicas that get a problem of their own for a broken invariant. The rest are only reported as offline. The limit is needed
+/// because metadata that were restored from a backup can stop every replica.
 const BREACHES_MAX: usize = 20;
 
 pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {

@@ -10,7 +10,7 @@ use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
 
-/// Keeps the list short in a cluster whose many topics all have the same unused setting.
+/// The most topic settings that are reported as unused, and the most reported as unsafe. Many topics may have the same mistake.
 const TOPIC_SETTINGS_MAX: usize = 20;
 const FLUSH_MESSAGES: &str = topic_keys::FLUSH_MESSAGES.key.name;
 
@@ -90,7 +90,7 @@ fn given_at_start(config: &NodeConfig) -> Vec<Problem> {
     idle.chain(warnings).collect()
 }
 
-/// Settings of the node over which the cluster's metadata takes precedence.
+/// Reports the node's static settings that have no effect because the cluster's metadata take precedence.
 fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
     let mut found = Vec::new();
     if config.security.authorizer.is_some() && !is_enforced(image) {

@@ -35,7 +35,7 @@ struct Queue {
     step_bytes_max: usize,
 }
 
-/// Why a turn has ended.
+/// Why a call's time slice on a parser thread has ended.
 enum Ended {
     Done,
     TimeUp(Work),

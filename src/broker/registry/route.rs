@@ -197,7 +197,7 @@ async fn ask_machine(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Resu
     if !call.is_timeless() {
         check_metadata(broker)?;
     }
-    // A broker that may have been replaced must not say that a schema does not exist.
+    // A broker that may no longer lead _schemas must not say that a schema does not exist, so this error replaces such a reply below.
     let currency = check_current(broker);
     schemas.start()?;
     let reply = schemas
@@ -258,8 +258,8 @@ fn request_with_visibility(broker: &Broker, origin: &Origin, call: &Arc<Call>) -
     }
 }
 
-/// Returns the error message for changes if a mirror would copy `_schemas`. G2: a standby must not start its own registry while its
-/// source may still start one.
+/// If a mirror would copy `_schemas`, returns the message with which the registry rejects changes. G2: a standby must not start its own
+/// registry while its source may still start one.
 fn awaited_from_mirror(broker: &Broker, image: &MetadataImage) -> Option<String> {
     let selects = broker.schemas.selects.get();
     let (name, _) = image.mirrors().iter().find(|(_, it)| {

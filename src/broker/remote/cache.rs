@@ -37,7 +37,7 @@ const PROTECTION_MAX: Duration = Duration::from_mins(2);
 /// A chunk that has not been read for this long is removed, to free its disk space.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// How many chunks are read ahead for a new reader. `AHEAD_LATER` applies once the reader has moved from one chunk to the next.
+/// How many chunks are read ahead for a new reader. `AHEAD_LATER` is the number once the reader has moved on to a following chunk.
 const AHEAD_FIRST: usize = 2;
 const AHEAD_LATER: usize = 10;
 
@@ -92,9 +92,9 @@ pub struct Cache {
     wishes: BTreeMap<Place, usize>,
     /// The entries of chunks that were evicted before a reader had finished them. Their files are gone.
     evicted: BTreeMap<Place, Entry>,
-    /// The extended protection from eviction that `extend_protection` has set, and when it last did so.
+    /// How long chunks are protected from eviction for the sake of slow readers, and when `extend_protection` last set that time.
     patience: Option<(Duration, MonoMillis)>,
-    /// When a reader last found no room.
+    /// When a chunk that a reader was waiting for last did not fit into the cache. Read-ahead pauses briefly after that.
     crowded_at: Option<MonoMillis>,
     arrivals: u64,
     waiting: Vec<Waker>,
@@ -224,7 +224,7 @@ impl Cache {
             entry.is_busy |= stale.is_some();
             return stale.map_or(Need::Nothing, Need::Verification);
         }
-        // A chunk that is read ahead into a crowded cache would be evicted unread.
+        // Do not read ahead if the cache was full a moment ago, because the chunk would be evicted unread.
         let is_crowded = self
             .crowded_at
             .is_some_and(|it| now.since(it) < NEXT_READ_WITHIN);

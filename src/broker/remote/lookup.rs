@@ -98,7 +98,7 @@ impl Broker {
         let first = search.clone();
         let found = match self.cold_reads.run(move || first(CORE_WORK)).await {
             Some(found) => found,
-            // Only a few threads decompress large batches, which limits their memory.
+            // The search has exceeded its budget, so repeat it on the workers. They are few, which limits the memory for decompression.
             None => self.workers.finish(search).await,
         };
         found.map_err(|error| {

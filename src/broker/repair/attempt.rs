@@ -18,7 +18,8 @@ const HALVINGS_MAX: u32 = 5;
 /// After this many failed attempts, which take several seconds, a warning explains why the repair is waiting.
 const FAILURES_BEFORE_WARNING: u32 = 6;
 
-/// Returns whether anything was repaired. `failures` is the number of earlier attempts in a row that repaired nothing.
+/// Tries once to restore the replica's missing records, and returns whether it restored any. `failures` is the number of earlier attempts
+/// in a row that restored none.
 pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bool {
     if replica.condition().is_none() {
         replica.ask_open();
@@ -51,7 +52,7 @@ struct Attempt<'a> {
     piece_bytes: i32,
     has_repaired: bool,
     lost: Vec<Range<Offset>>,
-    /// Why donors gave no usable answer.
+    /// For each other replica that gave no usable answer, the reason.
     obstacles: BTreeMap<BrokerId, String>,
     /// Why the source of a mirrored topic gave no usable answer.
     source_obstacle: Option<String>,
@@ -90,7 +91,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Asks a donor, and patches the log with the batches that it sends.
+    /// Asks the replica on broker `donor` for the missing offsets, and writes the batches that it sends into the log.
     async fn copy(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
         let key = self.replica.key();
         let lent = lending::ask(self.broker, donor, key, &need, self.piece_bytes).await?;

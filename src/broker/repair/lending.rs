@@ -52,7 +52,8 @@ fn lent(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
     }
 }
 
-/// Asks a donor for the offsets of `need`. It fails at once for a fenced broker, so that the other donors are asked without delay.
+/// Asks the replica on broker `donor` for the offsets of `need`. It fails at once if that broker is fenced, so that the other replicas
+/// are asked without delay.
 pub(super) async fn ask(
     broker: &Broker,
     donor: BrokerId,

@@ -36,7 +36,7 @@ pub(super) enum Answer {
     None,
 }
 
-/// One pass over one hole.
+/// One search of the other replicas (`donors`) for a range of offsets that this replica lacks.
 #[derive(Debug)]
 pub(super) struct Search {
     /// The part of the hole that is not decided yet.
@@ -85,7 +85,7 @@ impl Search {
     /// Records the answer to the last [`Step::Ask`].
     pub(super) fn answered(&mut self, answer: Answer) {
         match answer {
-            // An answer that does not advance the search would make it loop.
+            // Treat an answer that does not advance the search as no answer. Otherwise the search would loop forever.
             Answer::Supplied { end: next }
             | Answer::Deleted { log_start: next }
             | Answer::Lacks { until: next }

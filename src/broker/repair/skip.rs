@@ -1,4 +1,4 @@
-//! Gives up the holes of a partition that this broker leads, when an operator asks for it.
+//! Skips the lost offsets of a partition that this broker leads, so that consumers can continue. Only an operator can request this.
 //!
 //! The other replicas are asked again first, and offsets that one of them has are never skipped. `--force` is required if a replica
 //! does not answer, or if a backup or a mirror's source may have the offsets.

@@ -34,7 +34,7 @@ impl Broker {
         state.is_some_and(|it| it.mirror != NO_MIRROR && it.promotion().is_none())
     }
 
-    /// See [`Loan`].
+    /// Asks the source cluster of a mirrored topic for the first records of the missing range `hole`. See [`Loan`] for the result.
     pub(super) async fn lent_by_source(
         &self,
         key: ReplicaKey,

@@ -87,7 +87,7 @@ impl<'a> Driver<'a> {
         driver
     }
 
-    /// Takes one step if one is due, and returns how long to wait before the next turn.
+    /// Verifies the next part of a log if the schedule and the throttle allow it. Returns how long to wait before the next call.
     fn turn(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
         self.take_request();
         let left = self.follow_schedule(interval);
@@ -158,7 +158,7 @@ impl<'a> Driver<'a> {
         };
         let now = clock::wall();
         if self.progress.started > now {
-            // The clock was set back. Waiting for it to catch up could suspend scrubbing for years.
+            // The clock was set back, so count the interval from now. Waiting for the clock could suspend scrubbing for years.
             self.progress.started = now;
             self.save();
         }

@@ -183,7 +183,7 @@ impl Reading {
         let condition = replica.condition();
         let has_holes = |it: &Condition| it.is_suspect || !it.holes.is_empty();
         self.is_damaged |= condition.as_ref().is_some_and(has_holes);
-        // Wait for the salvage, so that the exact holes are known by the time the pass finishes.
+        // Wait until the intact batches of a damaged log have been salvaged, so that the missing offsets are known when the pass finishes.
         let is_suspect = open_log(replica).is_some_and(|log| log.is_suspect());
         if is_suspect || condition.map_or(self.is_damaged, |it| it.is_suspect) {
             replica.ask_open();

@@ -17,7 +17,8 @@ use crate::context::Context;
 #[derive(Debug, Default)]
 pub(crate) struct Requested(BTreeMap<Key, Result<Acknowledgements, AckError>>);
 
-/// The lender and revision that must be saved before a partition's acknowledgements are confirmed. `None` if it had none.
+/// The revision of a partition's delivery state that must be saved before the client gets its response. `None` if the request
+/// acknowledged nothing in the partition.
 type Receipt = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
 
 /// Acknowledgements that are not confirmed yet.

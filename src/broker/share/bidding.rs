@@ -1,4 +1,4 @@
-//! Carries the bids of [`super::turns`] between the brokers.
+//! Sends and answers `TakeShareTurn` requests, with which brokers agree on who delivers to a member next. See [`super::turns`].
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use super::session::{Name, Session};
 use super::turns::{Bid, Care};
 use crate::Broker;
 
-/// A broker that is silent for this long counts as agreeing, so that it cannot stop the partitions of the others.
+/// A broker that does not answer within this time counts as agreeing, so that it cannot block the other brokers' deliveries.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// Such a broker is then not asked for this long, so that it does not delay every fetch.
+/// A broker whose answer has timed out is not asked again for this long, so that it does not delay every fetch.
 const SKIP_FOR: Duration = Duration::from_secs(5);
 
-/// Tries to get this broker the turn to lend records to the session's member.
+/// Returns whether this broker may deliver records to the session's member now, after asking the other brokers if necessary.
 pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: bool) -> bool {
     let Some(bid) = session.with_turns(|turns| turns.bid(broker.id.get(), is_rationed)) else {
         return true;
@@ -32,7 +32,7 @@ pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: b
     session.with_turns(|turns| turns.conclude(has_objection))
 }
 
-/// A leader does not know the member's other topics, so any broker may be serving it.
+/// The brokers to ask: all other unfenced ones, because this broker does not know which of them the member also fetches from.
 fn others(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     if !image.supports(Feature::ShareTurns) {
         return Vec::new();
@@ -67,7 +67,7 @@ fn is_skipped(broker: &Broker, other: BrokerId) -> bool {
     timed_out.is_some_and(|at| clock::mono().since(at) < SKIP_FOR)
 }
 
-/// Answers the bid of another broker.
+/// Answers `TakeShareTurn`: returns whether the sending broker must wait before it delivers records to the member.
 pub(crate) fn must_wait(
     broker: &Broker,
     request: &TakeShareTurnRequest<'_>,

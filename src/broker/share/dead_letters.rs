@@ -104,7 +104,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                     );
                 }
                 tokio::time::sleep(backoff.fail()).await;
-                // The group may have been deleted meanwhile.
+                // Force a save, which stops this task if the group has been deleted meanwhile.
                 lender.verify();
             }
         }
@@ -214,7 +214,7 @@ async fn write_some(
     })
 }
 
-/// The broker copies records with its own permissions, so it must not copy them to where others can read them (A1).
+/// Fails if a principal may read the dead-letter topic but not the source topic, because copying records would disclose them (A1).
 /// This is checked for each batch of letters, because a group can subscribe to a topic long after its settings were changed.
 fn check_readers(broker: &Broker, group: &str, source: &str, letters: &str) -> Result<(), String> {
     let access = &broker.security.access;

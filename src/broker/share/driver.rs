@@ -168,7 +168,7 @@ impl Driver {
     async fn serve(&mut self, epoch: LeaderEpoch, dying: &Notify) {
         let lender = self.lender.clone();
         let mut linger_end = None;
-        // The members of a read-only cluster cannot acknowledge, so their locks must not expire and count as failures.
+        // Stop once the cluster is read-only. Members cannot acknowledge then, so expiring locks would wrongly count as failed deliveries.
         while self.cx.broker.metadata.load().read_only().is_none() {
             let now = clock::mono();
             linger_end = linger_end.filter(|end| now < *end);

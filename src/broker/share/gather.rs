@@ -32,8 +32,8 @@ const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The longest time between two passes of a fetch that is waiting for `min_bytes`.
 const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
-/// Until the feature level lets brokers take turns, each delays a record's last delivery by a different multiple of this time. Otherwise
-/// two records that failed in one poll would return from their leaders at the same moment, and share a poll again.
+/// Used only if the feature level is too low for `TakeShareTurn`. Each broker then delays a record's last delivery attempt by its own
+/// multiple of this time. Otherwise two records that failed in one poll would be redelivered at the same moment, and share a poll again.
 const STAGGER: Duration = Duration::from_millis(40);
 const STAGGER_STEPS: usize = 6;
 /// A pass yields to the core's other connections after this many partitions.
@@ -53,7 +53,7 @@ pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
 
 struct Loan {
     lender: Arc<Lender>,
-    /// `None` once the records are handed over.
+    /// Identifies the reservation, which is cancelled on drop. `None` once the records are locked for the member.
     reservation: Option<Revision>,
     records: FileSlice,
 }
@@ -66,7 +66,7 @@ impl Drop for Loan {
     }
 }
 
-/// When the next pass is due if nothing wakes the fetch.
+/// When a fetch checks its partitions again if nothing wakes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Again {
     Never,
@@ -87,7 +87,8 @@ pub(crate) struct Gathering<'a> {
     loading: BTreeSet<Key>,
     /// The bytes that this pass has found but not reserved, because no single partition had `min_bytes`.
     deferred_bytes: u64,
-    /// Whether the member must acknowledge its records before it gets more, because one of them, or the next one, must be delivered alone.
+    /// Whether the member must acknowledge its records before it gets more. Either a record must be delivered alone, or it is another
+    /// broker's turn to serve the member.
     must_drain: bool,
     is_last_delivery: bool,
 }
@@ -107,7 +108,8 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Waits until the reservations are saved, and hands the records over. That starts their locks, so send the response without delay.
+    /// Waits until the reservations are saved, and locks the records for the member. The lock timeouts start now, so send the response
+    /// without delay.
     pub(crate) async fn take(mut self, deadline: MonoMillis) -> Vec<(Key, Delivery)> {
         for loan in self.loans.values() {
             // An error can be ignored. An unsaved reservation is not handed over, and the member fetches again.
@@ -233,7 +235,7 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Visits each partition in the session's inbox once, and stops early if the fetch is full.
+    /// Tries once to reserve records in each partition that may have some. It stops early if the fetch is full or has to wait.
     async fn pass(&mut self) -> Again {
         let rules = super::rules(&self.cx.broker, &self.session.group);
         let mut again = Again::Never;
@@ -367,7 +369,8 @@ impl<'a> Gathering<'a> {
             return Ok(Again::Never);
         }
         let extents = found.extents();
-        // The window may have changed meanwhile, and a turn for ordinary records does not cover rationed ones.
+        // Records that failed repeatedly may have become available meanwhile. If the other brokers agreed only to ordinary records,
+        // `has_records` keeps those out of this fetch.
         let appetite = Appetite {
             has_records: limits.appetite.has_records || !is_rationed,
             ..limits.appetite

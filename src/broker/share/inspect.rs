@@ -23,8 +23,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks all leaders in parallel. The result omits the partitions whose leader did not answer.
 ///
-/// With `was_reset`, the leaders drop the windows that an offset reset has made obsolete. For each partition that `has_work` selects,
-/// the leader loads the group's progress even if no member is fetching.
+/// With `was_reset`, the leaders drop the delivery state that an offset reset has made obsolete. For each partition that `has_work`
+/// selects, the leader loads the group's progress even if no member is fetching.
 pub(crate) async fn ask_all_leaders(
     cx: &Context,
     group: &GroupId,
@@ -143,7 +143,7 @@ async fn inspect(
             .as_ref()
             .map(|reason| problems::explain(reason).into());
         if wanted.has_work {
-            // The group's settings may have changed.
+            // Wake the partition's background task, because the group's settings may have changed.
             lender.work.notify_one();
         }
     } else if wanted.has_work && !is_progress_frozen(cx, wanted) {

@@ -1,4 +1,5 @@
-//! A *lender* holds one share group's window in one partition, and the queue of sessions that wait for records. All cores share it.
+//! A *lender* holds one share group's delivery state in one partition (its *window*), and the queue of sessions that wait for records.
+//! All cores share it.
 //!
 //! New records wake only one fetch, which wakes the next if records are left. The cost therefore does not grow with the number of members.
 
@@ -26,7 +27,7 @@ use crate::context::Context;
 pub(super) struct Lender {
     pub(super) group: GroupId,
     pub(super) replica: Arc<Replica>,
-    /// Wakes the driver.
+    /// Wakes the driver, the background task that saves changes and expires locks.
     pub(super) work: Notify,
     /// Whether the driver will soon check the window without being woken. The driver updates this before each check.
     pub(super) is_lingering: AtomicBool,
@@ -131,7 +132,7 @@ impl Lender {
     pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Availability {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
-            // A retry delay may now end earlier.
+            // Wake the driver, because a retry delay may end earlier under the new settings.
             self.work.notify_one();
         }
         let prospect = self.look(&state);
@@ -185,7 +186,7 @@ impl Lender {
         }
     }
 
-    /// Reads the window without waking anybody. Returns `None` if the lender is still loading or has ended.
+    /// Reads the delivery state without waking the driver or a fetch. Returns `None` if the lender is still loading or has ended.
     pub(super) fn peek<T>(&self, read: impl FnOnce(&Window, &ShareRules) -> T) -> Option<T> {
         let state = self.state.lock();
         let Phase::Serving(_, window) = &state.phase else {

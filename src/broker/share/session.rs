@@ -59,12 +59,13 @@ struct State {
     /// The partitions in which the member may hold records.
     borrowed: BTreeSet<Key>,
     turns: Turns,
-    /// The session's entry in the ledger of clients' state. `None` once the session has ended.
+    /// The charge for the session's memory against `client.state.max.bytes`. `None` once the session has ended.
     hold: Option<Hold>,
 }
 
 impl State {
-    /// A member with a lone record holds no others, so the first partition with locks decides.
+    /// Which kind of records the member has locked. The first partition with locks decides, because a member whose record had to be
+    /// delivered alone holds no others.
     fn holding(&mut self, member: &MemberId) -> Holding {
         while let Some(key) = self.borrowed.first().copied() {
             let is_alone = self.lenders.get(&key).and_then(|lender| {
@@ -276,7 +277,7 @@ impl Session {
         self.state.lock().borrowed.insert(key);
     }
 
-    /// Which records the member has locked.
+    /// Whether the member has locked no records, ordinary ones, or one that had to be delivered alone.
     pub(super) fn holding(&self) -> Holding {
         self.state.lock().holding(&self.member)
     }

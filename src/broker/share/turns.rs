@@ -1,7 +1,7 @@
 //! Decides whether it is this broker's turn to lend records to a member. Pure.
 //!
-//! Some clients fetch from all leaders at once and merge the responses. Locks then run while their records wait in the client, and a
-//! record that one broker lends alone shares its poll after all. So before a broker lends, it sends a *bid* to the others.
+//! Some clients fetch from all leaders at once and merge the responses. Lock timeouts then run while the records wait in the client, and a
+//! record that must be delivered alone shares a poll with others. So a broker first asks the other brokers for permission, with a *bid*.
 //!
 //! - A broker objects while the member is busy with its records, or if it is waiting itself and had its last turn earlier.
 //! - A waiting broker that lets another one go first has to bid again. Two conflicting bids therefore never both succeed.
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
 
-/// After this many consecutive fetches without a slow or a repeated record, a broker stops bidding.
+/// After this many consecutive fetches without a slow acknowledgement or a redelivery, a broker normally delivers without asking others.
 const SMOOTH_FETCHES: u32 = 8;
 /// A fetch is slow if its acknowledgement takes more than the lock's duration divided by this.
 const SLOW_DIVISOR: u32 = 100;
@@ -47,7 +47,7 @@ impl Care {
     }
 }
 
-/// The lower bid goes first.
+/// A broker's request to deliver records to a member. Of two conflicting bids, the one that compares lower goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Bid {
     pub(super) last_turn: i64,
@@ -75,14 +75,14 @@ enum Phase {
     Lending(Care),
 }
 
-/// One broker's state for one member.
+/// The state from which this broker decides whether it or another broker delivers to one member next.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     phase: Phase,
-    /// A logical time, which is above that of every bid that this broker had seen before its turn.
+    /// The logical time of this broker's last turn. It exceeds the `last_turn` of every bid that this broker had seen by then.
     last_turn: i64,
     highest_seen: i64,
-    /// Whether another broker has asked for care since this one last won a bid.
+    /// Whether another broker has sent a bid stricter than `Care::Together` since this broker last won a bid.
     is_contested: bool,
     failed_bids: u32,
     smooth_fetches: u32,
@@ -143,7 +143,7 @@ impl Turns {
         PAUSE * self.failed_bids
     }
 
-    /// The fetch is over, or has nothing to lend.
+    /// Gives up this broker's bid or turn, because the fetch is over or has no records to deliver.
     pub(super) fn withdraw(&mut self) {
         self.phase = Phase::Idle;
     }
@@ -174,7 +174,7 @@ impl Turns {
         }
     }
 
-    /// The fetch has handed its records over.
+    /// Notes that a fetch has delivered records. `has_repeats` says whether any of them was a redelivery.
     pub(super) fn lent(&mut self, now: MonoMillis, has_repeats: bool) {
         if let Phase::Lending(care) = self.phase {
             self.lent_with = care;

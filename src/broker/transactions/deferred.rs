@@ -145,7 +145,7 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
                 topic: topic.name().clone(),
                 partition: *index,
             });
-            // A later epoch in the log means that the transaction was ended there before the deletion.
+            // These errors mean that no marker is needed. A later epoch in the log shows that the transaction ended before the deletion.
             let ended = &[
                 ErrorCode::InvalidProducerEpoch,
                 ErrorCode::TransactionCoordinatorFenced,

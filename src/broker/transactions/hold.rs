@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::sender::complete;
 use crate::Broker;
 
-/// How long a hold waits for the markers in flight. New markers are then held for at most `HOLD_MAX`, even if the backup hangs.
+/// How long a backup waits for the markers in flight. New markers are then held back for at most `HOLD_MAX`, even if the backup hangs.
 const DRAIN_MAX: Duration = Duration::from_millis(700);
 const HOLD_MAX: Duration = Duration::from_millis(1300);
 
@@ -43,7 +43,8 @@ impl Broker {
     }
 }
 
-/// Completes the pending transactions, grants the hold, and waits until it ends. The caller must start no new jobs meanwhile.
+/// Writes the markers of all decided transactions, sends the backup its `HeldMarkers` guard, and waits until that guard is dropped or
+/// expires. The caller must start no new jobs meanwhile.
 pub(super) async fn serve(
     broker: &Arc<Broker>,
     hold: Hold,

@@ -16,14 +16,14 @@ const PATIENCE_MIN: Duration = Duration::from_secs(30);
 /// The number of consecutive failed rounds that counts as a problem. A truncation or a change of settings can fail a single round.
 const FAILURES_MIN: u32 = 3;
 
-/// The state and settings against which a holdup is judged.
+/// The partition's state and the settings that decide whether its retention or compaction has been blocked for too long.
 #[derive(Clone, Debug)]
 pub(super) struct Facts<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: PartitionIndex,
     pub(super) now: MonoMillis,
     pub(super) wall: WallMillis,
-    /// Only the leader reports a cause that affects all replicas alike.
+    /// Whether this broker leads the partition. Only the leader reports a cause that affects all replicas alike.
     pub(super) is_leader: bool,
     /// A mirrored topic's open transactions are not reported, because only the source cluster can end them.
     pub(super) is_mirrored: bool,
@@ -34,7 +34,7 @@ pub(super) struct Facts<'a> {
     pub(super) backoff: Option<Duration>,
 }
 
-/// Why a clean-up has stopped.
+/// Why a log's retention or compaction has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Transaction,
@@ -45,7 +45,7 @@ pub(super) enum Cause {
     AbsentReplica,
 }
 
-/// A clean-up that has stopped.
+/// The report for a log whose retention or compaction has stopped, with advice for the operator.
 #[derive(Debug)]
 pub(super) struct Stoppage {
     pub(super) cause: Cause,
