@@ -144,7 +144,7 @@ impl Broker {
     }
 
     /// Waits until the current image has been applied to this broker's replicas, for at most `APPLY_TIMEOUT`.
-    pub(crate) async fn caught_up(&self) {
+    pub(crate) async fn wait_until_applied(&self) {
         let version = self.metadata.load().version();
         let mut applied = self.applied.subscribe();
         let reached = applied.wait_for(|applied| *applied >= version);
@@ -221,7 +221,7 @@ impl Broker {
         match self.admin.channel.forward(request, FORWARD_WITHIN).await {
             Ok(answered) => {
                 self.metadata.reached(answered.version, APPLY_TIMEOUT).await;
-                self.caught_up().await;
+                self.wait_until_applied().await;
                 Some(Ok(answered.body))
             }
             Err(Unanswered::Mine) => None,

@@ -30,14 +30,14 @@ use super::controller_channel::ControllerChannel;
 
 /// The pause before a retry, and after a request with fewer than `BATCH_MAX` proposals. It lets proposals accumulate: a restart causes
 /// thousands of them, and each request becomes a Raft entry that every node has to store and apply.
-const PAUSE: Duration = Duration::from_millis(50);
+const BATCHING_PAUSE: Duration = Duration::from_millis(50);
 /// The timeout of one request, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 /// The most partitions in one request. Later proposals have to wait until the controller has decided all of them.
 const BATCH_MAX: usize = 1_000;
 
 /// The latest unanswered proposal of each partition.
-type Waiting = BTreeMap<(TopicId, PartitionIndex), IsrProposal>;
+type PendingProposals = BTreeMap<(TopicId, PartitionIndex), IsrProposal>;
 
 /// Sends proposals to the controller until the channel `proposals` is closed.
 pub async fn run(
@@ -45,32 +45,34 @@ pub async fn run(
     channel: ControllerChannel,
     mut proposals: mpsc::UnboundedReceiver<IsrProposal>,
 ) {
-    let mut waiting = Waiting::new();
+    let mut waiting = PendingProposals::new();
     loop {
         if waiting.is_empty() {
             match proposals.recv().await {
-                Some(proposal) => keep(&mut waiting, proposal),
+                Some(proposal) => queue_proposal(&mut waiting, proposal),
                 None => return,
             }
         }
         while let Ok(proposal) = proposals.try_recv() {
-            keep(&mut waiting, proposal);
+            queue_proposal(&mut waiting, proposal);
         }
         let batch = next_batch(&broker, &mut waiting);
         let count = batch.len();
-        if count > 0 && (!send(&broker, &channel, &mut waiting, batch).await || count < BATCH_MAX) {
-            tokio::time::sleep(PAUSE).await;
+        if count > 0
+            && (!send_proposals(&broker, &channel, &mut waiting, batch).await || count < BATCH_MAX)
+        {
+            tokio::time::sleep(BATCHING_PAUSE).await;
         }
     }
 }
 
-fn keep(waiting: &mut Waiting, proposal: IsrProposal) {
+fn queue_proposal(waiting: &mut PendingProposals, proposal: IsrProposal) {
     let ReplicaKey { topic, partition } = proposal.key;
     waiting.insert((topic, partition), proposal);
 }
 
 /// Returns the proposals for the next request. Obsolete proposals are dropped, and their replicas learn the outcome from the metadata.
-fn next_batch(broker: &Broker, waiting: &mut Waiting) -> Vec<IsrProposal> {
+fn next_batch(broker: &Broker, waiting: &mut PendingProposals) -> Vec<IsrProposal> {
     let image = broker.metadata.image();
     let (mut batch, mut over) = (Vec::new(), Vec::new());
     for (key, proposal) in &*waiting {
@@ -103,10 +105,10 @@ pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bo
 }
 
 /// Sends a batch of proposals and passes the results to the replicas. Returns `false` if any proposal must be resent.
-async fn send(
+async fn send_proposals(
     broker: &Broker,
     channel: &ControllerChannel,
-    waiting: &mut Waiting,
+    waiting: &mut PendingProposals,
     asked: Vec<IsrProposal>,
 ) -> bool {
     let Some(epoch) = broker.epoch() else {
@@ -144,7 +146,7 @@ async fn send(
             return false;
         }
     };
-    let results = by_partition(response);
+    let results = results_by_partition(response);
     let mut is_all = true;
     for proposal in asked {
         let ReplicaKey { topic, partition } = proposal.key;
@@ -201,7 +203,7 @@ pub fn request(
     }
 }
 
-fn by_partition(
+fn results_by_partition(
     response: AlterPartitionResponse,
 ) -> BTreeMap<(TopicId, PartitionIndex), PartitionData> {
     let topics = response.topics.into_iter();
@@ -263,9 +265,9 @@ mod tests {
 
     #[test]
     fn a_request_names_every_partition_once_and_the_leader_by_its_own_epoch() {
-        let mut waiting = Waiting::new();
+        let mut waiting = PendingProposals::new();
         for (topic, partition) in [(200, 1), (100, 0), (200, 0), (100, 0)] {
-            keep(&mut waiting, proposal(topic, partition));
+            queue_proposal(&mut waiting, proposal(topic, partition));
         }
         let proposals: Vec<_> = waiting.into_values().collect();
         let epoch = BrokerEpoch::from_wire(7).unwrap();

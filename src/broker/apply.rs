@@ -53,7 +53,7 @@ pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> To
         Some(found) => Holders::of_topic(here.id, image, found),
         None => Holders::ALL,
     };
-    config_among(here, image, topic, &holders)
+    resolve_topic_config(here, image, topic, &holders)
 }
 
 /// The effective configuration of one partition on this broker.
@@ -62,10 +62,10 @@ pub fn partition_config(here: Here<'_>, image: &MetadataImage, key: ReplicaKey) 
         Some(found) => Holders::of(here.id, &found.replicas),
         None => Holders::ALL,
     };
-    config_among(here, image, key.topic, &holders)
+    resolve_topic_config(here, image, key.topic, &holders)
 }
 
-fn config_among(
+fn resolve_topic_config(
     here: Here<'_>,
     image: &MetadataImage,
     topic: TopicId,
@@ -104,12 +104,12 @@ fn config_among(
 pub async fn run(broker: Arc<Broker>, changes: Subscription) {
     broker.replicas.counters().steps.attach();
     tokio::select! {
-        () = steps::timed("applying a change of the metadata to the replicas", follow(&broker, changes)) => {}
+        () = steps::timed("applying a change of the metadata to the replicas", apply_published_changes(&broker, changes)) => {}
         () = steps::timed("retention, or the expiry of producers or followers", housekeeping::run(&broker)) => {}
     }
 }
 
-async fn follow(broker: &Broker, mut changes: Subscription) {
+async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
     let mut is_first = true;
     let mut level = None;
     while let Some(Published { delta, image }) = changes.next().await {
@@ -122,11 +122,11 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             .recently_live
             .apply(ottla_telemetry::clock::mono(), &delta);
         let is_other_level = level.replace(image.feature_level()) != Some(image.feature_level());
-        if is_other_level || is_about_broker(broker.id, &delta) {
+        if is_other_level || changes_broker_config(broker.id, &delta) {
             cordon::apply(broker, &image);
         }
         apply(broker.here(), &delta, &image);
-        if is_about_broker(broker.id, &delta) {
+        if changes_broker_config(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
             match live.check() {
                 Ok(live) => {
@@ -186,15 +186,15 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
 /// Applies one delta to the replicas. `image` is the metadata after the change.
 pub fn apply(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     here.replicas.set_feature_level(image.feature_level());
-    delete(here, delta, image);
-    let mut configs = Configs::new(here, image);
-    configure(&mut configs, delta);
-    create_and_lead(&mut configs, delta);
+    delete_replicas(here, delta, image);
+    let mut configs = ConfigCache::new(here, image);
+    reconfigure_replicas(&mut configs, delta);
+    apply_partition_changes(&mut configs, delta);
     notify_inactive_brokers(here, delta, image.version());
     notify_offline_followers(here, delta, image);
 }
 
-fn is_here(here: Here<'_>, partition: &PartitionImage) -> bool {
+fn has_local_replica(here: Here<'_>, partition: &PartitionImage) -> bool {
     partition.has_replica(here.id)
 }
 
@@ -207,7 +207,9 @@ fn existing_or_kept(image: &MetadataImage, key: ReplicaKey) -> Option<&Arc<Parti
 fn replicas_of(here: Here<'_>, topics: &BTreeMap<TopicId, Arc<TopicImage>>) -> Vec<ReplicaKey> {
     let mut keys = Vec::new();
     for (id, topic) in topics {
-        let own = topic.partitions().filter(|(_, it)| is_here(here, it));
+        let own = topic
+            .partitions()
+            .filter(|(_, it)| has_local_replica(here, it));
         keys.extend(own.map(|(partition, _)| ReplicaKey {
             topic: *id,
             partition,
@@ -216,9 +218,10 @@ fn replicas_of(here: Here<'_>, topics: &BTreeMap<TopicId, Arc<TopicImage>>) -> V
     keys
 }
 
-fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
-    let stays =
-        |key: &ReplicaKey| existing_or_kept(image, *key).is_some_and(|it| is_here(here, it));
+fn delete_replicas(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
+    let stays = |key: &ReplicaKey| {
+        existing_or_kept(image, *key).is_some_and(|it| has_local_replica(here, it))
+    };
     let deleted = replicas_of(here, &delta.topics_deleted).into_iter();
     let (kept, gone): (Vec<_>, Vec<_>) = deleted.partition(stays);
     if !kept.is_empty() {
@@ -237,8 +240,11 @@ fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     }
     let mut moved = Vec::new();
     for ((topic, partition), change) in &delta.partitions {
-        let was_here = change.old.as_ref().is_some_and(|old| is_here(here, old));
-        if was_here && !is_here(here, &change.new) {
+        let was_here = change
+            .old
+            .as_ref()
+            .is_some_and(|old| has_local_replica(here, old));
+        if was_here && !has_local_replica(here, &change.new) {
             moved.push(ReplicaKey {
                 topic: *topic,
                 partition: *partition,
@@ -253,14 +259,14 @@ fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
 }
 
 /// A cache of resolved configurations, shared by partitions with the same inputs. Resolving one costs more than updating a replica.
-struct Configs<'a> {
+struct ConfigCache<'a> {
     here: Here<'a>,
     image: &'a MetadataImage,
     do_holders_matter: bool,
     resolved: HashMap<(Option<TopicId>, Holders), Rc<TopicConfig>>,
 }
 
-impl<'a> Configs<'a> {
+impl<'a> ConfigCache<'a> {
     fn new(here: Here<'a>, image: &'a MetadataImage) -> Self {
         Self {
             here,
@@ -281,19 +287,19 @@ impl<'a> Configs<'a> {
         };
         let entry = self.resolved.entry((is_special.then_some(topic), holders));
         let resolve =
-            |(_, holders): &(_, Holders)| config_among(here, image, topic, holders).into();
+            |(_, holders): &(_, Holders)| resolve_topic_config(here, image, topic, holders).into();
         entry.or_insert_with_key(resolve).clone()
     }
 }
 
-fn create_and_lead(configs: &mut Configs<'_>, delta: &MetadataDelta) {
+fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     let (here, image) = (configs.here, configs.image);
     let mut own = Vec::new();
     for ((topic, partition), change) in &delta.partitions {
         let Some(named) = image
             .topics()
             .by_id(*topic)
-            .filter(|_| is_here(here, &change.new))
+            .filter(|_| has_local_replica(here, &change.new))
         else {
             continue;
         };
@@ -392,7 +398,7 @@ pub(crate) fn is_online(
 }
 
 /// Whether configs of this broker, or of all brokers, have changed.
-fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
+fn changes_broker_config(broker: BrokerId, delta: &MetadataDelta) -> bool {
     delta.configs.iter().any(|resource| match resource {
         ConfigResource::Cluster => true,
         ConfigResource::Broker(id) => *id == broker,
@@ -402,7 +408,7 @@ fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
     })
 }
 
-fn configure(configs: &mut Configs<'_>, delta: &MetadataDelta) {
+fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     let (here, image) = (configs.here, configs.image);
     // A change to any broker's defaults can affect every topic, because the value that retains the most data wins (N2).
     let is_default =

@@ -89,7 +89,7 @@ impl LongRequestPool {
         match cx.broker.aside.least_busy_thread() {
             Ok(thread) => {
                 thread
-                    .post(Box::new(|core| Box::pin(asked.settle(core))))
+                    .submit_job(Box::new(|core| Box::pin(asked.handle_and_reply(core))))
                     .await;
             }
             Err(error) => {
@@ -120,7 +120,7 @@ impl LongRequestPool {
         };
         self.least_busy_thread()
             .ok()?
-            .post(Box::new(|core| Box::pin(job(core))))
+            .submit_job(Box::new(|core| Box::pin(job(core))))
             .await;
         answered.await.ok()
     }
@@ -142,7 +142,7 @@ impl LongRequestPool {
 }
 
 impl Thread {
-    async fn post(&self, job: Job) {
+    async fn submit_job(&self, job: Job) {
         // This cannot fail, because the thread exits only after the last sender is dropped.
         if let Ok(room) = self.requests.reserve().await {
             self.count.fetch_add(1, Ordering::AcqRel);
@@ -159,13 +159,13 @@ impl Thread {
         let answered = count.clone();
         let thread = std::thread::Builder::new().name("long-requests".to_owned());
         thread.spawn(move || {
-            LocalSet::new().block_on(&runtime, answer_all(asked, answered));
+            LocalSet::new().block_on(&runtime, run_jobs(asked, answered));
         })?;
         Ok(Self { requests, count })
     }
 }
 
-async fn answer_all(mut requests: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) {
+async fn run_jobs(mut requests: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) {
     let core = Core::start();
     while let Some(job) = requests.recv().await {
         let (core, count) = (core.clone(), count.clone());
@@ -177,7 +177,7 @@ async fn answer_all(mut requests: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) 
 }
 
 impl OffloadedRequest {
-    async fn settle(self, core: Rc<Core>) {
+    async fn handle_and_reply(self, core: Rc<Core>) {
         let cx = Context {
             broker: self.broker,
             core,

@@ -54,7 +54,7 @@ pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
             }
             continue;
         }
-        if !send(&broker, &channel, &mut reports, due).await {
+        if !send_reports(&broker, &channel, &mut reports, due).await {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -120,7 +120,13 @@ impl Reports {
     }
 
     /// Records the controller's result for one report. `at` is the controller's metadata version.
-    fn answered(&mut self, key: ReplicaKey, sent: DirectoryId, error: ErrorCode, at: ImageVersion) {
+    fn record_result(
+        &mut self,
+        key: ReplicaKey,
+        sent: DirectoryId,
+        error: ErrorCode,
+        at: ImageVersion,
+    ) {
         match (error, self.0.get_mut(&key)) {
             (ErrorCode::None, Some(report)) if report.directory == sent => {
                 report.accepted_at = Some(at);
@@ -137,7 +143,7 @@ impl Reports {
 }
 
 /// Sends the due reports and records the results. Returns `false` unless the controller accepted all of them.
-async fn send(
+async fn send_reports(
     broker: &Broker,
     channel: &ControllerChannel,
     reports: &mut Reports,
@@ -146,7 +152,7 @@ async fn send(
     let Some(epoch) = broker.epoch() else {
         return false;
     };
-    let request = request(broker.id, epoch, &due);
+    let request = build_request(broker.id, epoch, &due);
     let (body, at) = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => (answered.body, answered.version),
         Err(error) => {
@@ -168,19 +174,19 @@ async fn send(
             return false;
         }
     };
-    let mut results = by_replica(response);
+    let mut results = errors_by_replica(response);
     let mut is_all = true;
     for (key, directory) in due {
         let error = results
             .remove(&key)
             .unwrap_or(ErrorCode::UnknownServerError);
         is_all &= error == ErrorCode::None;
-        reports.answered(key, directory, error, at);
+        reports.record_result(key, directory, error, at);
     }
     is_all
 }
 
-fn request(
+fn build_request(
     broker: BrokerId,
     epoch: BrokerEpoch,
     due: &[(ReplicaKey, DirectoryId)],
@@ -211,7 +217,7 @@ fn request(
     }
 }
 
-fn by_replica(response: AssignReplicasToDirsResponse) -> BTreeMap<ReplicaKey, ErrorCode> {
+fn errors_by_replica(response: AssignReplicasToDirsResponse) -> BTreeMap<ReplicaKey, ErrorCode> {
     let topics = response.directories.into_iter().flat_map(|dir| dir.topics);
     let partitions = topics.flat_map(|topic| {
         let id = TopicId::new(topic.topic_id);
@@ -298,16 +304,16 @@ mod tests {
         // A report that was not accepted is due again.
         let now = image.version();
         let busy = ErrorCode::OperationNotAttempted;
-        reports.answered(key(500, 0), directory(8000), busy, now);
+        reports.record_result(key(500, 0), directory(8000), busy, now);
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
         // An accepted report waits for the metadata, and is due again if they do not show it.
-        reports.answered(key(500, 0), directory(8000), ErrorCode::None, now.next());
+        reports.record_result(key(500, 0), directory(8000), ErrorCode::None, now.next());
         assert!(due(&mut reports, &image).is_empty());
-        reports.answered(key(500, 0), directory(8000), ErrorCode::None, now);
+        reports.record_result(key(500, 0), directory(8000), ErrorCode::None, now);
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
         // The acceptance of an older report does not count for a newer one.
         reports.add(key(500, 0), directory(9000));
-        reports.answered(key(500, 0), directory(8000), ErrorCode::None, now.next());
+        reports.record_result(key(500, 0), directory(8000), ErrorCode::None, now.next());
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
     }
 
@@ -342,7 +348,7 @@ mod tests {
             for gone in due(&mut reports, &image) {
                 let unknown = ErrorCode::UnknownTopicId;
                 if gone.topic == key(400, 0).topic {
-                    reports.answered(gone, directory(8000), unknown, image.version());
+                    reports.record_result(gone, directory(8000), unknown, image.version());
                 }
             }
         }
@@ -356,7 +362,7 @@ mod tests {
             (key(500, 1), directory(8000)),
             (key(600, 0), directory(7000)),
         ];
-        let request = request(me(), BrokerEpoch::from_wire(7).unwrap(), &due);
+        let request = build_request(me(), BrokerEpoch::from_wire(7).unwrap(), &due);
         let counts: Vec<_> = request
             .directories
             .iter()

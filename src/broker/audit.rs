@@ -33,7 +33,7 @@ enum Subject {
     Intervention(Intervention),
 }
 
-fn subject(cx: &Context, body: &Body) -> Option<Subject> {
+fn audit_subject(cx: &Context, body: &Body) -> Option<Subject> {
     if cx.broker.security.audit.is_none()
         || cx.connection.is_forwarded
         || is_coordinators_marker(cx)
@@ -66,7 +66,7 @@ fn is_coordinators_marker(cx: &Context) -> bool {
 
 /// Passes the request to `route`. If the audit log covers the request, its outcome is recorded before the response is sent.
 pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply) -> Reply {
-    let Some(mut subject) = subject(&cx, &body) else {
+    let Some(mut subject) = audit_subject(&cx, &body) else {
         return route(cx, body);
     };
     let request = Body {
@@ -88,7 +88,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         let response = response
             .as_deref()
             .and_then(|bytes| bytes.get(SIZE_BYTES..));
-        record(
+        record_outcome(
             &cx,
             &subject,
             &before,
@@ -102,7 +102,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 
-async fn record(
+async fn record_outcome(
     cx: &Context,
     subject: &Subject,
     before: &MetadataImage,

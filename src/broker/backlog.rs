@@ -42,10 +42,10 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
         .ok()?;
     let all = move || {
         let _permit = permit;
-        open_unread(&broker, &positions);
+        open_unread_logs(&broker, &positions);
         let backlogs: Vec<_> = positions
             .iter()
-            .map(|position| at(&broker, position).unwrap_or_default())
+            .map(|position| backlog_at(&broker, position).unwrap_or_default())
             .collect();
         (broker, positions, backlogs)
     };
@@ -64,7 +64,7 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
 
 /// Returns the partition's key if this broker leads it and the consumer's first unread record is only in the object store.
 fn tiered_partition(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
-    let replica = replica(broker, position)?;
+    let replica = find_replica(broker, position)?;
     let first = broker.remote.log(replica.key())?.start.max(position.offset);
     let View::Led(led) = &**replica.view() else {
         return None;
@@ -89,7 +89,7 @@ async fn tiered_age_ms(
     Some(u64::try_from(clock::wall().as_millis() - written).unwrap_or(0))
 }
 
-fn replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
+fn find_replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
     let partition = PartitionIndex::from_wire(position.partition)?;
     broker
         .replicas
@@ -97,11 +97,11 @@ fn replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
 }
 
 /// Opens the closed logs that have unread records.
-fn open_unread(broker: &Broker, positions: &[Position]) {
+fn open_unread_logs(broker: &Broker, positions: &[Position]) {
     let (image, deadline) = (broker.metadata.image(), clock::uptime() + OPEN_WITHIN);
     let is_closed = |replica: &Arc<Replica>| matches!(**replica.view(), View::Closed);
     let unread = |position: &Position| {
-        let replica = replica(broker, position).filter(is_closed)?;
+        let replica = find_replica(broker, position).filter(is_closed)?;
         let extent = broker.replicas.extent(&replica, &image)?;
         (position.offset.max(extent.start.get()) < extent.end.get()).then_some(replica)
     };
@@ -114,8 +114,8 @@ fn open_unread(broker: &Broker, positions: &[Position]) {
     }
 }
 
-fn at(broker: &Broker, position: &Position) -> Option<Backlog> {
-    let replica = replica(broker, position)?;
+fn backlog_at(broker: &Broker, position: &Position) -> Option<Backlog> {
+    let replica = find_replica(broker, position)?;
     let offset = Offset::from_wire(position.offset)?;
     let extent = broker.replicas.extent(&replica, &broker.metadata.load())?;
     let unread_from = offset.max(extent.start);

@@ -95,7 +95,7 @@ impl ClientMetrics {
             let subscriptions = self.subscriptions.load();
             instances.admit(clock::mono(), &subscriptions, client, push, self.size_max)?
         };
-        let (points, unread_count) = otlp::points(push, self.size_max, &terms)?;
+        let (points, unread_count) = otlp::decode_points(push, self.size_max, &terms)?;
         let account = Box::new(holder.hold(Kind::MetricSeries, Size::ZERO));
         let dropped_count = unread_count
             + self
@@ -118,7 +118,7 @@ impl ClientMetrics {
     pub fn snapshot(&self) -> Vec<ClientInstance> {
         let pushed = {
             let mut instances = self.instances.lock();
-            instances.pushed(clock::mono(), &self.subscriptions.load())
+            instances.instances_with_series(clock::mono(), &self.subscriptions.load())
         };
         let shown = pushed
             .into_iter()

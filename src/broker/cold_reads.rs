@@ -24,7 +24,7 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(5);
 const THREAD_COUNT_MAX: usize = 4 * RUNNING_MAX;
 /// After a read that needed the disk, this many further reads of the connection go straight to the thread pool. The number exceeds what
 /// one kernel read-ahead covers. It is still small, so that a few evicted pages do not keep a reader of cached records on the pool.
-const EXPECTED_COUNT: u8 = 32;
+const ASSUMED_COLD_READS: u8 = 32;
 
 /// A broker's pool of threads for cold reads.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ pub(crate) fn is_expected(cx: &Context) -> bool {
 }
 
 pub(crate) fn expect_more(cx: &Context) {
-    cx.connection.learned.cold_fetches.set(EXPECTED_COUNT);
+    cx.connection.learned.cold_fetches.set(ASSUMED_COLD_READS);
 }
 
 /// Whether this core has read from a disk since its last call. Always `false` on a kernel without I/O accounting.
@@ -127,7 +127,7 @@ pub(crate) fn load(
     let before = DiskReads::now();
     let range = log.locate(offset, limits)?;
     if range.is_checked() {
-        read_through(&range);
+        load_into_page_cache(&range);
     }
     if before.have_grown() {
         range.distrust();
@@ -138,7 +138,7 @@ pub(crate) fn load(
 }
 
 /// Waits until the range is in the page cache.
-fn read_through(range: &FileRange) {
+fn load_into_page_cache(range: &FileRange) {
     let Some(file) = range.file().and_then(fs::File::fd) else {
         // A range without a file descriptor is always small, so simply read it.
         drop(range.read_to_vec());

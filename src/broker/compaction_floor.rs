@@ -28,12 +28,12 @@ const TICKS_PER_BACKOFF: u32 = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(40);
 
 /// The offset up to which one other broker has cleaned each log.
-type Cleaned = BTreeMap<ReplicaKey, Offset>;
+type CleanedOffsets = BTreeMap<ReplicaKey, Offset>;
 
 /// Keeps telling each compacted log below which offset it may remove tombstones and markers. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let mut settings = broker.live.subscribe();
-    let mut answers: BTreeMap<BrokerId, Cleaned> = BTreeMap::new();
+    let mut answers: BTreeMap<BrokerId, CleanedOffsets> = BTreeMap::new();
     let (mut requests, mut awaited) = (JoinSet::new(), BTreeSet::new());
     let mut asked_at = None;
     loop {
@@ -50,7 +50,9 @@ pub async fn run(broker: Arc<Broker>) {
                 asked_at = Some(now);
                 for (peer, keys) in wanted.into_iter().filter(|(peer, _)| awaited.insert(*peer)) {
                     let broker = broker.clone();
-                    requests.spawn_local(async move { (peer, ask(&broker, peer, &keys).await) });
+                    requests.spawn_local(async move {
+                        (peer, ask_cleaned_offsets(&broker, peer, &keys).await)
+                    });
                 }
             }
         }
@@ -70,7 +72,7 @@ pub async fn run(broker: Arc<Broker>) {
 /// Returns the logs about which each of those brokers has to be asked next.
 fn set_floors(
     broker: &Broker,
-    answers: &BTreeMap<BrokerId, Cleaned>,
+    answers: &BTreeMap<BrokerId, CleanedOffsets>,
 ) -> BTreeMap<BrokerId, Vec<ReplicaKey>> {
     let image = broker.metadata.image();
     let mut wanted: BTreeMap<BrokerId, Vec<ReplicaKey>> = BTreeMap::new();
@@ -84,7 +86,7 @@ fn set_floors(
         let cleaned = others
             .clone()
             .map(|peer| answers.get(peer)?.get(&key).copied());
-        log.allow_deletes_below(floor(cleaned));
+        log.allow_deletes_below(lowest_cleaned_offset(cleaned));
         if log.may_remove_deletes() {
             others.for_each(|peer| wanted.entry(*peer).or_default().push(key));
         }
@@ -93,7 +95,7 @@ fn set_floors(
 }
 
 /// The lowest offset up to which the other replicas have cleaned. `None` stands for a replica that has not answered, and counts as 0.
-fn floor(cleaned: impl Iterator<Item = Option<Offset>>) -> Offset {
+fn lowest_cleaned_offset(cleaned: impl Iterator<Item = Option<Offset>>) -> Offset {
     let cleaned = cleaned.map(|offset| offset.unwrap_or(Offset::ZERO));
     cleaned.min().unwrap_or(Offset::MAX)
 }
@@ -109,10 +111,14 @@ fn replicas_of(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[Brok
 }
 
 /// Asks another broker how far it has cleaned. The result lacks the logs for which it gave no answer.
-async fn ask(broker: &Broker, peer: BrokerId, keys: &[ReplicaKey]) -> Cleaned {
+async fn ask_cleaned_offsets(
+    broker: &Broker,
+    peer: BrokerId,
+    keys: &[ReplicaKey],
+) -> CleanedOffsets {
     let is_live =
         |image: &MetadataImage| image.brokers().find(peer).is_some_and(|it| !it.is_fenced);
-    let mut cleaned = Cleaned::new();
+    let mut cleaned = CleanedOffsets::new();
     for keys in keys.chunks(PARTITIONS_MAX) {
         if !is_live(&broker.metadata.load()) {
             break;
@@ -126,7 +132,8 @@ async fn ask(broker: &Broker, peer: BrokerId, keys: &[ReplicaKey]) -> Cleaned {
             topics: Some(topics.collect()),
             open: false,
         };
-        let read = |response: DescribeLogsResponse<'_>| cleaned.extend(cleaned_in(&response));
+        let read =
+            |response: DescribeLogsResponse<'_>| cleaned.extend(cleaned_offsets_in(&response));
         if let Err(reason) = broker.ask_peer(peer, request, is_live, read).await {
             tracing::debug!(
                 broker = peer.get(),
@@ -138,7 +145,7 @@ async fn ask(broker: &Broker, peer: BrokerId, keys: &[ReplicaKey]) -> Cleaned {
     cleaned
 }
 
-fn cleaned_in<'a>(
+fn cleaned_offsets_in<'a>(
     response: &'a DescribeLogsResponse<'_>,
 ) -> impl Iterator<Item = (ReplicaKey, Offset)> + 'a {
     response.topics.iter().flat_map(|topic| {
@@ -162,7 +169,9 @@ mod tests {
 
     #[test]
     fn the_slowest_or_silent_replica_sets_the_floor() {
-        let of = |answers: &[Option<u32>]| floor(answers.iter().map(|it| it.map(Offset::from)));
+        let of = |answers: &[Option<u32>]| {
+            lowest_cleaned_offset(answers.iter().map(|it| it.map(Offset::from)))
+        };
         assert_eq!(of(&[]), Offset::MAX);
         assert_eq!(of(&[Some(90), Some(40)]), Offset::from(40));
         assert_eq!(of(&[Some(90), None]), Offset::ZERO);

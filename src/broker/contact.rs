@@ -19,8 +19,8 @@ use ottla_telemetry::clock;
 
 use staleness::Staleness;
 
-/// A gap of `session / SESSION_PART` between two clock readings counts as a pause. A shorter gap cannot make the session expire.
-const SESSION_PART: u32 = 4;
+/// A gap of `session / PAUSE_SESSION_DIVISOR` between two clock readings counts as a pause. A shorter gap cannot make the session expire.
+const PAUSE_SESSION_DIVISOR: u32 = 4;
 /// How many times the clock is read within the shortest gap that counts as a pause.
 const TICKS_PER_PAUSE: u32 = 3;
 /// After the whole process was paused, requests wait at most this long for the controller to answer a heartbeat.
@@ -81,7 +81,7 @@ impl Contact {
     }
 
     /// Records that the controller has answered the heartbeat sent at `sent`, and that the broker is not fenced.
-    pub(super) fn heard(&self, sent: MonoMillis) {
+    pub(super) fn record_heartbeat_answer(&self, sent: MonoMillis) {
         self.heard.set(Some(sent));
     }
 
@@ -108,25 +108,25 @@ impl Contact {
 
     /// Sets whether this node is *deaf*: other nodes answer its calls, but none of their calls reach it.
     pub fn set_deaf(&self, is_deaf: bool) {
-        self.learn(|staleness| staleness.set_deaf(is_deaf));
+        self.update_staleness(|staleness| staleness.set_deaf(is_deaf));
     }
 
     /// Records that the metadata of `version` have been applied to the broker's replicas.
     pub(super) fn applied(&self, version: ImageVersion) {
-        self.learn(|staleness| staleness.applied(version));
+        self.update_staleness(|staleness| staleness.applied(version));
     }
 
     /// Compares this broker's metadata version with the one in the controller's answer to a heartbeat.
     pub(super) fn compare(&self, now: MonoMillis, own: ImageVersion, controllers: ImageVersion) {
-        self.learn(|staleness| staleness.compare(now, own, controllers));
+        self.update_staleness(|staleness| staleness.compare(now, own, controllers));
     }
 
     /// Records that another node sees this broker as fenced in the metadata of `version`.
     pub(super) fn fenced_in(&self, version: ImageVersion) {
-        self.learn(|staleness| staleness.fenced_in(version));
+        self.update_staleness(|staleness| staleness.fenced_in(version));
     }
 
-    fn learn(&self, fact: impl FnOnce(&mut Staleness)) {
+    fn update_staleness(&self, fact: impl FnOnce(&mut Staleness)) {
         let mut staleness = self.staleness.lock();
         fact(&mut staleness);
         self.is_stale.store(staleness.is_stale(), Ordering::Relaxed);
@@ -135,7 +135,7 @@ impl Contact {
     }
 
     fn shortest_pause(&self) -> Duration {
-        (self.session / SESSION_PART).max(Duration::from_millis(1))
+        (self.session / PAUSE_SESSION_DIVISOR).max(Duration::from_millis(1))
     }
 
     /// How often [`Self::record_tick`] must be called.
@@ -178,7 +178,7 @@ impl Contact {
     }
 
     /// If the process has just resumed from a pause, waits until it has heard from the controller, for at most [`WAKE_WAIT`].
-    pub(super) async fn awake(&self) {
+    pub(super) async fn wait_after_pause(&self) {
         let start = clock::mono();
         let mut now = start;
         while self.is_waking(now) && now.since(start) < WAKE_WAIT {
@@ -210,7 +210,7 @@ mod tests {
     fn contact_lasts_for_a_session_from_the_heartbeat_that_was_answered() {
         let contact = contact();
         assert!(contact.has_controller(at(100_000)));
-        contact.heard(at(100_000));
+        contact.record_heartbeat_answer(at(100_000));
         assert!(contact.has_controller(at(107_999)));
         assert!(!contact.has_controller(at(108_000)));
         assert!(!contact.is_stale());

@@ -205,7 +205,7 @@ impl ControllerChannel {
             api_version,
             message: segments.into_bytes().unwrap_or_default().into(),
         };
-        self.run(call, within).await
+        self.spawn_call(call, within).await
     }
 
     /// Forwards a client's request to the controller.
@@ -217,7 +217,7 @@ impl ControllerChannel {
         request: ClientRequest,
         within: Duration,
     ) -> Result<Answered, Unanswered> {
-        self.run(Call::Forward(request), within).await
+        self.spawn_call(Call::Forward(request), within).await
     }
 
     /// Sends an encoded `RelayCall` to one member of the quorum, whether it leads or not, and returns its answer.
@@ -242,7 +242,7 @@ impl ControllerChannel {
         self.0.runtime.spawn(call).await.ok()?.ok()
     }
 
-    async fn run(&self, call: Call, within: Duration) -> Result<Answered, Unanswered> {
+    async fn spawn_call(&self, call: Call, within: Duration) -> Result<Answered, Unanswered> {
         let inner = Arc::clone(&self.0);
         let calling = async move { inner.call(&call, within).await };
         let called = self.0.runtime.spawn(calling).await;
@@ -251,7 +251,7 @@ impl ControllerChannel {
     }
 }
 
-fn is_quorum_order(frame: &[u8]) -> bool {
+fn is_quorum_change(frame: &[u8]) -> bool {
     let api = Reader::new(frame).i16().ok().and_then(ApiKey::from_code);
     matches!(
         api,
@@ -280,14 +280,14 @@ impl Inner {
     }
 
     async fn attempt(&self, call: &Call, deadline: MonoMillis) -> Result<Attempt, Unanswered> {
-        let Some(target) = self.target() else {
+        let Some(target) = self.choose_target() else {
             return Ok(Attempt::Again);
         };
         let body = self.encode(call, target.leader);
         let body = body.map_err(|_| Unanswered::TooLarge)?;
         let class = match call {
             Call::Broker { .. } => CarryClass::Lifecycle,
-            Call::Forward(request) if is_quorum_order(&request.frame) => CarryClass::QuorumOrder,
+            Call::Forward(request) if is_quorum_change(&request.frame) => CarryClass::QuorumOrder,
             Call::Forward(_) => CarryClass::Admin,
         };
         let bytes = match target.peer {
@@ -352,7 +352,7 @@ impl Inner {
 
     /// Chooses the node to call: the hinted leader, or else the leader that this node knows. Without either, it tries the other
     /// members in rotation, because a node that has been removed from the quorum is no longer told who leads.
-    fn target(&self) -> Option<Target> {
+    fn choose_target(&self) -> Option<Target> {
         let metrics = self.quorum.metrics();
         let hint = self.hint.swap(NO_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);

@@ -116,7 +116,7 @@ impl ControllerService {
 
     /// Rejects the registration of a process that runs on a clone of a registered broker's disks. Such a process has the same
     /// directory ids, but the quorum's address for the node still leads to the original process.
-    async fn check_process(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
+    async fn reject_cloned_broker(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
         let has_same_disk = self
             .0
             .metadata
@@ -248,27 +248,42 @@ impl ControllerService {
             ControllerApi::BrokerRegistration => {
                 let request = BrokerRegistrationRequest::decode(&mut reader, version)?;
                 let (broker, response) = self.register(&request).await?;
-                Ok((broker, message(|writer| response.encode(writer, version))))
+                Ok((
+                    broker,
+                    encode_message(|writer| response.encode(writer, version)),
+                ))
             }
             ControllerApi::BrokerHeartbeat => {
                 let request = BrokerHeartbeatRequest::decode(&mut reader, version)?;
                 let (broker, response) = self.heartbeat(&request).await?;
-                Ok((broker, message(|writer| response.encode(writer, version))))
+                Ok((
+                    broker,
+                    encode_message(|writer| response.encode(writer, version)),
+                ))
             }
             ControllerApi::AlterPartition => {
                 let request = AlterPartitionRequest::decode(&mut reader, version)?;
                 let response = self.alter_partition(&request).await?;
-                Ok((None, message(|writer| response.encode(writer, version))))
+                Ok((
+                    None,
+                    encode_message(|writer| response.encode(writer, version)),
+                ))
             }
             ControllerApi::AssignReplicasToDirs => {
                 let request = AssignReplicasToDirsRequest::decode(&mut reader, version)?;
                 let response = self.assign_replicas(&request).await?;
-                Ok((None, message(|writer| response.encode(writer, version))))
+                Ok((
+                    None,
+                    encode_message(|writer| response.encode(writer, version)),
+                ))
             }
             ControllerApi::AllocateProducerIds => {
                 let request = AllocateProducerIdsRequest::decode(&mut reader, version)?;
                 let response = self.allocate_producer_ids(&request).await?;
-                Ok((None, message(|writer| response.encode(writer, version))))
+                Ok((
+                    None,
+                    encode_message(|writer| response.encode(writer, version)),
+                ))
             }
         }
     }
@@ -287,10 +302,10 @@ impl ControllerService {
         if *request.cluster_id != *self.0.cluster_id {
             return refused(ErrorCode::InconsistentClusterId);
         }
-        let Some(command) = registration(request) else {
+        let Some(command) = registration_command(request) else {
             return refused(ErrorCode::InvalidRegistration);
         };
-        if let Err(code) = self.check_process(&command).await {
+        if let Err(code) = self.reject_cloned_broker(&command).await {
             return refused(code);
         }
         let broker = command.broker;
@@ -524,7 +539,7 @@ pub fn altering(
     }
 }
 
-fn registration(request: &BrokerRegistrationRequest<'_>) -> Option<RegisterBroker> {
+fn registration_command(request: &BrokerRegistrationRequest<'_>) -> Option<RegisterBroker> {
     let feature = request
         .features
         .iter()
@@ -605,7 +620,7 @@ fn directory_data(
     }
 }
 
-fn message(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
+fn encode_message(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     let mut writer = Writer::new();
     write(&mut writer);
     let bytes = writer.finish().ok().and_then(Segments::into_bytes);

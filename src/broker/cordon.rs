@@ -13,7 +13,7 @@ use crate::Broker;
 /// How long a change of the setting waits for the controller to record the cordon.
 const RECORDED_WITHIN: Duration = Duration::from_secs(5);
 
-fn configured(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
+fn configured_cordons(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
     let layers = broker.config_layers(image, None);
     let dirs = broker.replicas.directories().iter();
     let cordoned = dirs.filter(|dir| covers(&layers, dir.path()));
@@ -22,7 +22,7 @@ fn configured(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
 
 /// Applies `cordoned.log.dirs`. Call it after the broker's settings or the feature level have changed.
 pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
-    let cordoned = configured(broker, image);
+    let cordoned = configured_cordons(broker, image);
     if cordoned.is_empty() && broker.replicas.cordoned().is_empty() {
         return;
     }
@@ -42,7 +42,7 @@ pub(crate) async fn is_recorded(broker: &Broker) -> bool {
     let is_pending = || {
         let image = broker.metadata.image();
         image.supports(Feature::DirectoryStates)
-            && image.directory_states(broker.id).cordoned != configured(broker, &image)
+            && image.directory_states(broker.id).cordoned != configured_cordons(broker, &image)
     };
     let recorded = async { while is_pending() && versions.changed().await.is_ok() {} };
     tokio::time::timeout(RECORDED_WITHIN, recorded)

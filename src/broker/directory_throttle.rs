@@ -16,7 +16,7 @@ use crate::core::Core;
 use crate::dispatch::Dispatcher;
 
 /// The interval between checks. A client sets the throttle before it starts the moves, so two checks in a row must find no move.
-const STEP: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Kafka's code of the config resource type `BROKER`.
 const BROKER: i8 = 4;
 /// Kafka's code of the config operation `SET`.
@@ -41,22 +41,22 @@ pub async fn run(broker: Arc<Broker>) {
             }
             continue;
         }
-        let was_idle = is_idle(&broker);
-        tokio::time::sleep(STEP).await;
-        if was_idle && is_idle(&broker) {
+        let was_idle = has_no_moves(&broker);
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if was_idle && has_no_moves(&broker) {
             let connection = ConnectionContext::of_node(principal::NODE);
             let dispatcher = Dispatcher::new(broker.clone(), core.clone(), connection);
             // If the request fails, the next check repeats it.
-            dispatcher.ask(&removal(&broker)).await;
+            dispatcher.ask(&throttle_removal_request(&broker)).await;
         }
     }
 }
 
-fn is_idle(broker: &Broker) -> bool {
+fn has_no_moves(broker: &Broker) -> bool {
     broker.replicas.directory_moves().futures().is_empty()
 }
 
-fn removal(broker: &Broker) -> IncrementalAlterConfigsRequest<'static> {
+fn throttle_removal_request(broker: &Broker) -> IncrementalAlterConfigsRequest<'static> {
     IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type: BROKER,

@@ -81,11 +81,11 @@ impl Dispatcher {
 
 impl Service for Dispatcher {
     fn start(&self, frame: BytesMut) -> Reply {
-        self.begin(frame, None)
+        self.start_request(frame, None)
     }
 
     fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
-        self.begin(frame, Some(holding))
+        self.start_request(frame, Some(holding))
     }
 
     fn finished(&self, served: &Served) {
@@ -194,7 +194,7 @@ impl Dispatcher {
             .then_some(CloseReason::Starting)
     }
 
-    fn begin(&self, frame: BytesMut, holding: Option<Holding>) -> Reply {
+    fn start_request(&self, frame: BytesMut, holding: Option<Holding>) -> Reply {
         let mut reader = Reader::new(&frame);
         let header = match RequestHeader::decode(&mut reader) {
             Ok(header) => header,
@@ -226,7 +226,7 @@ fn route(cx: Context, body: Body) -> Reply {
         && !cx.connection.is_forwarded
         && !is_answered_here(&cx, &body)
     {
-        Reply::held(by_controller(cx, body))
+        Reply::held(check_and_forward(cx, body))
     } else {
         handle_locally(cx, body)
     }
@@ -241,7 +241,7 @@ pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::CallRegistry {
         // A call may parse a schema, and another broker sends the calls of many clients over one connection.
         Reply::waiting(LongRequestPool::answer(cx, body, dispatch))
-    } else if is_long(&cx, &body) {
+    } else if is_long_request(&cx, &body) {
         Reply::held(LongRequestPool::answer(cx, body, dispatch))
     } else {
         dispatch(cx, body)
@@ -249,7 +249,7 @@ pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
 }
 
 /// Whether the request may take too long to be handled on a data core.
-fn is_long(cx: &Context, body: &Body) -> bool {
+fn is_long_request(cx: &Context, body: &Body) -> bool {
     match cx.api {
         // These handlers limit their own time on the core.
         ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::StoreShareState => false,
@@ -395,7 +395,7 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
 }
 
 /// Passes a request to the controller. Settings that name this broker's files are checked here first, and confirmed here afterwards.
-async fn by_controller(cx: Context, body: Body) -> Reply {
+async fn check_and_forward(cx: Context, body: Body) -> Reply {
     if let Some(refusal) = handler::own_paths::refusal(&cx, &body).await {
         return refusal;
     }

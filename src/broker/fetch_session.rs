@@ -54,7 +54,7 @@ const SESSION_BYTES_MAX: usize = 40 << 20;
 /// The memory limit of all sessions together. It is raised on a broker with many replicas.
 const CACHE_BYTES_MAX: usize = 80 << 20;
 /// On a broker with many replicas, the cache's memory limit is raised to this many times the size of a session that fetches all of them.
-const READERS_PER_REPLICA: usize = 4;
+const FULL_SESSIONS_MIN: usize = 4;
 
 /// The epoch of a full request that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
@@ -272,7 +272,7 @@ impl Slot {
         Size::one((SESSION_BYTES + self.size) as u64)
     }
 
-    fn update_hold(&mut self) {
+    fn update_memory_charge(&mut self) {
         let size = self.held_size();
         if let Some(hold) = &mut self.hold {
             hold.resize(size);
@@ -320,7 +320,7 @@ impl SessionCache {
     pub(crate) fn fit(&mut self, replica_count: usize) {
         let all = replica_count * PARTITION_BYTES;
         self.limits.session_bytes = SESSION_BYTES_MAX.max(all);
-        self.limits.cache_bytes = CACHE_BYTES_MAX.max(all * READERS_PER_REPLICA);
+        self.limits.cache_bytes = CACHE_BYTES_MAX.max(all * FULL_SESSIONS_MIN);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -375,7 +375,7 @@ impl SessionCache {
         partitions.end_wait();
         self.size = self.size - slot.size + partitions.size();
         (slot.partition_count, slot.size) = (partitions.count(), partitions.size());
-        slot.update_hold();
+        slot.update_memory_charge();
         (slot.next_epoch, slot.last_used) = (epoch_after(ask.session_epoch), now);
         let number = session.line.join(ask.grant);
         drop(session);
@@ -477,7 +477,7 @@ impl SessionCache {
             return false;
         }
         while self.slots.len() >= limits.slot_count || self.size + size > limits.cache_bytes {
-            let Some(victim) = self.victim(now, new) else {
+            let Some(victim) = self.session_to_evict(now, new) else {
                 return false;
             };
             self.close(victim);
@@ -496,7 +496,7 @@ impl SessionCache {
     }
 
     /// Chooses the session to evict for `new`, or returns `None` if no session may be evicted.
-    fn victim(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
+    fn session_to_evict(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
         let idlest = self.slots.iter().min_by_key(|(_, slot)| slot.last_used);
         let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTION_AFTER);
         let value = |slot: &Slot| (slot.is_follower, slot.partition_count);

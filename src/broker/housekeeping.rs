@@ -14,7 +14,7 @@ use ottla_telemetry::holdings::Kind;
 use super::Broker;
 
 /// The number of partitions that a round visits before it yields to the thread's other tasks.
-const TURN_COUNT: usize = 16;
+const PARTITIONS_PER_YIELD: usize = 16;
 
 /// The longest delay of the first retention check, as in Kafka. It ensures that a node that restarts often still deletes old data.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
@@ -32,13 +32,13 @@ pub(super) async fn run(broker: &Arc<Broker>) {
     let first_retention = retention_interval.min(FIRST_RETENTION_MAX);
     let expiration_interval = storage.producer_id_expiration_check_interval;
     tokio::join!(
-        every(
+        repeat_chore(
             broker,
             (isr_check_interval, isr_check_interval),
             Chore::CheckIsr
         ),
-        every(broker, (first_retention, retention_interval), Chore::Retain),
-        every(
+        repeat_chore(broker, (first_retention, retention_interval), Chore::Retain),
+        repeat_chore(
             broker,
             (expiration_interval, expiration_interval),
             Chore::ExpireProducers
@@ -62,7 +62,7 @@ async fn expire_clients(broker: &Arc<Broker>) {
     }
 }
 
-async fn every(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {
+async fn repeat_chore(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {
     let mut wait = first;
     loop {
         tokio::time::sleep(wait.max(Duration::from_millis(1))).await;
@@ -76,7 +76,7 @@ async fn every(broker: &Broker, (first, interval): (Duration, Duration), chore: 
                     replica.attend(chore);
                 }
             }
-            if count % TURN_COUNT == 0 {
+            if count % PARTITIONS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
         }

@@ -23,23 +23,23 @@ use crate::Broker;
 use crate::transactions::write_deferred;
 
 /// How often deleted topics that can still be restored are checked for expiry while the metadata do not change.
-const EXPIRY_STEP: Duration = Duration::from_secs(1);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before the transaction markers that a restored topic lacks are sent again.
-const MARKER_STEP: Duration = Duration::from_millis(100);
+const MARKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often the disks are checked. It leaves time to remove the files of the topics that the last check has purged.
-const SPACE_STEP: Duration = Duration::from_secs(10);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the controller may take to purge a topic.
 const TIMEOUT_MS: i32 = 5000;
 
 /// Purges deleted topics that have expired or whose space is needed, until the node stops. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
-    tokio::join!(control(&broker), watch_disks(&broker));
+    tokio::join!(expire_and_write_markers(&broker), watch_disks(&broker));
 }
 
-async fn control(broker: &Arc<Broker>) {
+async fn expire_and_write_markers(broker: &Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     loop {
-        let mut pause = EXPIRY_STEP;
+        let mut pause = EXPIRY_CHECK_INTERVAL;
         let quorum = broker.admin.quorum.metrics();
         if quorum.leader == Some(quorum.node) {
             let now = clock::expiry();
@@ -51,7 +51,7 @@ async fn control(broker: &Arc<Broker>) {
                     .await;
             }
             if write_deferred(broker).await {
-                pause = MARKER_STEP;
+                pause = MARKER_RETRY_PAUSE;
             }
         }
         if broker.metadata.load().deletions().is_empty() {
@@ -65,7 +65,7 @@ async fn control(broker: &Arc<Broker>) {
 
 async fn watch_disks(broker: &Arc<Broker>) {
     loop {
-        tokio::time::sleep(SPACE_STEP).await;
+        tokio::time::sleep(DISK_CHECK_INTERVAL).await;
         if broker.metadata.load().deletions().is_empty() {
             continue;
         }
@@ -163,6 +163,6 @@ pub(crate) async fn ask_controller<R: Request + Send + 'static>(
     .map_err(|_| "the controller does not answer")?
     .map_err(|error| error.to_string())?
     .map_err(|refusal| refusal.to_string())?;
-    broker.caught_up().await;
+    broker.wait_until_applied().await;
     Ok(ErrorCode::None)
 }

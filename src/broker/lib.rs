@@ -249,7 +249,7 @@ impl Broker {
 
     /// Records that the controller has answered a call sent at `sent`. This is for nodes that send no broker heartbeats.
     pub fn heard_controller(&self, sent: ottla_storage::time::MonoMillis) {
-        self.contact.heard(sent);
+        self.contact.record_heartbeat_answer(sent);
     }
 
     /// Whether the controller has answered within the session timeout. Also `true` before its first answer.

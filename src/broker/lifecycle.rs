@@ -25,8 +25,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// If the controller does not answer for this long during a controlled shutdown, the broker stops without its permission.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// In the last `1 / LAST_PART` of the shutdown timeout, the broker asks to be fenced, so that its partitions get leaders before it exits.
-const LAST_PART: u32 = 10;
+/// In the last `1 / FENCE_PERIOD_DIVISOR` of the shutdown timeout, the broker asks to be fenced, so that its partitions get leaders
+/// before it exits.
+const FENCE_PERIOD_DIVISOR: u32 = 10;
 
 /// The stage of a broker's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,7 +158,9 @@ impl Life {
             return None;
         }
         let call = (self.call == Call::Idle).then_some(self.next);
-        let patience = self.shutdown_deadline.map(|at| at.min(self.silent_at()));
+        let patience = self
+            .shutdown_deadline
+            .map(|at| at.min(self.silence_deadline()));
         call.into_iter().chain(patience).min()
     }
 
@@ -166,44 +169,44 @@ impl Life {
         match event {
             Event::Tick => {}
             Event::Registered(_) => {
-                self.answered(now);
+                self.record_answer(now);
                 self.is_registered = true;
                 self.next = now;
             }
             Event::Beaten(standing) => {
-                let is_urgent = self.answered(now);
+                let is_urgent = self.record_answer(now);
                 self.on_heartbeat_answer(standing, effects);
                 let pause = if is_urgent {
                     Duration::ZERO
                 } else {
-                    self.pause(standing)
+                    self.heartbeat_delay(standing)
                 };
                 self.next = now.saturating_add(pause);
             }
             Event::Stale => {
-                self.answered(now);
+                self.record_answer(now);
                 self.is_registered = false;
                 self.next = now;
             }
-            Event::Failed => self.failed(now),
+            Event::Failed => self.back_off(now),
             Event::Ready => {
                 self.is_ready = true;
-                self.hurry(now);
+                self.expedite_next_call(now);
             }
             Event::Vouched(is_healthy) => {
                 if is_healthy != self.is_healthy {
                     self.is_healthy = is_healthy;
-                    self.hurry(now);
+                    self.expedite_next_call(now);
                 }
             }
-            Event::Urgent => self.hurry(now),
+            Event::Urgent => self.expedite_next_call(now),
             Event::Stop { patience } => self.stop(now, patience, effects),
         }
-        self.act(now, effects);
+        self.emit_due_effects(now, effects);
     }
 
     /// Records that the call in flight was answered. Returns whether an urgent call is waiting.
-    fn answered(&mut self, now: MonoMillis) -> bool {
+    fn record_answer(&mut self, now: MonoMillis) -> bool {
         self.failures = 0;
         self.heard = now;
         std::mem::replace(&mut self.call, Call::Idle) == Call::InFlightThenUrgent
@@ -223,7 +226,7 @@ impl Life {
     }
 
     /// The delay between this answer and the next heartbeat, if nothing is urgent.
-    fn pause(&self, standing: Standing) -> Duration {
+    fn heartbeat_delay(&self, standing: Standing) -> Duration {
         let waits = match self.state {
             State::Starting | State::PendingControlledShutdown => true,
             // A fenced broker that can serve should be unfenced quickly, including after its session has expired.
@@ -237,7 +240,7 @@ impl Life {
         }
     }
 
-    fn failed(&mut self, now: MonoMillis) {
+    fn back_off(&mut self, now: MonoMillis) {
         self.call = Call::Idle;
         let factor = 1_u32.checked_shl(self.failures.min(16)).unwrap_or(u32::MAX);
         self.failures = self.failures.saturating_add(1);
@@ -246,7 +249,7 @@ impl Life {
     }
 
     /// Schedules the next call to the controller as early as possible. It does not shorten the back-off after a failed call.
-    fn hurry(&mut self, now: MonoMillis) {
+    fn expedite_next_call(&mut self, now: MonoMillis) {
         if self.call != Call::Idle {
             self.call = Call::InFlightThenUrgent;
         } else if self.failures == 0 {
@@ -260,11 +263,11 @@ impl Life {
             State::Running if patience.is_zero() => self.enter(State::ShuttingDown, effects),
             State::Running => {
                 self.enter(State::PendingControlledShutdown, effects);
-                let for_handovers = patience.saturating_sub(patience / LAST_PART);
+                let for_handovers = patience.saturating_sub(patience / FENCE_PERIOD_DIVISOR);
                 self.shutdown_deadline = Some(now.saturating_add(patience));
                 self.handover_deadline = Some(now.saturating_add(for_handovers));
                 self.heard = now;
-                self.hurry(now);
+                self.expedite_next_call(now);
             }
             State::PendingControlledShutdown | State::ShuttingDown => {}
         }
@@ -274,14 +277,14 @@ impl Life {
         self.is_ready && self.is_healthy
     }
 
-    fn silent_at(&self) -> MonoMillis {
+    fn silence_deadline(&self) -> MonoMillis {
         self.heard.saturating_add(SILENCE_MAX)
     }
 
-    fn act(&mut self, now: MonoMillis, effects: &mut Vec<Effect>) {
+    fn emit_due_effects(&mut self, now: MonoMillis, effects: &mut Vec<Effect>) {
         let is_over = self
             .shutdown_deadline
-            .is_some_and(|at| now >= at || now >= self.silent_at());
+            .is_some_and(|at| now >= at || now >= self.silence_deadline());
         if self.state == State::PendingControlledShutdown && is_over {
             self.enter(State::ShuttingDown, effects);
         }

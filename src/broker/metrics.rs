@@ -165,7 +165,7 @@ impl Metrics {
         stats.slow += u64::from(is_slow);
         drop(shard);
 
-        if is_slow && self.may_log() {
+        if is_slow && self.may_log_slow_request() {
             let [total_ms, queue_ms, local_ms, remote_ms, send_ms] =
                 [total, queue, local, remote, send]
                     .map(|time| (time.as_secs_f64() * 1e5).round() / 100.0);
@@ -197,7 +197,7 @@ impl Metrics {
         self.shards[OWN.with(|own| *own)].0.lock()
     }
 
-    fn may_log(&self) -> bool {
+    fn may_log_slow_request(&self) -> bool {
         let mut lines = self.slow_lines.lock();
         let second = clock::uptime().as_secs();
         *lines = (second, if lines.0 == second { lines.1 + 1 } else { 1 });

@@ -26,7 +26,7 @@ use super::context::{ConnectionContext, Context};
 pub use ottla_net::Bucket;
 
 /// Once there are this many token buckets, those that no connection uses and that are not overdrawn are removed.
-const SWEEP_FROM: usize = 1_024;
+const SWEEP_BUCKETS_MIN: usize = 1_024;
 /// Once there are this many token buckets, unused ones are removed even if overdrawn, because clients can invent any number of ids.
 const BUCKETS_MAX: usize = 100_000;
 /// The shortest throttle time, because timers and responses count whole milliseconds. A smaller debt stays in the bucket.
@@ -98,7 +98,7 @@ impl Quotas {
         user: &str,
         client_id: &str,
     ) -> Option<Limit> {
-        let (entity, rate) = applicable(quotas, key, user, client_id)?;
+        let (entity, rate) = most_specific_quota(quotas, key, user, client_id)?;
         let name = (
             key,
             entity.user.map(|_| user),
@@ -130,14 +130,14 @@ impl Buckets {
             self.by_name.retain(|_, bucket| {
                 Arc::strong_count(bucket) > 1 || (keeps_debts && bucket.lock().balance(now) < 0.0)
             });
-            self.sweep_at = SWEEP_FROM.max(2 * self.by_name.len());
+            self.sweep_at = SWEEP_BUCKETS_MIN.max(2 * self.by_name.len());
         }
     }
 }
 
 /// Finds the most specific entity with a quota for `key`. As in Kafka, a named user comes first, then the default user, and then
 /// entities with only a client id.
-fn applicable(
+fn most_specific_quota(
     quotas: &QuotasImage,
     key: QuotaKey,
     user: &str,
@@ -344,7 +344,7 @@ mod tests {
             (named("alice"), named("app")),
         ];
         let (mut quotas, key) = (QuotasImage::default(), QuotaKey::ProducerByteRate);
-        assert_eq!(applicable(&quotas, key, "alice", "app"), None);
+        assert_eq!(most_specific_quota(&quotas, key, "alice", "app"), None);
         for (user, client_id) in least_first {
             let entity = QuotaEntity {
                 user,
@@ -352,14 +352,20 @@ mod tests {
                 ip: None,
             };
             quotas.set(&entity, key, QuotaValue::new(1.0));
-            assert_eq!(applicable(&quotas, key, "alice", "app").unwrap().0, entity);
+            assert_eq!(
+                most_specific_quota(&quotas, key, "alice", "app").unwrap().0,
+                entity
+            );
         }
         assert_eq!(
-            applicable(&quotas, key, "bob", "other").unwrap().0.user,
+            most_specific_quota(&quotas, key, "bob", "other")
+                .unwrap()
+                .0
+                .user,
             default()
         );
         assert_eq!(
-            applicable(&quotas, QuotaKey::ConsumerByteRate, "alice", "app"),
+            most_specific_quota(&quotas, QuotaKey::ConsumerByteRate, "alice", "app"),
             None
         );
     }

@@ -189,7 +189,7 @@ pub(crate) async fn answer(cx: Context, origin: Origin, request: RestRequest) ->
             Ok(()) => route::to_leader(&cx, &origin, &call, &request).await,
             Err(refusal) => refusal.into(),
         };
-        record(&cx, &origin, &call, &request, &reply).await;
+        audit_call(&cx, &origin, &call, &request, &reply).await;
         reply
     });
     answered
@@ -316,7 +316,13 @@ fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusa
     Ok(())
 }
 
-async fn record(cx: &Context, origin: &Origin, call: &Call, request: &RestRequest, reply: &Reply) {
+async fn audit_call(
+    cx: &Context,
+    origin: &Origin,
+    call: &Call,
+    request: &RestRequest,
+    reply: &Reply,
+) {
     let Some((log, api)) = cx.broker.security.audit.as_ref().zip(call.change()) else {
         return;
     };

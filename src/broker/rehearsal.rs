@@ -67,7 +67,7 @@ pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
     if !matches!(rehearsed, Reply::Ready(_)) {
         rehearsed
     } else if has_denied.load(Ordering::Relaxed) {
-        let reply = Box::pin(ask_for_the_rest(&cx, &body, rehearsed)).await;
+        let reply = Box::pin(forward_authorized_items(&cx, &body, rehearsed)).await;
         reply.unwrap_or(Reply::Close(CloseReason::UnreadableAnswer))
     } else {
         ask_controller(cx, body).await
@@ -75,7 +75,7 @@ pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
 }
 
 /// Whether an item with this result in the local dry run is forwarded. A quota error is, because only the controller enforces that quota.
-fn has_passed(code: ErrorCode) -> bool {
+fn passed_dry_run(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotController | ErrorCode::ThrottlingQuotaExceeded
@@ -84,7 +84,7 @@ fn has_passed(code: ErrorCode) -> bool {
 
 /// Forwards the items that the local dry run did not deny, and merges their results into its response, `rehearsed`. Only five APIs
 /// authorize their items separately. For all others, `rehearsed` is returned unchanged.
-async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
+async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
     macro_rules! narrow {
         ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {
             narrow!($request, $results, |$it| [$key], |request, passed| request
@@ -99,7 +99,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
             let open = response
                 .$results
                 .iter()
-                .filter(|it| has_passed(it.error_code));
+                .filter(|it| passed_dry_run(it.error_code));
             let $passed: BTreeSet<_> = open.flat_map(|$it| $keys).collect_tree();
             if !$passed.is_empty() {
                 let mut $asked = $request::decode(&mut body.reader(), cx.version).ok()?;
@@ -117,7 +117,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
                 for $it in response
                     .$results
                     .iter_mut()
-                    .filter(|it| has_passed(it.error_code))
+                    .filter(|it| passed_dry_run(it.error_code))
                 {
                     if let Some(at) = $keys.into_iter().find_map(|key| places.get(&key)) {
                         $it.clone_from(&decided[*at]);

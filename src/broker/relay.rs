@@ -39,7 +39,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
         let connection =
             ConnectionContext::new(call.listener.into(), call.client, call.principal.into());
         if is_metered && let Some(refusal) = refusal_over_quota(&own, &connection, call.frame) {
-            return in_memory(&refusal);
+            return response_to_bytes(&refusal);
         }
         let dispatcher = Dispatcher::new(own, core, connection);
         let reply = if is_metered {
@@ -48,10 +48,12 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
             dispatcher.start(call.frame.into()).settled().await
         };
         match reply {
-            Reply::Ready(response) if response.files.is_empty() => in_memory(&response),
-            Reply::Ready(response) => tokio::task::spawn_blocking(move || in_memory(&response))
-                .await
-                .ok()?,
+            Reply::Ready(response) if response.files.is_empty() => response_to_bytes(&response),
+            Reply::Ready(response) => {
+                tokio::task::spawn_blocking(move || response_to_bytes(&response))
+                    .await
+                    .ok()?
+            }
             _ => None,
         }
     };
@@ -119,7 +121,7 @@ fn refusal_over_quota(
 }
 
 /// Copies a response, including its file ranges, into one buffer without the size prefix.
-fn in_memory(response: &Response) -> Option<Vec<u8>> {
+fn response_to_bytes(response: &Response) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(usize::try_from(response.segments.len).ok()?);
     for piece in &response.segments.pieces {
         match piece {

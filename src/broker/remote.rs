@@ -106,10 +106,10 @@ impl Remote {
         let log = self
             .log(key)
             .filter(|it| (it.start..it.end).contains(&offset.get()))?;
-        self.look(key, &log, offset, true)
+        self.read_or_request_chunk(key, &log, offset, true)
     }
 
-    fn look(
+    fn read_or_request_chunk(
         &self,
         key: ReplicaKey,
         log: &RemoteLog,
@@ -142,7 +142,7 @@ impl Remote {
             let log = self
                 .log(key)
                 .filter(|it| (it.start..it.end).contains(&offset.get()))?;
-            if let Some(view) = self.look(key, &log, offset, false) {
+            if let Some(view) = self.read_or_request_chunk(key, &log, offset, false) {
                 return Some(view);
             }
             std::future::poll_fn(|task| self.poll_arrival(seen, task.waker())).await;

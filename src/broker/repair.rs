@@ -66,8 +66,8 @@ impl Losses {
         let mut all = self.lock();
         let known = all.entry(key).or_default();
         let both = ranges::merged(known.iter().chain(found).cloned());
-        let lost = ranges::within(holes, &both);
-        let new = ranges::without(&lost, known);
+        let lost = ranges::intersection(holes, &both);
+        let new = ranges::difference(&lost, known);
         *known = lost;
         new
     }
@@ -79,7 +79,7 @@ impl Broker {
         let troubled = |replica: Arc<Replica>| {
             let (key, condition) = (replica.key(), replica.condition());
             let lost = match &condition {
-                Some(condition) => ranges::within(&condition.holes, &self.lost(key)),
+                Some(condition) => ranges::intersection(&condition.holes, &self.lost_ranges(key)),
                 None => self.losses.lock().get(&key).cloned().unwrap_or_default(),
             };
             Troubled {
@@ -93,7 +93,7 @@ impl Broker {
     }
 
     /// Splits a replica's missing offset ranges into parts, each marked `true` if it is lost and `false` if it may still be repaired.
-    pub(crate) fn judged_holes(
+    pub(crate) fn split_holes_by_loss(
         &self,
         key: ReplicaKey,
         holes: &[Range<Offset>],
@@ -101,12 +101,12 @@ impl Broker {
         if holes.is_empty() {
             return Vec::new();
         }
-        ranges::divided(holes, &self.lost(key))
+        ranges::split_by_overlap(holes, &self.lost_ranges(key))
     }
 
     /// The offset ranges in which this replica's missing records count as lost. Normally these are the losses that the repair task has
     /// found. If there is neither another replica nor a mirror's source, it is every offset not yet uploaded to the object store.
-    fn lost(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
+    fn lost_ranges(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
             && !self.has_source(key)
         {
@@ -132,7 +132,7 @@ fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<Br
 /// Repairs replicas until the future is dropped. It needs a `LocalSet`, and must not run on a data core.
 pub async fn run(broker: Arc<Broker>) {
     let (mut turns, mut attempts) = (RepairSchedule::default(), JoinSet::new());
-    refresh(&broker, &mut turns);
+    refresh_schedule(&broker, &mut turns);
     loop {
         let now = clock::mono();
         while attempts.len() < ATTEMPTS_MAX
@@ -149,13 +149,13 @@ pub async fn run(broker: Arc<Broker>) {
         }
         let due = turns.next_due().filter(|_| attempts.len() < ATTEMPTS_MAX);
         tokio::select! {
-            () = broker.replicas.damage_changed() => refresh(&broker, &mut turns),
+            () = broker.replicas.damage_changed() => refresh_schedule(&broker, &mut turns),
             () = tokio::time::sleep(due.unwrap_or(now).since(now)), if due.is_some() => {}
             Some(Ok((key, has_repaired))) = attempts.join_next() => {
-                turns.ended(key, has_repaired == Some(true), clock::mono());
+                turns.finish_attempt(key, has_repaired == Some(true), clock::mono());
                 // `None` means that the replica was deleted, so drop it from the schedule.
                 if has_repaired.is_none() {
-                    refresh(&broker, &mut turns);
+                    refresh_schedule(&broker, &mut turns);
                 }
             }
         }
@@ -163,7 +163,7 @@ pub async fn run(broker: Arc<Broker>) {
 }
 
 /// Updates the repair schedule and the known losses to match the replicas that are damaged now.
-fn refresh(broker: &Broker, turns: &mut RepairSchedule) {
+fn refresh_schedule(broker: &Broker, turns: &mut RepairSchedule) {
     let damaged = broker.replicas.damaged().into_iter().map(|replica| {
         let holes = replica.condition().map(|it| it.holes);
         (replica.key(), holes.unwrap_or_default())

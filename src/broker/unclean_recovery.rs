@@ -24,13 +24,13 @@ use tokio::task::JoinSet;
 use crate::Broker;
 
 /// The pause before a broker is asked again, because its logs were still opening.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const ASK_AGAIN_PAUSE: Duration = Duration::from_millis(20);
 /// How often waiting partitions are examined when no answer arrives.
-const WAIT_STEP: Duration = Duration::from_millis(200);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// A search for due elections scans all waiting partitions. After one that finds nothing, the next is delayed by this much per partition.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
 /// How often a node checks whether it has become the controller, if no change of the metadata wakes it.
-const LEADERSHIP_STEP: Duration = Duration::from_secs(2);
+const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an operator's election waits for the replicas' answers. It must be shorter than the timeout of a forwarded request.
 const OPERATOR_WAIT: Duration = Duration::from_secs(20);
 
@@ -43,15 +43,15 @@ pub async fn run(broker: Arc<Broker>) {
     loop {
         let quorum = broker.admin.quorum.metrics();
         if quorum.leader != Some(quorum.node) {
-            recovery.forget();
-        } else if recovery.follow() {
+            recovery.reset();
+        } else if recovery.refresh_inquiry() {
             if recovery.step().await.is_err() {
-                recovery.forget();
-                tokio::time::sleep(WAIT_STEP).await;
+                recovery.reset();
+                tokio::time::sleep(RECHECK_INTERVAL).await;
             }
             continue;
         }
-        let _ = tokio::time::timeout(LEADERSHIP_STEP, versions.changed()).await;
+        let _ = tokio::time::timeout(LEADERSHIP_CHECK_INTERVAL, versions.changed()).await;
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) async fn complete(
     let inquiry = Inquiry::chosen(unanswered.keys().copied().collect_tree());
     let mut recovery = Recovery::new(broker, inquiry);
     let deadline = clock::mono().saturating_add(OPERATOR_WAIT);
-    while recovery.follow() && clock::mono() < deadline {
+    while recovery.refresh_inquiry() && clock::mono() < deadline {
         recovery.step().await?;
     }
     let image = broker.metadata.image();
@@ -119,14 +119,14 @@ impl Recovery {
         }
     }
 
-    fn forget(&mut self) {
+    fn reset(&mut self) {
         self.inquiry = Inquiry::default();
         self.asked.clear();
         self.answers = JoinSet::new();
     }
 
     /// Updates the inquiry from the latest image, and returns whether any partition is waiting for an election.
-    fn follow(&mut self) -> bool {
+    fn refresh_inquiry(&mut self) -> bool {
         let image = self.broker.metadata.image();
         self.inquiry.follow(&self.settings, &image);
         !self.inquiry.is_empty()
@@ -150,14 +150,14 @@ impl Recovery {
             let count = u32::try_from(self.inquiry.len()).unwrap_or(u32::MAX);
             let pause = PAUSE_PER_PARTITION.saturating_mul(count);
             self.search_at = now.saturating_add(pause);
-            wait = pause.max(WAIT_STEP);
+            wait = pause.max(RECHECK_INTERVAL);
         }
         self.round = self.round.wrapping_add(1);
         for (to, keys) in self.inquiry.questions(self.round) {
             if self.asked.insert(to) {
                 let broker = self.broker.clone();
                 self.answers
-                    .spawn(async move { (to, ask(&broker, to, &keys).await) });
+                    .spawn(async move { (to, ask_for_log_reports(&broker, to, &keys).await) });
             }
         }
         tokio::select! {
@@ -176,7 +176,7 @@ impl Recovery {
 }
 
 /// Asks one broker, which may be this one, to describe its logs. After an incomplete answer it pauses, which delays the retry.
-async fn ask(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
+async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
     let topics = keys
         .chunk_by(|one, next| one.0 == next.0)
         .filter_map(|keys| {
@@ -191,12 +191,14 @@ async fn ask(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
     };
     let is_active =
         |image: &MetadataImage| image.brokers().find(to).is_some_and(|it| it.is_active());
-    let answer = broker.ask_peer(to, request, is_active, |response| reports(to, &response));
+    let answer = broker.ask_peer(to, request, is_active, |response| {
+        parse_log_reports(to, &response)
+    });
     let (reports, pause) = match answer.await {
-        Ok(reports) => (reports, ASK_AGAIN),
+        Ok(reports) => (reports, ASK_AGAIN_PAUSE),
         Err(error) => {
             tracing::debug!(broker = %to, %error, "a broker did not describe its logs");
-            (Vec::new(), WAIT_STEP)
+            (Vec::new(), RECHECK_INTERVAL)
         }
     };
     let image = broker.metadata.image();
@@ -217,7 +219,7 @@ async fn ask(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
     reports
 }
 
-fn reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
+fn parse_log_reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
     let report = |topic: TopicId, log: &DescribedLog| {
         let epochs = log.epochs.iter().map(|entry| {
             Some(EpochEntry {

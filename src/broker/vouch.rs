@@ -24,7 +24,7 @@ use super::Broker;
 /// The number of checks within the time after which a core or a directory counts as stalled.
 const CHECKS_PER_STALL: u32 = 4;
 /// The value of `Pulse::asked` when no ping is pending.
-const NONE: u64 = u64::MAX;
+const NO_PING: u64 = u64::MAX;
 
 /// The state through which the watchdog pings one core.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Pulse {
     /// Answers pings forever. It must run on the core that is being watched.
     pub async fn beat(self: Arc<Self>) {
         loop {
-            self.asked.store(NONE, Ordering::Release);
+            self.asked.store(NO_PING, Ordering::Release);
             self.question.notified().await;
         }
     }
@@ -59,7 +59,7 @@ impl Pulse {
     /// Returns the age of the pending ping. If none is pending, sends one and returns zero.
     fn send_ping(&self, now: MonoMillis) -> Duration {
         let asked = self.asked.load(Ordering::Acquire);
-        if asked == NONE {
+        if asked == NO_PING {
             self.asked.store(now.as_millis(), Ordering::Release);
             self.question.notify_one();
             return Duration::ZERO;
@@ -78,7 +78,7 @@ impl Pulses {
     /// Registers a new core, which must then run `Pulse::beat`.
     pub fn add(&self) -> Arc<Pulse> {
         let pulse = Arc::new(Pulse {
-            asked: AtomicU64::new(NONE),
+            asked: AtomicU64::new(NO_PING),
             question: Notify::new(),
         });
         self.all().push(pulse.clone());
@@ -115,7 +115,7 @@ impl Watchdog {
             }
             return self.is_healthy;
         }
-        let core = self.slowest_core(now, broker);
+        let core = self.longest_core_stall(now, broker);
         let is_serving = self.check_directories(broker);
         let is_healthy = core.is_none() && is_serving;
         if is_healthy != self.is_healthy {
@@ -140,7 +140,7 @@ impl Watchdog {
         is_healthy
     }
 
-    fn slowest_core(&self, now: MonoMillis, broker: &Broker) -> Option<Duration> {
+    fn longest_core_stall(&self, now: MonoMillis, broker: &Broker) -> Option<Duration> {
         let pulses = broker.pulses.all();
         let ages = pulses.iter().map(|pulse| pulse.send_ping(now));
         ages.max().filter(|age| *age >= self.stall)
@@ -204,7 +204,7 @@ mod tests {
         pulse.restart_ping(at(400));
         assert_eq!(pulse.send_ping(at(410)), Duration::from_millis(10));
         let core = tokio::spawn(pulse.clone().beat());
-        while pulse.asked.load(Ordering::Acquire) != NONE {
+        while pulse.asked.load(Ordering::Acquire) != NO_PING {
             tokio::task::yield_now().await;
         }
         assert_eq!(pulse.send_ping(at(500)), Duration::ZERO);

@@ -21,8 +21,8 @@ pub(crate) const CORE_WORK: usize = 1 << 19;
 /// The budget on a thread for short work. It takes some tens of milliseconds.
 const SHORT_WORK: usize = 16 << 20;
 /// The most threads in each pool.
-const SHORT_COUNT: usize = 2;
-const LONG_COUNT: usize = 4;
+const SHORT_THREADS_MAX: usize = 2;
+const LONG_THREADS_MAX: usize = 4;
 /// The nice value of the threads for long work, which gives other threads priority over them.
 const LONG_NICENESS: i32 = 5;
 
@@ -41,8 +41,8 @@ pub(super) struct Workers {
 impl Default for Workers {
     fn default() -> Self {
         Self {
-            short: ThreadPool::new("short-work", SHORT_COUNT, 0),
-            long: ThreadPool::new("long-work", LONG_COUNT, LONG_NICENESS),
+            short: ThreadPool::new("short-work", SHORT_THREADS_MAX, 0),
+            long: ThreadPool::new("long-work", LONG_THREADS_MAX, LONG_NICENESS),
         }
     }
 }
@@ -217,8 +217,8 @@ mod tests {
     fn long_work_does_not_hold_short_work() {
         let workers = Arc::new(Workers::default());
         let mut releases = Vec::new();
-        let (begun, all_begun) = sync_channel(LONG_COUNT);
-        for _ in 0..LONG_COUNT * 2 {
+        let (begun, all_begun) = sync_channel(LONG_THREADS_MAX);
+        for _ in 0..LONG_THREADS_MAX * 2 {
             let (release, released) = sync_channel::<()>(0);
             releases.push(release);
             let (workers, begun) = (workers.clone(), begun.clone());
@@ -233,7 +233,7 @@ mod tests {
                 }));
             });
         }
-        for _ in 0..LONG_COUNT {
+        for _ in 0..LONG_THREADS_MAX {
             all_begun.recv_timeout(Duration::from_secs(20)).unwrap();
         }
         assert_eq!(run(workers.finish(Some)), SHORT_WORK);
@@ -251,7 +251,7 @@ mod tests {
         // Keep both threads for short work busy, so that the job stays queued.
         let (release, released) = sync_channel::<()>(0);
         let released = Arc::new(Mutex::new(released));
-        for _ in 0..SHORT_COUNT {
+        for _ in 0..SHORT_THREADS_MAX {
             let released = released.clone();
             workers.short.push(Box::new(move || {
                 released.lock().recv().unwrap();
@@ -260,7 +260,7 @@ mod tests {
         let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
         assert!(dropped.as_mut().poll(&mut cx).is_pending());
         drop(dropped);
-        for _ in 0..SHORT_COUNT {
+        for _ in 0..SHORT_THREADS_MAX {
             release.send(()).unwrap();
         }
         run(workers.finish(Some));

@@ -15,7 +15,7 @@ use ottla_wire::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_wire::reader::{DecodeError, Reader};
 
-use super::targets::{Target, or_whole, target};
+use super::targets::{Target, target, targets_or_fallback};
 use crate::context::{Body, Context};
 use crate::transactions;
 
@@ -35,7 +35,7 @@ pub(super) enum Intervention {
 
 /// Whether the request comes from an operator's tool. Mirrors are excluded: they use the command line's client id too, and copy
 /// offsets every few seconds.
-fn is_tool(cx: &Context) -> bool {
+fn is_from_admin_tool(cx: &Context) -> bool {
     let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT);
     (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !cx.is_own_work()
 }
@@ -53,11 +53,11 @@ impl Intervention {
                     was_open: false,
                 })
             }
-            ApiKey::OffsetCommit if is_tool(cx) => {
+            ApiKey::OffsetCommit if is_from_admin_tool(cx) => {
                 let asked = OffsetCommitRequest::decode(&mut body.reader(), cx.version).ok()?;
                 asked.member_id.is_empty().then_some(Self::Reset)
             }
-            ApiKey::LeaveGroup if is_tool(cx) => Some(Self::Removal),
+            ApiKey::LeaveGroup if is_from_admin_tool(cx) => Some(Self::Removal),
             ApiKey::DescribeMirrors => {
                 let asked = DescribeMirrorsRequest::decode(&mut body.reader(), cx.version).ok()?;
                 (asked.scope == USERS_SCOPE).then_some(Self::Export)
@@ -73,7 +73,7 @@ impl Intervention {
         };
         let found = transactions::ask(&cx.broker, id, Operation::Describe).await;
         *was_open = matches!(found, Ok(Answer::Described(it)) if it.state == State::Ongoing);
-        *was_open || is_tool(cx)
+        *was_open || is_from_admin_tool(cx)
     }
 
     pub(super) fn targets(
@@ -97,7 +97,7 @@ impl Intervention {
                     error,
                 )]
             }
-            Self::Reset => reset(
+            Self::Reset => offset_reset_targets(
                 image,
                 &OffsetCommitRequest::decode(request, version)?,
                 &OffsetCommitResponse::decode(response, version)?,
@@ -108,7 +108,7 @@ impl Intervention {
                 vec![target("Cluster".to_owned(), detail, error)]
             }
             Self::Removal => {
-                let name = group(&LeaveGroupRequest::decode(request, version)?.group_id);
+                let name = group_resource(&LeaveGroupRequest::decode(request, version)?.group_id);
                 let told = LeaveGroupResponse::decode(response, version)?;
                 let members = told.members.iter().map(|one| {
                     let member = one.group_instance_id.as_ref().unwrap_or(&one.member_id);
@@ -118,18 +118,18 @@ impl Intervention {
                         one.error_code,
                     )
                 });
-                or_whole(members.collect(), name, told.error_code)
+                targets_or_fallback(members.collect(), name, told.error_code)
             }
         })
     }
 }
 
-fn group(name: &str) -> String {
+fn group_resource(name: &str) -> String {
     format!("Group:{}", shortened(name))
 }
 
 /// Returns a target for each committed partition. It relies on the response listing the partitions in the order of the request.
-fn reset(
+fn offset_reset_targets(
     image: &MetadataImage,
     asked: &OffsetCommitRequest<'_>,
     told: &OffsetCommitResponse<'_>,
@@ -143,7 +143,11 @@ fn reset(
                 "{name}-{} to offset {}",
                 one.partition_index, one.committed_offset
             );
-            targets.push(target(group(&asked.group_id), detail, outcome.error_code));
+            targets.push(target(
+                group_resource(&asked.group_id),
+                detail,
+                outcome.error_code,
+            ));
         }
     }
     targets

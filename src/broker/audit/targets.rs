@@ -38,7 +38,7 @@ pub(super) fn target(name: String, detail: impl Into<Option<String>>, error: Err
     }
 }
 
-fn voter(id: i32, directory: ottla_wire::Uuid, error: ErrorCode) -> Target {
+fn voter_target(id: i32, directory: ottla_wire::Uuid, error: ErrorCode) -> Target {
     let directory = DirectoryId::new(directory);
     target(
         format!("Voter:{id}"),
@@ -139,9 +139,16 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
             |asked, told| {
                 let changes = asked.resources.iter().map(|one| {
                     let settings = one.configs.iter().map(|config| {
-                        setting(one.resource_type, &config.name, config.value.as_deref())
+                        format_redacted_setting(
+                            one.resource_type,
+                            &config.name,
+                            config.value.as_deref(),
+                        )
                     });
-                    ((one.resource_type, &*one.resource_name), joined(settings))
+                    (
+                        (one.resource_type, &*one.resource_name),
+                        comma_separated(settings),
+                    )
                 });
                 let results = told
                     .responses
@@ -149,7 +156,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
                 mark_validate_only(
                     asked.validate_only,
-                    configs(changes.collect_tree(), results),
+                    config_targets(changes.collect_tree(), results),
                 )
             }
         ),
@@ -166,10 +173,17 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                             format!(
                                 "{} {}",
                                 verb.unwrap_or(&"?"),
-                                setting(one.resource_type, &config.name, config.value.as_deref())
+                                format_redacted_setting(
+                                    one.resource_type,
+                                    &config.name,
+                                    config.value.as_deref()
+                                )
                             )
                         });
-                        ((one.resource_type, &*one.resource_name), joined(settings))
+                        (
+                            (one.resource_type, &*one.resource_name),
+                            comma_separated(settings),
+                        )
                     });
                     let results = told
                         .responses
@@ -177,7 +191,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
                     mark_validate_only(
                         asked.validate_only,
-                        configs(changes.collect_tree(), results),
+                        config_targets(changes.collect_tree(), results),
                     )
                 }
             )
@@ -187,9 +201,9 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
             AlterReplicaLogDirsResponse,
             |_, told| {
                 let partitions = told.results.iter().flat_map(|all| {
-                    all.partitions
-                        .iter()
-                        .map(|one| partition(&all.topic_name, one.partition_index, one.error_code))
+                    all.partitions.iter().map(|one| {
+                        partition_target(&all.topic_name, one.partition_index, one.error_code)
+                    })
                 });
                 partitions.collect()
             }
@@ -201,9 +215,9 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 let partitions = told.replica_election_results.iter().flat_map(|all| {
                     all.partition_result
                         .iter()
-                        .map(|one| partition(&all.topic, one.partition_id, one.error_code))
+                        .map(|one| partition_target(&all.topic, one.partition_id, one.error_code))
                 });
-                or_whole(partitions.collect(), cluster(), told.error_code)
+                targets_or_fallback(partitions.collect(), cluster(), told.error_code)
             }
         ),
         ApiKey::ElectReplica => read!(
@@ -221,11 +235,11 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 AlterPartitionReassignmentsResponse,
                 |_, told| {
                     let partitions = told.responses.iter().flat_map(|all| {
-                        all.partitions
-                            .iter()
-                            .map(|one| partition(&all.name, one.partition_index, one.error_code))
+                        all.partitions.iter().map(|one| {
+                            partition_target(&all.name, one.partition_index, one.error_code)
+                        })
                     });
-                    or_whole(partitions.collect(), cluster(), told.error_code)
+                    targets_or_fallback(partitions.collect(), cluster(), told.error_code)
                 }
             )
         }
@@ -254,7 +268,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         )
                     })
                 });
-                or_whole(partitions.collect(), group, told.error_code)
+                targets_or_fallback(partitions.collect(), group, told.error_code)
             }
         ),
         ApiKey::AlterShareGroupOffsets => read!(
@@ -271,7 +285,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         targets.push(target(group.clone(), detail, result.error_code));
                     }
                 }
-                or_whole(targets, group, told.error_code)
+                targets_or_fallback(targets, group, told.error_code)
             }
         ),
         ApiKey::DeleteShareGroupOffsets => read!(
@@ -286,7 +300,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         one.error_code,
                     )
                 });
-                or_whole(topics.collect(), group, told.error_code)
+                targets_or_fallback(topics.collect(), group, told.error_code)
             }
         ),
         ApiKey::UpdateFeatures => read!(
@@ -299,7 +313,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .map(|one| format!("{}={}", one.feature, one.max_version_level));
                 mark_validate_only(
                     asked.validate_only,
-                    vec![target(cluster(), joined(levels), told.error_code)],
+                    vec![target(cluster(), comma_separated(levels), told.error_code)],
                 )
             }
         ),
@@ -317,7 +331,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
         ApiKey::AddRaftVoter => read!(
             add_raft_voter::AddRaftVoterRequest,
             AddRaftVoterResponse,
-            |asked, told| vec![voter(
+            |asked, told| vec![voter_target(
                 asked.voter_id,
                 asked.voter_directory_id,
                 told.error_code
@@ -326,7 +340,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
         ApiKey::RemoveRaftVoter => read!(
             remove_raft_voter::RemoveRaftVoterRequest,
             RemoveRaftVoterResponse,
-            |asked, told| vec![voter(
+            |asked, told| vec![voter_target(
                 asked.voter_id,
                 asked.voter_directory_id,
                 told.error_code
@@ -346,7 +360,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
             CreateAclsResponse,
             |asked, told| {
                 let acls = asked.creations.iter().zip(&told.results);
-                acls.map(|(one, result)| acl(one, result.error_code))
+                acls.map(|(one, result)| acl_target(one, result.error_code))
                     .collect()
             }
         ),
@@ -371,11 +385,11 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                             format!("set {}={}", op.key, op.value)
                         }
                     });
-                    (quota(names), joined(ops))
+                    (quota_resource(names), comma_separated(ops))
                 });
                 let mut changes: BTreeMap<String, String> = changes.rev().collect_tree();
                 let entries = told.entries.iter().map(|entry| {
-                    let name = quota(
+                    let name = quota_resource(
                         entry
                             .entity
                             .iter()
@@ -420,12 +434,12 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
         ApiKey::WriteTxnMarkers => read!(
             write_txn_markers::WriteTxnMarkersRequest,
             WriteTxnMarkersResponse,
-            |_, told| told.markers.iter().flat_map(ended_transaction).collect()
+            |_, told| told.markers.iter().flat_map(marker_targets).collect()
         ),
         ApiKey::RepairLogs => read!(
             repair_logs::RepairLogsRequest,
             RepairLogsResponse,
-            |asked, told| log_repairs(&asked, &told)
+            |asked, told| repair_targets(&asked, &told)
         ),
         ApiKey::RestoreTopic => read!(
             restore_topic::RestoreTopicRequest,
@@ -488,7 +502,7 @@ fn topic(name: &str) -> String {
     format!("Topic:{}", shortened(name))
 }
 
-fn quota<'a>(entity: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
+fn quota_resource<'a>(entity: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
     let mut parts: Vec<String> = entity
         .map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>")))
         .collect();
@@ -500,12 +514,16 @@ fn cluster() -> String {
     "Cluster".to_owned()
 }
 
-fn partition(name: &str, index: i32, error: ErrorCode) -> Target {
+fn partition_target(name: &str, index: i32, error: ErrorCode) -> Target {
     target(topic(name), format!("partition {index}"), error)
 }
 
 /// Returns `parts`, or a single target named `whole` if there are none, so that a rejected or empty request still gets a line.
-pub(super) fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> Vec<Target> {
+pub(super) fn targets_or_fallback(
+    parts: Vec<Target>,
+    whole: String,
+    error: ErrorCode,
+) -> Vec<Target> {
     if parts.is_empty() {
         vec![target(whole, None, error)]
     } else {
@@ -513,7 +531,7 @@ pub(super) fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> V
     }
 }
 
-fn ended_transaction(marker: &m::write_txn_markers::WritableTxnMarkerResult<'_>) -> Vec<Target> {
+fn marker_targets(marker: &m::write_txn_markers::WritableTxnMarkerResult<'_>) -> Vec<Target> {
     let partitions = marker.topics.iter().flat_map(|all| {
         all.partitions.iter().map(|one| {
             let detail = format!(
@@ -526,7 +544,7 @@ fn ended_transaction(marker: &m::write_txn_markers::WritableTxnMarkerResult<'_>)
     partitions.collect()
 }
 
-fn log_repairs(
+fn repair_targets(
     asked: &m::repair_logs::RepairLogsRequest,
     told: &m::repair_logs::RepairLogsResponse<'_>,
 ) -> Vec<Target> {
@@ -539,8 +557,9 @@ fn log_repairs(
     for one in &told.topics {
         for log in &one.partitions {
             let skipped = log.skipped.iter();
-            let skipped =
-                joined(skipped.map(|it| format!("{}-{}", it.start_offset, it.end_offset - 1)));
+            let skipped = comma_separated(
+                skipped.map(|it| format!("{}-{}", it.start_offset, it.end_offset - 1)),
+            );
             let detail = format!("partition {} {action} {skipped}", log.partition_index);
             targets.push(target(
                 topic(&one.name),
@@ -555,12 +574,12 @@ fn log_repairs(
     targets
 }
 
-fn joined(parts: impl Iterator<Item = String>) -> String {
+fn comma_separated(parts: impl Iterator<Item = String>) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
 /// Formats a setting as `key=value` for the audit log. The value is hidden unless the key is known not to hold a secret.
-fn setting(kind: i8, key: &str, value: Option<&str>) -> String {
+fn format_redacted_setting(kind: i8, key: &str, value: Option<&str>) -> String {
     let is_public = kind == LOGGERS
         || topic_keys::find(key).is_some()
         || subscription::find(key).is_some()
@@ -576,7 +595,7 @@ fn setting(kind: i8, key: &str, value: Option<&str>) -> String {
     }
 }
 
-fn configs<'a>(
+fn config_targets<'a>(
     mut changes: BTreeMap<(i8, &'a str), String>,
     results: impl Iterator<Item = (i8, &'a str, ErrorCode)>,
 ) -> Vec<Target> {
@@ -594,7 +613,7 @@ fn configs<'a>(
     results.collect()
 }
 
-fn acl(creation: &m::create_acls::AclCreation<'_>, error: ErrorCode) -> Target {
+fn acl_target(creation: &m::create_acls::AclCreation<'_>, error: ErrorCode) -> Target {
     let detail = acl_fields::acl(creation).ok().map(|acl| acl.to_string());
     target("Acl".to_owned(), detail, error)
 }
@@ -610,7 +629,7 @@ fn deleted_acls(result: &m::delete_acls::DeleteAclsFilterResult<'_>) -> Vec<Targ
             operation: one.operation,
             permission_type: one.permission_type,
         };
-        acl(&creation, one.error_code)
+        acl_target(&creation, one.error_code)
     });
-    or_whole(deleted.collect(), "Acl".to_owned(), result.error_code)
+    targets_or_fallback(deleted.collect(), "Acl".to_owned(), result.error_code)
 }

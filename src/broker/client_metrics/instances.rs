@@ -25,7 +25,7 @@ const RETENTION_MIN: Duration = Duration::from_mins(1);
 /// A request triggers a scan for expired instances only if the last scan was at least this long ago.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// How early a request may arrive. Clients count whole milliseconds on their own clocks, so a punctual client can appear early.
-const TOLERANCE: Duration = Duration::from_millis(5);
+const EARLY_REQUEST_TOLERANCE: Duration = Duration::from_millis(5);
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl Pace {
     fn try_start_interval(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
         let is_due = self
             .last_at
-            .is_none_or(|last| now.since(last) + TOLERANCE >= interval);
+            .is_none_or(|last| now.since(last) + EARLY_REQUEST_TOLERANCE >= interval);
         let is_in_time = is_due || (is_push && !self.has_pushed);
         if is_in_time {
             (self.last_at, self.has_pushed) = (Some(now), is_push);
@@ -186,7 +186,10 @@ impl Instances {
         let refused_count = (pushed_count - points.len()) as u64;
         let of_others = self.size - instance.series.size();
         let room = (SIZE_MAX - of_others).min(INSTANCE_SIZE_MAX);
-        let (series, dropped_count) = instance.series.after(points, instance.client.size(), room);
+        let (series, dropped_count) =
+            instance
+                .series
+                .after_push(points, instance.client.size(), room);
         if dropped_count > 0 && room < INSTANCE_SIZE_MAX {
             account.report_full();
         }
@@ -198,7 +201,7 @@ impl Instances {
     }
 
     /// The instances that have series, each with the time of its last push.
-    pub(super) fn pushed(
+    pub(super) fn instances_with_series(
         &mut self,
         now: MonoMillis,
         subscriptions: &Subscriptions,
@@ -282,7 +285,7 @@ impl Instance {
         }
         let (terms, size) = (Terms::new(subscriptions, &self.client), self.series.size());
         if terms.metrics != self.terms.metrics {
-            self.series = Arc::new(self.series.only(|name| terms.wants(name)));
+            self.series = Arc::new(self.series.filtered_by_name(|name| terms.wants(name)));
             if let Some(account) = &mut self.account {
                 account.count(&self.series);
             }

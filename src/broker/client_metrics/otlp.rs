@@ -19,7 +19,7 @@ pub(super) const ATTRIBUTE_COUNT_MAX: usize = 16;
 pub(super) const DELTA: i32 = 1;
 
 /// Decodes a push. Returns the points that `terms` requests, and the number of points dropped for exceeding a limit.
-pub(super) fn points(
+pub(super) fn decode_points(
     push: &Push<'_>,
     size_max: usize,
     terms: &Terms,

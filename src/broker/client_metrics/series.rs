@@ -69,7 +69,12 @@ impl Series {
     /// the size of each series.
     ///
     /// A gauge that is missing from the push is removed. A missing sum stays if there is room, because a client may omit a delta of 0.
-    pub(super) fn after(&self, points: Vec<Point>, client_size: usize, room: usize) -> (Self, u64) {
+    pub(super) fn after_push(
+        &self,
+        points: Vec<Point>,
+        client_size: usize,
+        room: usize,
+    ) -> (Self, u64) {
         let (mut next, mut dropped_count) = (Self::default(), 0);
         for point in points {
             let before = next
@@ -83,23 +88,23 @@ impl Series {
                 size: client_size + point.id.size(),
             };
             // Clients send NaN for an average over no samples.
-            if sample.value.is_finite() && !next.put(point.id, sample, room) {
+            if sample.value.is_finite() && !next.try_insert(point.id, sample, room) {
                 dropped_count += 1;
             }
         }
         for (id, sample) in &self.samples {
             if sample.is_sum && !next.samples.contains_key(id) {
-                next.put(id.clone(), *sample, room);
+                next.try_insert(id.clone(), *sample, room);
             }
         }
         (next, dropped_count)
     }
 
     /// Returns a copy with only the series whose name satisfies `is_wanted`.
-    pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Self {
+    pub(super) fn filtered_by_name(&self, is_wanted: impl Fn(&str) -> bool) -> Self {
         let mut kept = Self::default();
         for (id, sample) in self.samples.iter().filter(|(id, _)| is_wanted(&id.name)) {
-            kept.put(id.clone(), *sample, self.size);
+            kept.try_insert(id.clone(), *sample, self.size);
         }
         kept
     }
@@ -114,7 +119,7 @@ impl Series {
     }
 
     /// Inserts or updates a series. Returns `false` if there is no room for a new one.
-    fn put(&mut self, id: SeriesId, sample: Sample, room: usize) -> bool {
+    fn try_insert(&mut self, id: SeriesId, sample: Sample, room: usize) -> bool {
         if !self.samples.contains_key(&id) {
             if self.samples.len() >= COUNT_MAX || self.size + sample.size > room {
                 return false;

@@ -56,13 +56,13 @@ impl World {
         }
     }
 
-    fn ask(&mut self, id: &str) -> Result<Arc<Terms>, Refusal> {
+    fn subscribe(&mut self, id: &str) -> Result<Arc<Terms>, Refusal> {
         let (now, client) = (MonoMillis::from_millis(self.now_ms), self.client(id));
         self.instances.subscribe(now, &self.subscriptions, client)
     }
 
     /// An empty push with the client's current subscription id.
-    fn proper(&self, id: &str) -> Push<'static> {
+    fn valid_push(&self, id: &str) -> Push<'static> {
         Push {
             subscription_id: Terms::new(&self.subscriptions, &self.client(id)).id,
             is_terminating: false,
@@ -85,7 +85,7 @@ impl World {
 
     /// Pushes points, and returns how many were dropped.
     fn store(&mut self, id: &str, points: Vec<Point>) -> u64 {
-        self.push(id, &self.proper(id)).unwrap();
+        self.push(id, &self.valid_push(id)).unwrap();
         let key = self.client(id).key();
         let holder = self.ledger.holder("User:a", id, [127, 0, 0, 1].into());
         let account = Box::new(holder.hold(Kind::MetricSeries, Size::ZERO));
@@ -94,10 +94,13 @@ impl World {
     }
 
     /// Formats every series as `instance name=value`.
-    fn shown(&mut self) -> Vec<String> {
+    fn series_lines(&mut self) -> Vec<String> {
         let now = MonoMillis::from_millis(self.now_ms);
         let mut shown = Vec::new();
-        for (client, _, series) in self.instances.pushed(now, &self.subscriptions) {
+        for (client, _, series) in self
+            .instances
+            .instances_with_series(now, &self.subscriptions)
+        {
             let lines = lines(&series).into_iter();
             shown.extend(lines.map(|line| format!("{} {line}", client.instance_id)));
         }
@@ -144,7 +147,7 @@ fn terms_are_the_union_of_what_matches_at_the_shortest_interval() {
         ("slow", "*", 300_000),
         ("other", "", 300_000),
     ] {
-        let terms = world.ask(id).unwrap();
+        let terms = world.subscribe(id).unwrap();
         assert_eq!(
             (&*terms.metrics.join(","), terms.interval_ms),
             (metrics, interval_ms)
@@ -155,13 +158,13 @@ fn terms_are_the_union_of_what_matches_at_the_shortest_interval() {
 #[test]
 fn only_the_first_and_last_push_may_come_early() {
     let mut world = World::with(&[["*", "1000", ""]]);
-    let push = world.proper("a");
-    world.ask("a").unwrap();
-    assert_eq!(world.ask("a"), Err(Refusal::TooEarly));
+    let push = world.valid_push("a");
+    world.subscribe("a").unwrap();
+    assert_eq!(world.subscribe("a"), Err(Refusal::TooEarly));
     assert_eq!(world.push("a", &push), Ok(()));
     world.now_ms = 900;
     assert_eq!(world.push("a", &push), Err(Refusal::TooEarly));
-    assert_eq!(world.ask("a"), Err(Refusal::TooEarly));
+    assert_eq!(world.subscribe("a"), Err(Refusal::TooEarly));
     world.now_ms = 999;
     assert_eq!(
         world.push("a", &push),
@@ -180,16 +183,16 @@ fn only_the_first_and_last_push_may_come_early() {
 #[test]
 fn a_client_may_resubscribe_at_once_after_an_unknown_subscription_or_codec() {
     let mut world = World::with(&[["*", "1000", ""]]);
-    let outdated = world.proper("a");
+    let outdated = world.valid_push("a");
     world.push("a", &outdated).unwrap();
     world.configure(&[["*", "2000", ""]]);
     let codec = Push {
         compression: None,
-        ..world.proper("b")
+        ..world.valid_push("b")
     };
     let large = Push {
         payload: &[0; 11],
-        ..world.proper("c")
+        ..world.valid_push("c")
     };
     for (id, push, refusal, may_ask) in [
         ("a", outdated, Refusal::UnknownSubscription, true),
@@ -197,13 +200,13 @@ fn a_client_may_resubscribe_at_once_after_an_unknown_subscription_or_codec() {
         ("c", large, Refusal::TooLarge, false),
     ] {
         assert_eq!(world.push(id, &push), Err(refusal));
-        assert_eq!(world.ask(id).is_ok(), may_ask, "{refusal:?}");
-        assert_eq!(world.ask(id), Err(Refusal::TooEarly));
+        assert_eq!(world.subscribe(id).is_ok(), may_ask, "{refusal:?}");
+        assert_eq!(world.subscribe(id), Err(Refusal::TooEarly));
     }
 }
 
 #[test]
-fn another_principal_does_not_get_at_an_instance_by_its_id() {
+fn another_principal_cannot_change_an_instance_by_using_its_id() {
     let mut world = World::with(&[["*", "1000", ""]]);
     world.store("a", vec![gauge("m", 1.0)]);
     let other = Client {
@@ -212,16 +215,16 @@ fn another_principal_does_not_get_at_an_instance_by_its_id() {
     };
     let last = Push {
         is_terminating: true,
-        ..world.proper("a")
+        ..world.valid_push("a")
     };
     world.admit(other.clone(), &last).unwrap();
     let account = Box::new(world.ledger.unknown().hold(Kind::MetricSeries, Size::ZERO));
     world
         .instances
         .store(WallMillis::ZERO, &other.key(), Vec::new(), account);
-    assert_eq!(world.shown(), ["a m=1"]);
+    assert_eq!(world.series_lines(), ["a m=1"]);
     world.now_ms = 1000;
-    assert_eq!(world.push("a", &world.proper("a")), Ok(()));
+    assert_eq!(world.push("a", &world.valid_push("a")), Ok(()));
 }
 
 #[test]
@@ -231,11 +234,11 @@ fn series_are_dropped_with_their_subscription() {
         "x",
         vec![delta("a.1", 1.0), delta("b.1", 2.0), gauge("c.1", 3.0)],
     );
-    assert_eq!(world.shown(), ["x a.1=1", "x b.1=2"]);
+    assert_eq!(world.series_lines(), ["x a.1=1", "x b.1=2"]);
     world.configure(&[["b.", "1000", ""]]);
-    assert_eq!(world.shown(), ["x b.1=2"]);
+    assert_eq!(world.series_lines(), ["x b.1=2"]);
     world.configure(&[]);
-    assert!(world.shown().is_empty());
+    assert!(world.series_lines().is_empty());
 }
 
 #[test]
@@ -247,9 +250,9 @@ fn an_instance_expires_after_three_intervals_or_a_minute_without_a_connection() 
             world.connection = Arc::default();
         }
         world.now_ms = lifetime_ms - 1;
-        assert_eq!(world.shown(), ["a m=1"]);
+        assert_eq!(world.series_lines(), ["a m=1"]);
         world.now_ms = lifetime_ms;
-        assert!(world.shown().is_empty());
+        assert!(world.series_lines().is_empty());
     }
 }
 
@@ -258,14 +261,14 @@ fn a_full_cache_first_evicts_instances_without_series() {
     let mut world = World::with(&[["*", "1000", ""]]);
     world.store("pusher", vec![gauge("m", 1.0)]);
     world.now_ms = 1;
-    world.ask("oldest").unwrap();
+    world.subscribe("oldest").unwrap();
     world.now_ms = 2;
     for number in 1..instances::COUNT_MAX {
-        world.ask(&number.to_string()).unwrap();
+        world.subscribe(&number.to_string()).unwrap();
     }
-    assert_eq!(world.ask("1"), Err(Refusal::TooEarly));
-    assert!(world.ask("oldest").is_ok(), "it was forgotten");
-    assert_eq!(world.shown(), ["pusher m=1"]);
+    assert_eq!(world.subscribe("1"), Err(Refusal::TooEarly));
+    assert!(world.subscribe("oldest").is_ok(), "it was forgotten");
+    assert_eq!(world.series_lines(), ["pusher m=1"]);
 }
 
 #[test]
@@ -303,15 +306,15 @@ fn one_client_may_use_all_bytes_and_a_refusal_names_it() {
     world.now_ms = 1000;
     let pushed = vec![gauge("new", 1.0), large(2.0)];
     assert_eq!(world.store("leak-0", pushed), 1, "it keeps its old series");
-    assert!(world.shown()[0].ends_with("m=2"));
+    assert!(world.series_lines()[0].ends_with("m=2"));
     world.configure(&[["n", "1000", ""]]);
-    assert!(world.shown().is_empty());
+    assert!(world.series_lines().is_empty());
     assert_eq!(world.ledger.total(Kind::MetricSeries), Size::ZERO);
 }
 
 #[test]
 fn deltas_add_up_and_gauges_are_those_of_the_last_push() {
-    let after = |series: &Series, points| series.after(points, 0, usize::MAX).0;
+    let after = |series: &Series, points| series.after_push(points, 0, usize::MAX).0;
     let first = vec![
         delta("a", 1.0),
         delta("b", 2.0),
@@ -336,8 +339,8 @@ fn sums_that_are_not_pushed_any_more_make_room() {
             .map(|number| delta(&format!("{prefix}{number}"), 1.0))
             .collect()
     };
-    let (old, _) = Series::default().after(points("old"), 0, usize::MAX);
-    let (new, dropped_count) = old.after(points("new"), 0, usize::MAX);
+    let (old, _) = Series::default().after_push(points("old"), 0, usize::MAX);
+    let (new, dropped_count) = old.after_push(points("new"), 0, usize::MAX);
     assert_eq!((new.metrics().len(), dropped_count), (series::COUNT_MAX, 0));
     assert!(lines(&new).iter().all(|line| line.starts_with("new")));
 }
@@ -367,15 +370,15 @@ fn payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
     otlp::MetricsData { resource_metrics }.encode_to_vec()
 }
 
-fn read(compression: Compression, payload: &[u8]) -> Result<(Vec<Point>, u64), Refusal> {
+fn decode_payload(compression: Compression, payload: &[u8]) -> Result<(Vec<Point>, u64), Refusal> {
     let world = World::with(&[["m", "1000", ""]]);
     let push = Push {
         compression: Some(compression),
         payload,
-        ..world.proper("a")
+        ..world.valid_push("a")
     };
     let terms = Terms::new(&world.subscriptions, &world.client("a"));
-    otlp::points(&push, PAYLOAD_SIZE_MAX, &terms)
+    otlp::decode_points(&push, PAYLOAD_SIZE_MAX, &terms)
 }
 
 #[test]
@@ -389,11 +392,14 @@ fn every_codec_is_read_up_to_the_limit() {
             out
         };
         let proper = packed(&payload(&[("m", &[]), ("not asked for", &[])]));
-        assert_eq!(read(codec, &proper), Ok((vec![delta("m", 7.0)], 0)));
+        assert_eq!(
+            decode_payload(codec, &proper),
+            Ok((vec![delta("m", 7.0)], 0))
+        );
         let large = packed(&vec![0; PAYLOAD_SIZE_MAX + 1]);
-        assert_eq!(read(codec, &large), Err(Refusal::TooLarge));
-        assert_eq!(read(codec, &[0xff; 20]), Err(Refusal::Unreadable));
-        assert_eq!(read(codec, &[]), Ok((Vec::new(), 0)));
+        assert_eq!(decode_payload(codec, &large), Err(Refusal::TooLarge));
+        assert_eq!(decode_payload(codec, &[0xff; 20]), Err(Refusal::Unreadable));
+        assert_eq!(decode_payload(codec, &[]), Ok((Vec::new(), 0)));
     }
 }
 
@@ -407,9 +413,12 @@ fn points_beyond_a_limit_are_dropped_and_counted() {
         ("m", &[("k", &long)]),
         ("m", &many),
     ]);
-    assert_eq!(read(Compression::None, &beyond), Ok((Vec::new(), 4)));
+    assert_eq!(
+        decode_payload(Compression::None, &beyond),
+        Ok((Vec::new(), 4))
+    );
     let too_many = payload(&[("m", &[])]).repeat(series::COUNT_MAX + 2);
-    let (points, dropped_count) = read(Compression::None, &too_many).unwrap();
+    let (points, dropped_count) = decode_payload(Compression::None, &too_many).unwrap();
     assert_eq!((points.len(), dropped_count), (series::COUNT_MAX, 2));
 }
 
@@ -422,6 +431,6 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }
-        let _ = read(Compression::None, &bytes);
+        let _ = decode_payload(Compression::None, &bytes);
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
 
-/// The metadata must be stuck for this long, and for `ANSWERS` heartbeats, to count as stale. A single answer proves nothing, because
-/// after an election it can arrive before the new leader's entries.
+/// The metadata must be stuck for this long, and for `STALE_AFTER_ANSWERS` heartbeats, to count as stale. A single answer proves nothing,
+/// because after an election it can arrive before the new leader's entries.
 const STALE_AFTER: Duration = Duration::from_secs(4);
-const ANSWERS: u32 = 3;
+const STALE_AFTER_ANSWERS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Staleness {
@@ -61,8 +61,9 @@ impl Staleness {
             (since, answers.saturating_add(1))
         });
         self.stuck = (is_behind || self.is_deaf).then_some((own, since, answers));
-        let has_lasted =
-            self.stuck.is_some() && answers >= ANSWERS && now.since(since) >= STALE_AFTER;
+        let has_lasted = self.stuck.is_some()
+            && answers >= STALE_AFTER_ANSWERS
+            && now.since(since) >= STALE_AFTER;
         let goes_on = self
             .awaited
             .is_some_and(|awaited| self.is_deaf || own < awaited);
@@ -77,7 +78,7 @@ mod tests {
 
     /// Whether the metadata are stale after each heartbeat. Each input holds the controller's metadata version, the broker's version,
     /// and whether calls from other nodes fail to reach the broker.
-    fn verdicts<const N: usize>(answers: [(u64, u64, bool); N]) -> [bool; N] {
+    fn staleness_after_each<const N: usize>(answers: [(u64, u64, bool); N]) -> [bool; N] {
         let (mut staleness, mut now) = (Staleness::default(), MonoMillis::ZERO);
         answers.map(|(controllers, own, is_deaf)| {
             now = now.saturating_add(Duration::from_secs(2));
@@ -90,7 +91,7 @@ mod tests {
     #[test]
     fn metadata_are_stale_only_while_they_are_behind_and_stand_still() {
         assert_eq!(
-            verdicts([(9, 1, false), (9, 2, false), (9, 3, false), (9, 4, false)]),
+            staleness_after_each([(9, 1, false), (9, 2, false), (9, 3, false), (9, 4, false)]),
             [false; 4]
         );
         let stuck = [
@@ -100,13 +101,22 @@ mod tests {
             (7, 5, false),
             (8, 7, false),
         ];
-        assert_eq!(verdicts(stuck), [false, false, true, true, false]);
+        assert_eq!(
+            staleness_after_each(stuck),
+            [false, false, true, true, false]
+        );
     }
 
     #[test]
-    fn a_deaf_broker_does_not_wait_for_a_change_that_it_would_miss() {
-        assert_eq!(verdicts([(4, 4, true); 3]), [false, false, true]);
-        assert_eq!(verdicts([(5, 4, true), (5, 5, false)]), [true, false]);
+    fn an_unreachable_broker_becomes_stale_even_without_a_metadata_change() {
+        assert_eq!(
+            staleness_after_each([(4, 4, true); 3]),
+            [false, false, true]
+        );
+        assert_eq!(
+            staleness_after_each([(5, 4, true), (5, 5, false)]),
+            [true, false]
+        );
     }
 
     /// N1: a broker must not act on its metadata while they lack a fence that another node has reported.

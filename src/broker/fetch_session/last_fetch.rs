@@ -14,7 +14,7 @@ use super::{PARTITION_BYTES, Session, SessionAsk, Visit};
 /// The memory limit for all connections together.
 const BYTES_MAX: usize = 64 << 20;
 /// The memory limit for one connection, enough for about 50 000 partitions.
-const SHARE_MAX: usize = BYTES_MAX / 4;
+const CONNECTION_BYTES_MAX: usize = BYTES_MAX / 4;
 
 /// The memory that the connections of a node have left for their last fetches.
 #[derive(Debug)]
@@ -50,7 +50,9 @@ impl LastFetch {
         let (visit, size) = Visit::replacing(session.unwrap_or_default(), ask);
         let share = share.filter(|share| share.num_permits() == size);
         let share = share.or_else(|| {
-            let size = u32::try_from(size).ok().filter(|_| size <= SHARE_MAX)?;
+            let size = u32::try_from(size)
+                .ok()
+                .filter(|_| size <= CONNECTION_BYTES_MAX)?;
             room.0.clone().try_acquire_many_owned(size).ok()
         });
         *last = share.map(|share| (visit.session.clone(), share));
@@ -89,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_has_shrunk_gives_its_room_back() {
+    fn fetching_far_fewer_partitions_frees_cache_memory() {
         let (room, last) = (LastFetchBudget::default(), LastFetch::default());
         last.visit(&room, &ask(0, -1, &[0, 1, 2, 3, 4]));
         last.visit(&room, &ask(0, -1, &[0]));

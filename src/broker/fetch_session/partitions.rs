@@ -362,7 +362,9 @@ impl Partitions {
     }
 
     /// The partitions of the last full request, in the request's order, each with the offsets last sent to the client.
-    pub(crate) fn named(&self) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
+    pub(crate) fn last_full_request_partitions(
+        &self,
+    ) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
         self.named.iter().filter_map(|place| {
             let entry = self.entries.get(place.0)?.as_ref()?;
             Some((*place, &entry.key, entry.last_sent))

@@ -43,7 +43,7 @@ pub(super) fn ask(session_id: i32, session_epoch: i32, partitions: &[i32]) -> Se
     }
 }
 
-pub(super) fn quiet() -> PartitionAnswer {
+pub(super) fn empty_answer() -> PartitionAnswer {
     PartitionAnswer {
         is_diverging: false,
         sent: None,
@@ -87,14 +87,14 @@ fn with_session(partitions: &[i32]) -> (SessionCache, i32) {
     assert!(matches!(cache.admit(at(0), &first), Ok(Admission::Full)));
     let visit = Visit::first(&first);
     for partition in partitions {
-        learn(&visit, *partition, &quiet());
+        record_result(&visit, *partition, &empty_answer());
     }
     let id = cache.create(at(0), &first, &visit, ids());
     assert!(id > 0);
     (cache, id)
 }
 
-fn admitted(result: Result<Admission, SessionError>) -> Visit {
+fn expect_incremental(result: Result<Admission, SessionError>) -> Visit {
     match result {
         Ok(Admission::Incremental(visit)) => visit,
         other => panic!("not admitted as incremental: {other:?}"),
@@ -111,12 +111,12 @@ fn awake(visit: &Visit) -> Vec<(Place, i32, i64)> {
         .find(&Viewpoint::default(), find, |_| None)
 }
 
-fn order(visit: &Visit) -> Vec<i32> {
+fn serving_order(visit: &Visit) -> Vec<i32> {
     awake(visit).into_iter().map(|(_, at, _)| at).collect()
 }
 
 /// Records a partition's result, and returns whether the response includes the partition.
-fn learn(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
+fn record_result(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
     let found = awake(visit).into_iter().find(|(_, at, _)| *at == partition);
     found.is_some_and(|(place, ..)| visit.open().unwrap().partitions.learn(place, answer))
 }
@@ -128,12 +128,12 @@ fn the_first_incremental_request_has_epoch_one_and_each_epoch_serves_once() {
         cache.admit(at(1), &ask(id, 2, &[])).unwrap_err(),
         SessionError::InvalidEpoch
     );
-    admitted(cache.admit(at(1), &ask(id, 1, &[])));
+    expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     assert_eq!(
         cache.admit(at(1), &ask(id, 1, &[])).unwrap_err(),
         SessionError::InvalidEpoch
     );
-    admitted(cache.admit(at(1), &ask(id, 2, &[])));
+    expect_incremental(cache.admit(at(1), &ask(id, 2, &[])));
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_session_does_not_exist_for_another_principal() {
         SessionError::IdNotFound
     );
     cache.admit(at(1), &foreign(FINAL_EPOCH)).unwrap();
-    admitted(cache.admit(at(1), &ask(id, 1, &[])));
+    expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
 }
 
 /// KIP-516: a session that switched from ids to names could continue with a recreated topic of the same name.
@@ -195,7 +195,7 @@ fn a_session_keeps_to_one_way_of_naming_topics() {
         cache.admit(at(1), &by_name).unwrap_err(),
         SessionError::TopicIdMode
     );
-    admitted(cache.admit(at(1), &ask(id, 1, &[])));
+    expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
 }
 
 #[test]
@@ -204,8 +204,8 @@ fn an_incremental_request_adds_changes_and_forgets_partitions() {
     let mut change = ask(id, 1, &[2]);
     change.partitions.push((key(1), partition(42)));
     change.forgotten.push(key(0));
-    let session = admitted(cache.admit(at(1), &change));
-    assert_eq!(order(&session), [1, 2]);
+    let session = expect_incremental(cache.admit(at(1), &change));
+    assert_eq!(serving_order(&session), [1, 2]);
     let offsets: Vec<_> = awake(&session).into_iter().map(|(.., at)| at).collect();
     assert_eq!(offsets, [42, 0]);
 }
@@ -230,20 +230,20 @@ fn a_session_that_becomes_empty_is_closed() {
 #[test]
 fn a_response_includes_only_changed_partitions() {
     let (mut cache, id) = with_session(&[0]);
-    let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    assert!(!learn(&session, 0, &quiet()));
+    let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
+    assert!(!record_result(&session, 0, &empty_answer()));
     let moved = PartitionAnswer {
         offsets: offsets(0, 6),
-        ..quiet()
+        ..empty_answer()
     };
-    assert!(learn(&session, 0, &moved));
-    assert!(!learn(&session, 0, &moved));
+    assert!(record_result(&session, 0, &moved));
+    assert!(!record_result(&session, 0, &moved));
     let started = PartitionAnswer {
         offsets: offsets(3, 6),
         ..moved
     };
-    assert!(learn(&session, 0, &started));
-    assert!(learn(
+    assert!(record_result(&session, 0, &started));
+    assert!(record_result(
         &session,
         0,
         &PartitionAnswer {
@@ -251,62 +251,62 @@ fn a_response_includes_only_changed_partitions() {
             ..started
         }
     ));
-    assert!(!learn(&session, 0, &started));
+    assert!(!record_result(&session, 0, &started));
 }
 
 /// A follower discards a response that arrives while its log is busy, so the leader must send the high watermark again.
 #[test]
 fn a_partition_that_the_request_names_is_named_in_the_answer() {
     let (mut cache, id) = with_session(&[0, 1]);
-    let session = admitted(cache.admit(at(1), &ask(id, 1, &[1])));
-    assert!(!learn(&session, 0, &quiet()));
-    assert!(learn(&session, 1, &quiet()));
+    let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[1])));
+    assert!(!record_result(&session, 0, &empty_answer()));
+    assert!(record_result(&session, 1, &empty_answer()));
 }
 
 #[test]
 fn a_response_includes_a_partition_whose_error_has_cleared() {
     let (mut cache, id) = with_session(&[0]);
-    let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
+    let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     let error = PartitionAnswer {
         has_error: true,
-        ..quiet()
+        ..empty_answer()
     };
-    assert!(learn(&session, 0, &error));
+    assert!(record_result(&session, 0, &error));
     assert!(
-        learn(&session, 0, &quiet()),
+        record_result(&session, 0, &empty_answer()),
         "same watermark as before the error"
     );
-    assert!(!learn(&session, 0, &quiet()));
+    assert!(!record_result(&session, 0, &empty_answer()));
 }
 
 #[test]
 fn partitions_that_returned_records_go_to_the_tail() {
     let (mut cache, id) = with_session(&[0, 1, 2]);
-    let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
-    learn(
+    let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
+    record_result(
         &session,
         0,
         &PartitionAnswer {
             has_records: true,
-            ..quiet()
+            ..empty_answer()
         },
     );
-    assert_eq!(order(&session), [1, 2, 0]);
+    assert_eq!(serving_order(&session), [1, 2, 0]);
 }
 
 #[test]
 fn a_later_fetch_supersedes_an_unanswered_one() {
     let (mut cache, id) = with_session(&[0]);
-    let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
+    let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     assert!(session.open().is_some());
-    admitted(cache.admit(at(1), &ask(id, 2, &[])));
+    expect_incremental(cache.admit(at(1), &ask(id, 2, &[])));
     assert!(session.open().is_none());
 }
 
 #[derive(Debug, Default)]
-struct Woken(std::sync::atomic::AtomicUsize);
+struct WakeCounter(std::sync::atomic::AtomicUsize);
 
-impl std::task::Wake for Woken {
+impl std::task::Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     }
@@ -315,15 +315,15 @@ impl std::task::Wake for Woken {
 /// Regression: a waiting fetch holds all partitions of its session, although its request is tiny. A client could multiply that memory
 /// by sending more fetches without waiting for responses, or by closing the session.
 #[test]
-fn one_fetch_of_a_session_waits() {
-    let woken = Arc::new(Woken::default());
+fn a_later_fetch_or_a_close_wakes_the_waiting_fetch() {
+    let woken = Arc::new(WakeCounter::default());
     let waker = Waker::from(woken.clone());
     let count = || woken.0.load(std::sync::atomic::Ordering::Relaxed);
     let (mut cache, id) = with_session(&[0]);
-    let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
+    let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     let wait = |visit: &Visit| visit.open().unwrap().partitions.poll_news(1, &waker);
     assert!(wait(&session).is_pending());
-    let next = admitted(cache.admit(at(1), &ask(id, 2, &[])));
+    let next = expect_incremental(cache.admit(at(1), &ask(id, 2, &[])));
     assert_eq!(count(), 1, "the next one has come");
     assert!(session.open().is_none());
     assert!(wait(&next).is_pending());
@@ -385,7 +385,7 @@ fn without_slots_no_session_is_created() {
 }
 
 /// A cache with room for `session` partitions per session, and `cache` partitions in total.
-fn small(session: usize, cache: usize) -> SessionCache {
+fn small_cache(session: usize, cache: usize) -> SessionCache {
     SessionCache::with_limits(Limits {
         slot_count: 3,
         session_bytes: session * PARTITION_BYTES,
@@ -396,7 +396,7 @@ fn small(session: usize, cache: usize) -> SessionCache {
 /// Regression: only the number of sessions was limited. One client could exhaust the memory with huge sessions of nonexistent partitions.
 #[test]
 fn a_session_that_would_be_too_large_is_not_created() {
-    let mut cache = small(2, 9);
+    let mut cache = small_cache(2, 9);
     assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids()), 0);
     assert!(create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids()) > 0);
     let mut named = ask(0, 0, &[]);
@@ -415,10 +415,10 @@ fn a_session_that_would_be_too_large_is_not_created() {
 
 #[test]
 fn a_session_that_grows_too_large_is_gone() {
-    let mut cache = small(2, 9);
+    let mut cache = small_cache(2, 9);
     let id = create(&mut cache, at(0), &ask(0, 0, &[0]), ids());
-    admitted(cache.admit(at(0), &ask(id, 1, &[0, 1])));
-    admitted(cache.admit(at(0), &ask(id, 2, &[0, 1])));
+    expect_incremental(cache.admit(at(0), &ask(id, 1, &[0, 1])));
+    expect_incremental(cache.admit(at(0), &ask(id, 2, &[0, 1])));
     for epoch in [3, 4] {
         let refused = cache.admit(at(0), &ask(id, epoch, &[2])).unwrap_err();
         assert_eq!(refused, SessionError::IdNotFound);
@@ -428,18 +428,18 @@ fn a_session_that_grows_too_large_is_gone() {
 
 #[test]
 fn forgotten_partitions_free_their_slots() {
-    let mut cache = small(2, 9);
+    let mut cache = small_cache(2, 9);
     let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids());
     let mut forget = ask(id, 1, &[]);
     forget.forgotten.push(key(0));
-    admitted(cache.admit(at(0), &forget));
-    let session = admitted(cache.admit(at(0), &ask(id, 2, &[2])));
-    assert_eq!(order(&session), [1, 2]);
+    expect_incremental(cache.admit(at(0), &forget));
+    let session = expect_incremental(cache.admit(at(0), &ask(id, 2, &[2])));
+    assert_eq!(serving_order(&session), [1, 2]);
 }
 
 #[test]
-fn all_sessions_share_their_room() {
-    let mut cache = small(9, 4);
+fn all_sessions_share_one_memory_limit() {
+    let mut cache = small_cache(9, 4);
     let first = create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids());
     assert_eq!(create(&mut cache, at(60), &ask(0, 0, &[0, 1]), ids()), 0);
     assert_eq!(
@@ -455,11 +455,11 @@ fn all_sessions_share_their_room() {
 /// Regression: a session that had shrunk kept its memory, but was counted as small.
 #[test]
 fn a_session_counts_with_the_memory_that_it_keeps() {
-    let mut cache = small(9, 4);
+    let mut cache = small_cache(9, 4);
     let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids());
     let mut forget = ask(id, 1, &[]);
     forget.forgotten = vec![key(0), key(1)];
-    admitted(cache.admit(at(0), &forget));
+    expect_incremental(cache.admit(at(0), &forget));
     assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids()), 0);
 }
 
@@ -480,21 +480,21 @@ proptest! {
             0..60,
         ),
     ) {
-        let mut cache = small(3, 5);
+        let mut cache = small_cache(3, 5);
         let mut now = 0;
         let mut raw = 0_u32;
         for (id, session_epoch, partitions, records, wait) in steps {
             now += wait;
             let mut asked = ask(id, session_epoch, &partitions);
             asked.forgotten = partitions.iter().filter(|p| *p % 2 == 0).map(|p| key(*p)).collect();
-            let answer = PartitionAnswer { has_records: records, ..quiet() };
+            let answer = PartitionAnswer { has_records: records, ..empty_answer() };
             match cache.admit(at(now), &asked) {
                 Ok(Admission::Full) => {
                     create(&mut cache, at(now), &asked, || { raw = (raw + 2) % 14; raw });
                 }
                 Ok(Admission::Incremental(session)) => {
                     for partition in partitions {
-                        learn(&session, partition, &answer);
+                        record_result(&session, partition, &answer);
                     }
                 }
                 Ok(Admission::Sessionless) | Err(_) => {}

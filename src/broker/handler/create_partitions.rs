@@ -45,7 +45,7 @@ pub(crate) async fn handle<'r>(
     let added = cx.broker.admin.controller.create_partitions(command);
     let outcome = cx.ask(request.timeout_ms, added).await;
     if outcome.is_ok() {
-        cx.broker.caught_up().await;
+        cx.broker.wait_until_applied().await;
     }
     let codes: Vec<(ErrorCode, Option<String>)> = match outcome {
         Ok(outcome) => outcome

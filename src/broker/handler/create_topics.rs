@@ -49,7 +49,7 @@ pub(crate) async fn handle<'r>(
     let mut topics = Vec::with_capacity(request.topics.len());
     match cx.ask(request.timeout_ms, created).await {
         Ok(outcome) => {
-            cx.broker.caught_up().await;
+            cx.broker.wait_until_applied().await;
             if !request.validate_only {
                 made = outcome
                     .iter()

@@ -69,7 +69,7 @@ pub(crate) async fn handle<'r>(
         .delete_and_keep_topics(DeleteTopics { topics }, clock::latest());
     let outcome = cx.ask(request.timeout_ms, deleted).await;
     if outcome.is_ok() {
-        cx.broker.caught_up().await;
+        cx.broker.wait_until_applied().await;
     }
     let results: Vec<_> = match outcome {
         Ok(outcome) => outcome

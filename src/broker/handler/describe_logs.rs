@@ -130,7 +130,7 @@ fn describe_replica(
         }
         (None, code) => return Err(code),
     };
-    let holes = broker.judged_holes(replica.key(), &condition.holes);
+    let holes = broker.split_holes_by_loss(replica.key(), &condition.holes);
     let listed = holes
         .iter()
         .take(HOLES_MAX)

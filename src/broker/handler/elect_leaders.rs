@@ -47,7 +47,7 @@ pub(crate) async fn handle<'r>(
             if kind == ElectionKind::Preferred {
                 await_handovers(&cx.broker, &mut outcome, request.timeout_ms).await;
             }
-            cx.broker.caught_up().await;
+            cx.broker.wait_until_applied().await;
             ElectLeadersResponse {
                 replica_election_results: outcome.into_iter().map(result).collect(),
                 ..ElectLeadersResponse::default()

@@ -34,7 +34,7 @@ pub(crate) async fn handle<'r>(
     });
     match cx.ask(request.timeout_ms, elected).await {
         Ok(Ok(epoch)) => {
-            cx.broker.caught_up().await;
+            cx.broker.wait_until_applied().await;
             ElectReplicaResponse {
                 leader_epoch: epoch.get(),
                 ..ElectReplicaResponse::default()

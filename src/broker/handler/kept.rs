@@ -33,7 +33,7 @@ pub(super) async fn alter(cx: &Context, timeout_ms: i32, change: AlterKeptTopics
     let altered = cx.broker.admin.controller.alter_kept_topics(change);
     match cx.ask(timeout_ms, altered).await {
         Ok(Ok(())) => {
-            cx.broker.caught_up().await;
+            cx.broker.wait_until_applied().await;
             (ErrorCode::None, None)
         }
         Ok(Err(error)) => refusal(&error),

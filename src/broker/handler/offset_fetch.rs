@@ -163,7 +163,7 @@ async fn ask_coordinator(
 ) -> Result<Vec<FetchedOffset>, GroupError> {
     // C2: reject the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the controller keeps
     // serving, because librdkafka does not retry a rejected request.
-    cx.broker.contact.awake().await;
+    cx.broker.contact.wait_after_pause().await;
     if cx.broker.contact.is_replaced() {
         return Err(GroupError::NotCoordinator);
     }

@@ -123,7 +123,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         return validate_and_append(cx, body.frame, plan);
     }
     Reply::held(async move {
-        cx.broker.contact.awake().await;
+        cx.broker.contact.wait_after_pause().await;
         if plan.is_behind {
             let version = cx.broker.metadata.load().version();
             partitions::catch_up(&cx.broker, version).await;
@@ -341,7 +341,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
             tokio::time::sleep(pause).await;
         }
         transaction::verify(&cx, &mut plan).await;
-        cx.broker.contact.awake().await;
+        cx.broker.contact.wait_after_pause().await;
         // The client's timeout is meant for acknowledgements, so extend the deadline by the time spent above.
         let deadline = plan.deadline.saturating_add(clock::mono().since(start));
         append(cx, Plan { deadline, ..plan }, checks)

@@ -43,7 +43,7 @@ async fn update(cx: &Context, request: &UpdateMirrorRequest<'_>) -> (ErrorCode, 
         .await
     {
         Ok(Ok(())) => {
-            cx.broker.caught_up().await;
+            cx.broker.wait_until_applied().await;
             (ErrorCode::None, None)
         }
         Ok(Err(error @ MirrorError::Outdated)) => {

@@ -135,12 +135,12 @@ impl Lifecycle {
 
     /// Reports that the broker is ready to serve clients.
     pub fn ready(&self) {
-        self.tell(Event::Ready);
+        self.send_event(Event::Ready);
     }
 
     /// Starts a controlled shutdown, which may take at most `patience`.
     pub fn stop(&self, patience: Duration) {
-        self.tell(Event::Stop { patience });
+        self.send_event(Event::Stop { patience });
     }
 
     /// Subscribes to the broker's state.
@@ -148,7 +148,7 @@ impl Lifecycle {
         self.state.clone()
     }
 
-    fn tell(&self, event: Event) {
+    fn send_event(&self, event: Event) {
         // A failure is harmless: either the task has finished, or its queue is already full of such events.
         let _ = self.events.try_send(event);
     }
@@ -161,12 +161,12 @@ impl Driver {
             let mut effects = Vec::new();
             self.life.handle(clock::mono(), event, &mut effects);
             for effect in effects {
-                self.act(effect);
+                self.perform_effect(effect);
             }
             if self.life.state() == State::ShuttingDown {
                 return self.broker.contact.stop_pause_detection();
             }
-            event = match self.next().await {
+            event = match self.next_input().await {
                 DriverInput::Event(event) => event,
                 DriverInput::Beaten(standing, version) => {
                     self.compare_metadata(version);
@@ -175,13 +175,13 @@ impl Driver {
                 DriverInput::End(end) => return (self.on_end)(end),
             };
             if let Event::Registered(epoch) = event {
-                self.registered(epoch);
+                self.on_registered(epoch);
             }
         }
     }
 
     /// Waits for the next input: the result of a call, an event from the node, a change of a directory, or a timer.
-    async fn next(&mut self) -> DriverInput {
+    async fn next_input(&mut self) -> DriverInput {
         let wait = self.life.next_deadline().map(|at| at.since(clock::mono()));
         let due = async {
             match wait {
@@ -275,7 +275,7 @@ impl Driver {
         DriverInput::Event(Event::Urgent)
     }
 
-    fn registered(&mut self, epoch: BrokerEpoch) {
+    fn on_registered(&mut self, epoch: BrokerEpoch) {
         let before = self.broker.registration.send_replace(Some(epoch));
         if before != Some(epoch) {
             tracing::info!(%epoch, "registered with the controller");
@@ -284,7 +284,7 @@ impl Driver {
         self.registration.command.previous_epoch = None;
     }
 
-    fn act(&mut self, effect: Effect) {
+    fn perform_effect(&mut self, effect: Effect) {
         match effect {
             Effect::Entered(state) => {
                 tracing::debug!(?state, "the broker's state");
@@ -308,9 +308,9 @@ impl Driver {
                 if wants_fence && wants_shut_down {
                     self.warn_of_handovers();
                 }
-                let request = self.heartbeat(wants_fence, wants_shut_down);
+                let request = self.heartbeat_request(wants_fence, wants_shut_down);
                 let (channel, broker) = (self.channel.clone(), self.broker.clone());
-                self.call = Some(Box::pin(beat(channel, request, broker)));
+                self.call = Some(Box::pin(send_heartbeat(channel, request, broker)));
             }
         }
     }
@@ -333,7 +333,11 @@ impl Driver {
         }
     }
 
-    fn heartbeat(&mut self, want_fence: bool, want_shut_down: bool) -> BrokerHeartbeatRequest {
+    fn heartbeat_request(
+        &mut self,
+        want_fence: bool,
+        want_shut_down: bool,
+    ) -> BrokerHeartbeatRequest {
         let dirs = self.broker.replicas.directories().iter();
         let full = dirs.clone().filter(|dir| dir.is_disk_full());
         let full = self
@@ -362,14 +366,14 @@ async fn register(
     registration: Registration,
     broker: Arc<Broker>,
 ) -> DriverInput {
-    let request = request(&registration);
+    let request = registration_request(&registration);
     let body = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => answered.body,
         // The quorum answers only its members, so a decommissioned node finds no controller.
         Err(Unanswered::NoController) if is_decommissioned(&broker) => {
             return DriverInput::End(End::Decommissioned);
         }
-        Err(error) => return failed(error, "register"),
+        Err(error) => return on_unanswered(error, "register"),
     };
     let version = BrokerRegistrationRequest::API.served().max;
     let response = BrokerRegistrationResponse::decode(&mut Reader::new(&body), version);
@@ -412,7 +416,7 @@ fn is_decommissioned(broker: &Broker) -> bool {
     !is_registered && image.assignments(broker.id) == Assignments::Nothing
 }
 
-async fn beat(
+async fn send_heartbeat(
     channel: ControllerChannel,
     request: BrokerHeartbeatRequest,
     broker: Arc<Broker>,
@@ -421,18 +425,18 @@ async fn beat(
     let is_waking = broker.contact.is_waking(sent);
     let answered = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => answered,
-        Err(error) => return failed(error, "heartbeat"),
+        Err(error) => return on_unanswered(error, "heartbeat"),
     };
     let version = BrokerHeartbeatRequest::API.served().max;
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
     // If the answer comes from the current controller, its metadata version includes any earlier fencing of this broker.
-    let is_proof = response.as_ref().is_ok_and(proves_the_version);
+    let is_proof = response.as_ref().is_ok_and(is_from_current_controller);
     let may_lead = response.as_ref().is_ok_and(confirms_unfenced);
     if is_proof && (is_waking || may_lead) && partitions::catch_up(&broker, answered.version).await
     {
         broker.contact.caught_up(sent);
         if may_lead {
-            broker.contact.heard(sent);
+            broker.contact.record_heartbeat_answer(sent);
         }
     }
     DriverInput::Event(match response {
@@ -460,7 +464,7 @@ async fn beat(
 
 /// Whether the response proves that its sender was still the controller, and so that its metadata version was current. The controller
 /// returns these codes only after a majority has confirmed its leadership. A deposed one can return any other error, with an old version.
-fn proves_the_version(response: &BrokerHeartbeatResponse) -> bool {
+fn is_from_current_controller(response: &BrokerHeartbeatResponse) -> bool {
     matches!(
         response.error_code,
         ErrorCode::None | ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered
@@ -476,7 +480,7 @@ const fn fatal(reason: String) -> DriverInput {
     DriverInput::End(End::Fatal(reason))
 }
 
-fn failed(error: Unanswered, what: &str) -> DriverInput {
+fn on_unanswered(error: Unanswered, what: &str) -> DriverInput {
     if error == Unanswered::Diverged {
         return fatal(error.to_string());
     }
@@ -484,7 +488,7 @@ fn failed(error: Unanswered, what: &str) -> DriverInput {
     DriverInput::Event(Event::Failed)
 }
 
-fn request(registration: &Registration) -> BrokerRegistrationRequest<'_> {
+fn registration_request(registration: &Registration) -> BrokerRegistrationRequest<'_> {
     let command = &registration.command;
     let listeners = command.endpoints.iter().map(|endpoint| Listener {
         name: endpoint.listener.as_str().into(),

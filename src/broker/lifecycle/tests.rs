@@ -37,11 +37,14 @@ impl Harness {
     fn running() -> Self {
         let mut story = Self::begin();
         assert_eq!(story.on(Event::Tick), [Effect::Register]);
-        assert_eq!(story.on(Event::Registered(epoch())), [beat(true, false)]);
-        story.on(standing(true, true));
-        assert_eq!(story.on(Event::Ready), [beat(false, false)]);
         assert_eq!(
-            story.on(standing(true, false)),
+            story.on(Event::Registered(epoch())),
+            [heartbeat(true, false)]
+        );
+        story.on(heartbeat_answer(true, true));
+        assert_eq!(story.on(Event::Ready), [heartbeat(false, false)]);
+        assert_eq!(
+            story.on(heartbeat_answer(true, false)),
             [Effect::Entered(State::Running)]
         );
         story
@@ -53,26 +56,26 @@ impl Harness {
 fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
     let mut story = Harness::running();
     assert_eq!(story.on(Event::Vouched(true)), []);
-    assert_eq!(story.on(Event::Vouched(false)), [beat(true, false)]);
-    story.on(standing(true, true));
+    assert_eq!(story.on(Event::Vouched(false)), [heartbeat(true, false)]);
+    story.on(heartbeat_answer(true, true));
     assert_eq!(story.on(Event::Vouched(false)), []);
-    assert_eq!(story.next(), (INTERVAL, vec![beat(true, false)]));
-    story.on(standing(true, true));
-    assert_eq!(story.on(Event::Vouched(true)), [beat(false, false)]);
+    assert_eq!(story.next(), (INTERVAL, vec![heartbeat(true, false)]));
+    story.on(heartbeat_answer(true, true));
+    assert_eq!(story.on(Event::Vouched(true)), [heartbeat(false, false)]);
 }
 
 fn epoch() -> BrokerEpoch {
     BrokerEpoch::from_wire(7).unwrap()
 }
 
-fn beat(wants_fence: bool, wants_shut_down: bool) -> Effect {
+fn heartbeat(wants_fence: bool, wants_shut_down: bool) -> Effect {
     Effect::Beat {
         wants_fence,
         wants_shut_down,
     }
 }
 
-fn standing(is_caught_up: bool, is_fenced: bool) -> Event {
+fn heartbeat_answer(is_caught_up: bool, is_fenced: bool) -> Event {
     Event::Beaten(Standing {
         is_caught_up,
         is_fenced,
@@ -94,22 +97,28 @@ const STOP: Event = Event::Stop {
 fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
     let mut story = Harness::begin();
     assert_eq!(story.on(Event::Tick), [Effect::Register]);
-    assert_eq!(story.on(Event::Registered(epoch())), [beat(true, false)]);
-    assert_eq!(story.on(standing(false, true)), []);
+    assert_eq!(
+        story.on(Event::Registered(epoch())),
+        [heartbeat(true, false)]
+    );
+    assert_eq!(story.on(heartbeat_answer(false, true)), []);
     assert_eq!(
         story.next(),
-        (FAST_HEARTBEAT_INTERVAL, vec![beat(true, false)])
+        (FAST_HEARTBEAT_INTERVAL, vec![heartbeat(true, false)])
     );
     let entered = Effect::Entered(State::Recovery);
-    assert_eq!(story.on(standing(true, true)), [entered]);
+    assert_eq!(story.on(heartbeat_answer(true, true)), [entered]);
     // Nothing can change until the broker is ready, so it uses the normal interval.
-    assert_eq!(story.next(), (INTERVAL, vec![beat(true, false)]));
+    assert_eq!(story.next(), (INTERVAL, vec![heartbeat(true, false)]));
     // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the answer at once.
     assert_eq!(story.on(Event::Ready), []);
-    assert_eq!(story.on(standing(true, true)), [beat(false, false)]);
+    assert_eq!(
+        story.on(heartbeat_answer(true, true)),
+        [heartbeat(false, false)]
+    );
     let entered = Effect::Entered(State::Running);
-    assert_eq!(story.on(standing(true, false)), [entered]);
-    assert_eq!(story.next(), (INTERVAL, vec![beat(false, false)]));
+    assert_eq!(story.on(heartbeat_answer(true, false)), [entered]);
+    assert_eq!(story.next(), (INTERVAL, vec![heartbeat(false, false)]));
 }
 
 /// A single node is ready before the controller says that it has caught up. It must not need another heartbeat to start running.
@@ -118,10 +127,10 @@ fn a_broker_that_is_ready_early_runs_after_one_answer() {
     let mut story = Harness::begin();
     story.on(Event::Tick);
     story.on(Event::Registered(epoch()));
-    story.on(standing(false, true));
-    assert_eq!(story.on(Event::Ready), [beat(false, false)]);
+    story.on(heartbeat_answer(false, true));
+    assert_eq!(story.on(Event::Ready), [heartbeat(false, false)]);
     let steps = [State::Recovery, State::Running].map(Effect::Entered);
-    assert_eq!(story.on(standing(true, false)), steps);
+    assert_eq!(story.on(heartbeat_answer(true, false)), steps);
 }
 
 #[test]
@@ -130,7 +139,7 @@ fn a_broker_does_not_run_before_it_is_ready() {
     story.on(Event::Tick);
     story.on(Event::Registered(epoch()));
     assert_eq!(
-        story.on(standing(true, false)),
+        story.on(heartbeat_answer(true, false)),
         [Effect::Entered(State::Recovery)]
     );
     assert_eq!(story.life.state(), State::Recovery);
@@ -158,13 +167,16 @@ fn after_a_failure_the_next_call_waits_longer_each_time() {
 #[test]
 fn one_call_is_in_flight_at_a_time() {
     let mut story = Harness::running();
-    assert_eq!(story.on(Event::Urgent), [beat(false, false)]);
+    assert_eq!(story.on(Event::Urgent), [heartbeat(false, false)]);
     assert_eq!(story.on(Event::Urgent), []);
     assert_eq!(story.life.next_deadline(), None);
     story.now = story.now.saturating_add(INTERVAL * 5);
     assert_eq!(story.on(Event::Tick), []);
-    assert_eq!(story.on(standing(true, false)), [beat(false, false)]);
-    assert_eq!(story.on(standing(true, false)), []);
+    assert_eq!(
+        story.on(heartbeat_answer(true, false)),
+        [heartbeat(false, false)]
+    );
+    assert_eq!(story.on(heartbeat_answer(true, false)), []);
 }
 
 #[test]
@@ -172,13 +184,16 @@ fn a_broker_with_a_stale_epoch_registers_again_and_asks_to_be_unfenced() {
     let mut story = Harness::running();
     story.next();
     assert_eq!(story.on(Event::Stale), [Effect::Register]);
-    assert_eq!(story.on(Event::Registered(epoch())), [beat(false, false)]);
-    assert_eq!(story.on(standing(false, true)), []);
+    assert_eq!(
+        story.on(Event::Registered(epoch())),
+        [heartbeat(false, false)]
+    );
+    assert_eq!(story.on(heartbeat_answer(false, true)), []);
     assert_eq!(
         story.next(),
-        (FAST_HEARTBEAT_INTERVAL, vec![beat(false, false)])
+        (FAST_HEARTBEAT_INTERVAL, vec![heartbeat(false, false)])
     );
-    story.on(standing(true, false));
+    story.on(heartbeat_answer(true, false));
     assert_eq!(story.life.state(), State::Running);
     assert_eq!(story.next().0, INTERVAL);
 }
@@ -187,11 +202,11 @@ fn a_broker_with_a_stale_epoch_registers_again_and_asks_to_be_unfenced() {
 fn a_broker_waits_for_permission_to_shut_down() {
     let mut story = Harness::running();
     let pending = Effect::Entered(State::PendingControlledShutdown);
-    assert_eq!(story.on(STOP), [pending, beat(false, true)]);
-    assert_eq!(story.on(standing(true, false)), []);
+    assert_eq!(story.on(STOP), [pending, heartbeat(false, true)]);
+    assert_eq!(story.on(heartbeat_answer(true, false)), []);
     assert_eq!(
         story.next(),
-        (FAST_HEARTBEAT_INTERVAL, vec![beat(false, true)])
+        (FAST_HEARTBEAT_INTERVAL, vec![heartbeat(false, true)])
     );
     assert_eq!(
         story.on(MAY_SHUT_DOWN),
@@ -217,11 +232,11 @@ fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
     let mut story = Harness::running();
     let stopped = story.now;
     let mut effects = story.on(STOP);
-    while effects.contains(&beat(false, true)) {
-        story.on(standing(true, false));
+    while effects.contains(&heartbeat(false, true)) {
+        story.on(heartbeat_answer(true, false));
         effects = story.next().1;
     }
-    assert_eq!(effects, [beat(true, true)]);
+    assert_eq!(effects, [heartbeat(true, true)]);
     assert_eq!(story.now.since(stopped), Duration::from_secs(27));
 }
 
@@ -246,7 +261,7 @@ fn a_controlled_shutdown_always_times_out() {
     let stopped = story.now;
     story.on(STOP);
     while story.life.state() != State::ShuttingDown {
-        story.on(standing(true, false));
+        story.on(heartbeat_answer(true, false));
         story.next();
     }
     assert_eq!(story.now.since(stopped), Duration::from_secs(30));

@@ -15,10 +15,13 @@ const TOPIC_SETTINGS_MAX: usize = 20;
 const FLUSH_MESSAGES: &str = topic_keys::FLUSH_MESSAGES.key.name;
 
 pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
-    let mut found = given_at_start(&broker.config);
-    found.extend(overruled(&broker.config, image));
+    let mut found = static_setting_problems(&broker.config);
+    found.extend(overridden_setting_problems(&broker.config, image));
     let own = image.broker_overrides(broker.id);
-    found.extend(dynamic(own, &format!(" --id {}", broker.id)));
+    found.extend(unused_dynamic_settings(
+        own,
+        &format!(" --id {}", broker.id),
+    ));
     if let Err(error) = LiveConfig::resolve(&broker.config_layers(image, None)).check() {
         let message = format!("this node does not apply the dynamic settings: {error}");
         let cure =
@@ -39,7 +42,7 @@ pub(crate) fn of_cluster(
     image: &MetadataImage,
     is_visible: impl Fn(&str) -> bool,
 ) -> Vec<Problem> {
-    let mut found = dynamic(image.cluster_overrides(), "");
+    let mut found = unused_dynamic_settings(image.cluster_overrides(), "");
     let topics = image.topics().iter().flat_map(|topic| {
         let overrides = image.topic_overrides(topic.id()).into_iter();
         let unused = overrides.flat_map(TopicConfig::unused);
@@ -54,7 +57,7 @@ pub(crate) fn of_cluster(
         };
         let message = format!("{key} of topic {topic} has no effect {reason}");
         let cure = format!("remove it with `ottla topic alter {topic} --delete {key}`");
-        found.push(unused(key, &message, &cure).affecting("topic", [topic]));
+        found.push(unused_setting(key, &message, &cure).affecting("topic", [topic]));
     }
     let early = image.topics().iter().filter(|topic| {
         let own = image.topic_overrides(topic.id());
@@ -77,21 +80,21 @@ fn unsafe_setting(key: &str, message: &str, cure: &str) -> Problem {
     problem.with_cure(cure).affecting("setting", [key])
 }
 
-fn unused(key: &str, message: &str, cure: &str) -> Problem {
+fn unused_setting(key: &str, message: &str, cure: &str) -> Problem {
     let problem = Problem::new(Code::SettingUnused, message);
     problem.with_cure(cure).affecting("setting", [key])
 }
 
-fn given_at_start(config: &NodeConfig) -> Vec<Problem> {
+fn static_setting_problems(config: &NodeConfig) -> Vec<Problem> {
     let idle = config.values.ineffective().into_iter();
-    let idle = idle.filter_map(|it| Some(unused(&it.name, &it.message, &it.cure?)));
+    let idle = idle.filter_map(|it| Some(unused_setting(&it.name, &it.message, &it.cure?)));
     let warnings = config.security_warnings().into_iter();
     let warnings = warnings.map(|message| Problem::new(Code::SettingUnsafe, message));
     idle.chain(warnings).collect()
 }
 
 /// Reports the node's static settings that have no effect because the cluster's metadata take precedence.
-fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
+fn overridden_setting_problems(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
     let mut found = Vec::new();
     if config.security.authorizer.is_some() && !is_enforced(image) {
         found.push(unsafe_setting(
@@ -109,7 +112,7 @@ fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
         && let Some(obstacle) =
             obstacle_to_administrator(user, config.security.authorizer.as_ref(), image)
     {
-        found.push(unused(
+        found.push(unused_setting(
             "admin.password",
             &format!("the initial password of the administrator {user} has no effect, because {obstacle}"),
             "remove admin.password and admin.password.file; to get an administrator, add a user to super.users",
@@ -134,14 +137,14 @@ fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
 }
 
 /// Reports dynamic settings that have no effect. `flag` is the `--id` option for the suggested command, or empty for cluster defaults.
-fn dynamic(overrides: Option<&Overrides>, flag: &str) -> Vec<Problem> {
+fn unused_dynamic_settings(overrides: Option<&Overrides>, flag: &str) -> Vec<Problem> {
     let keys = overrides.into_iter().flat_map(Overrides::keys);
     let stored =
         keys.filter(|key| broker_keys::find_given(key).is_some_and(|key| key.is_stored_only()));
     let idle = stored.map(|key| {
         let message = format!("the dynamic setting {key} has no effect in ottla");
         let cure = format!("remove it with `ottla broker config unset {key}{flag}`");
-        unused(key, &message, &cure)
+        unused_setting(key, &message, &cure)
     });
     idle.collect()
 }

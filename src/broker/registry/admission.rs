@@ -20,13 +20,13 @@ use crate::context::Context;
 const FRESH_FOR: Duration = Duration::from_secs(30);
 /// How long a produce request waits for a recheck. A healthy registry answers within this time.
 const RECHECK_WITHIN: Duration = Duration::from_millis(100);
-const REMEMBERED_MAX: usize = 100_000;
+const CACHED_IDS_MAX: usize = 100_000;
 
 /// The cache of valid ids. It maps the URL of each successful query to the time of its last check.
 #[derive(Debug, Default)]
 pub(super) struct Admitted(Mutex<HashMap<String, MonoMillis>>);
 
-fn admitted(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
+fn lock_valid_ids(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
     cx.broker.schemas.admitted.0.lock()
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn check(
         Strategy::TopicAndRecord => format!("/schemas/{kind}/{id}/valid?subjectPrefix={topic}-"),
     };
     let now = clock::mono();
-    let is_known = match admitted(cx).get_mut(&target) {
+    let is_known = match lock_valid_ids(cx).get_mut(&target) {
         Some(asked) if now.since(*asked) < FRESH_FOR => return Ok(()),
         Some(asked) => {
             *asked = now;
@@ -57,7 +57,7 @@ pub(crate) async fn check(
         }
         None => false,
     };
-    let asking = Box::pin(ask(
+    let asking = Box::pin(ask_registry(
         Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api),
         target,
     ));
@@ -70,7 +70,7 @@ pub(crate) async fn check(
     }
 }
 
-async fn ask(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
+async fn ask_registry(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
     let request = RestRequest {
         method: "GET".to_owned(),
         target,
@@ -80,9 +80,9 @@ async fn ask(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
         Ok(call) => route::to_leader(&node, &Origin::of(&node), &call, &request).await,
         Err(refusal) => Reply::from(refusal),
     };
-    let mut admitted = admitted(&node);
+    let mut admitted = lock_valid_ids(&node);
     if reply.is_success() {
-        if admitted.len() >= REMEMBERED_MAX {
+        if admitted.len() >= CACHED_IDS_MAX {
             admitted.clear();
         }
         admitted.insert(request.target, clock::mono());

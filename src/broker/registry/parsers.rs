@@ -19,7 +19,7 @@ const SMALL_CALLS_MAX: usize = 1024;
 /// The most pending calls with large schemas. A broker that forwards such calls must have connections left for its other calls.
 const LARGE_CALLS_MAX: usize = ALONE_MAX / 2;
 /// A call's time slice, after which it goes to the back of its queue.
-const TURN: Duration = Duration::from_millis(10);
+const TIME_SLICE: Duration = Duration::from_millis(10);
 
 /// The two thread pools. Their threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ struct Queue {
 }
 
 /// Why a call's time slice on a parser thread has ended.
-enum Ended {
+enum SliceOutcome {
     Done,
     TimeUp(Work),
     TooLarge(Work),
@@ -75,17 +75,17 @@ impl Parsers {
 impl Queue {
     /// Runs `work` on this queue's threads. Returns the remaining work if its next step is too large for this queue.
     async fn run(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
-        let _place = self.enter()?;
+        let _place = self.reserve_place()?;
         loop {
             match self.take_turn(work).await {
-                Ended::Done => return Ok(None),
-                Ended::TimeUp(rest) => work = rest,
-                Ended::TooLarge(rest) => return Ok(Some(rest)),
+                SliceOutcome::Done => return Ok(None),
+                SliceOutcome::TimeUp(rest) => work = rest,
+                SliceOutcome::TooLarge(rest) => return Ok(Some(rest)),
             }
         }
     }
 
-    fn enter(&self) -> Result<SemaphorePermit<'_>, Refusal> {
+    fn reserve_place(&self) -> Result<SemaphorePermit<'_>, Refusal> {
         self.places.try_acquire().map_err(|_| {
             Code::Unavailable.because(
                 "Too many calls are waiting for the registry to parse or compare their schemas: try again.",
@@ -93,12 +93,12 @@ impl Queue {
         })
     }
 
-    async fn take_turn(&self, work: Work) -> Ended {
+    async fn take_turn(&self, work: Work) -> SliceOutcome {
         let (answer, answered) = oneshot::channel();
         let step_bytes_max = self.step_bytes_max;
         self.line.push(Box::new(move || {
             if !answer.is_closed() {
-                let _ = answer.send(turn(work, step_bytes_max));
+                let _ = answer.send(run_time_slice(work, step_bytes_max));
             }
         }));
         match answered.await {
@@ -108,18 +108,18 @@ impl Queue {
     }
 }
 
-fn turn(mut work: Work, step_bytes_max: usize) -> Ended {
-    let until = clock::uptime() + TURN;
+fn run_time_slice(mut work: Work, step_bytes_max: usize) -> SliceOutcome {
+    let until = clock::uptime() + TIME_SLICE;
     while let Some(bytes) = work.next_bytes() {
         if bytes > step_bytes_max {
-            return Ended::TooLarge(work);
+            return SliceOutcome::TooLarge(work);
         }
         work.step();
         if clock::uptime() >= until {
-            return Ended::TimeUp(work);
+            return SliceOutcome::TimeUp(work);
         }
     }
-    Ended::Done
+    SliceOutcome::Done
 }
 
 #[cfg(test)]
@@ -156,7 +156,7 @@ mod tests {
             }));
         }
         let _taken: Vec<_> = (1..LARGE_CALLS_MAX)
-            .map(|_| parsers.large.enter().unwrap())
+            .map(|_| parsers.large.reserve_place().unwrap())
             .collect();
         let mut last = pin!(parsers.finish(work(SMALL_BYTES_MAX)));
         let is_full = async {

@@ -45,7 +45,7 @@ pub(super) async fn to_leader(
 ) -> Reply {
     let (began, mut backoff, mut unconfirmed) = (clock::mono(), RETRY, None);
     loop {
-        let reply = attempt(cx, origin, call, request)
+        let reply = try_call(cx, origin, call, request)
             .await
             .unwrap_or_else(Reply::from);
         match reply.status {
@@ -64,7 +64,7 @@ fn leader(broker: &Broker, image: &MetadataImage) -> Option<BrokerId> {
     broker.schemas.machine.locate(image, "")?.1
 }
 
-async fn attempt(
+async fn try_call(
     cx: &Context,
     origin: &Origin,
     call: &Arc<Call>,
@@ -77,7 +77,7 @@ async fn attempt(
     }
     let Some(topic) = image.topics().by_name(TOPIC) else {
         check_current(broker)?;
-        return match without_topic(broker, &image, origin, call).await? {
+        return match reply_without_topic(broker, &image, origin, call).await? {
             Some(reply) => Ok(reply),
             None => Err(match image.read_only() {
                 Some(reason) => Code::NotPermitted.because(reason.to_string()),
@@ -111,7 +111,11 @@ async fn attempt(
 }
 
 /// Runs the parsing that the registry has requested for `call`. Returns `true` if there was any, and the call must then be resubmitted.
-async fn parse_for(broker: &Broker, call: &Call, began: MonoMillis) -> Result<bool, Refusal> {
+async fn run_requested_parsing(
+    broker: &Broker,
+    call: &Call,
+    began: MonoMillis,
+) -> Result<bool, Refusal> {
     let Some(work) = call.take_work() else {
         return Ok(false);
     };
@@ -125,7 +129,7 @@ async fn parse_for(broker: &Broker, call: &Call, began: MonoMillis) -> Result<bo
     Ok(true)
 }
 
-async fn without_topic(
+async fn reply_without_topic(
     broker: &Broker,
     image: &MetadataImage,
     origin: &Origin,
@@ -133,9 +137,9 @@ async fn without_topic(
 ) -> Result<Option<Reply>, Refusal> {
     let began = clock::mono();
     loop {
-        let read_only = awaited_from_mirror(broker, image);
+        let read_only = mirror_read_only_reason(broker, image);
         let reply = request_with_visibility(broker, origin, call).answer_without_topic(read_only);
-        if !parse_for(broker, call, began).await? {
+        if !run_requested_parsing(broker, call, began).await? {
             return Ok(reply);
         }
     }
@@ -178,14 +182,18 @@ pub(super) async fn here(
 ) -> Result<Reply, Refusal> {
     let began = clock::mono();
     loop {
-        let answer = ask_machine(broker, origin, call).await;
-        if !parse_for(broker, call, began).await? {
+        let answer = ask_local_registry(broker, origin, call).await;
+        if !run_requested_parsing(broker, call, began).await? {
             return answer;
         }
     }
 }
 
-async fn ask_machine(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Result<Reply, Refusal> {
+async fn ask_local_registry(
+    broker: &Broker,
+    origin: &Origin,
+    call: &Arc<Call>,
+) -> Result<Reply, Refusal> {
     const MOVED: &str = "the leadership of _schemas is moving";
     let schemas = &broker.schemas;
     check_enabled(broker, &broker.metadata.load())?;
@@ -193,7 +201,7 @@ async fn ask_machine(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Resu
         .machine
         .locate(&broker.metadata.load(), "")
         .ok_or_else(|| unavailable(MOVED))?;
-    broker.contact.awake().await;
+    broker.contact.wait_after_pause().await;
     if !call.is_timeless() {
         check_metadata(broker)?;
     }
@@ -260,7 +268,7 @@ fn request_with_visibility(broker: &Broker, origin: &Origin, call: &Arc<Call>) -
 
 /// If a mirror would copy `_schemas`, returns the message with which the registry rejects changes. G2: a standby must not start its own
 /// registry while its source may still start one.
-fn awaited_from_mirror(broker: &Broker, image: &MetadataImage) -> Option<String> {
+fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<String> {
     let selects = broker.schemas.selects.get();
     let (name, _) = image.mirrors().iter().find(|(_, it)| {
         it.state != MirrorState::Promoted

@@ -21,7 +21,7 @@ use ottla_storage::{LogView, Offset};
 
 /// The most cached chunks. Each holds a file descriptor.
 const CHUNKS_MAX: usize = 512;
-const WISHES_MAX: usize = 4096;
+const CHUNK_REQUESTS_MAX: usize = 4096;
 const EVICTED_MAX: usize = 4096;
 
 /// How long a verified file is trusted. A chunk that is in use is verified again after half of that.
@@ -37,9 +37,9 @@ const PROTECTION_MAX: Duration = Duration::from_mins(2);
 /// A chunk that has not been read for this long is removed, to free its disk space.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// How many chunks are read ahead for a new reader. `AHEAD_LATER` is the number once the reader has moved on to a following chunk.
-const AHEAD_FIRST: usize = 2;
-const AHEAD_LATER: usize = 10;
+/// How many chunks are read ahead for a new reader. `READ_AHEAD_LATER` is the number once the reader has moved on to a following chunk.
+const READ_AHEAD_FIRST: usize = 2;
+const READ_AHEAD_LATER: usize = 10;
 
 /// A partition, the lineage of its remote log, and an offset. A chunk's key in the cache uses its end offset.
 pub type Place = (ReplicaKey, u64, Offset);
@@ -135,9 +135,9 @@ impl Cache {
         let ahead = match before {
             Some(before) => {
                 before.usage = Use::Passed;
-                AHEAD_LATER
+                READ_AHEAD_LATER
             }
-            None if reads_on => AHEAD_FIRST,
+            None if reads_on => READ_AHEAD_FIRST,
             None => 0,
         };
         let mut later = self
@@ -166,7 +166,7 @@ impl Cache {
         } else if reads_on {
             self.extend_protection(now, place);
         }
-        if is_news && self.wishes.len() < WISHES_MAX {
+        if is_news && self.wishes.len() < CHUNK_REQUESTS_MAX {
             self.wishes.insert(place, ahead);
         }
         view
@@ -346,7 +346,7 @@ mod tests {
     }
 
     /// Loads the chunk of ten offsets at `start` into a cache with room for two chunks. Returns whether there was room.
-    fn bring(cache: &mut Cache, now: MonoMillis, start: u32, is_awaited: bool) -> bool {
+    fn load_chunk(cache: &mut Cache, now: MonoMillis, start: u32, is_awaited: bool) -> bool {
         let need = cache.begin(now, place(start + 10), (start.into(), 100), is_awaited, 200);
         assert!(cache.bytes() <= 200);
         if matches!(need, Need::Download(_) | Need::Verification(_)) {
@@ -366,20 +366,22 @@ mod tests {
     #[test]
     fn a_chunk_stays_until_its_reader_has_passed_it_or_has_gone() {
         let mut cache = Cache::default();
-        assert!(bring(&mut cache, at(0), 0, true) && bring(&mut cache, at(0), 10, false));
+        assert!(load_chunk(&mut cache, at(0), 0, true) && load_chunk(&mut cache, at(0), 10, false));
         assert!(
-            !bring(&mut cache, at(0), 20, false),
+            !load_chunk(&mut cache, at(0), 20, false),
             "reading ahead evicts nothing that is unread"
         );
         assert!(
-            bring(&mut cache, at(0), 50, true),
+            load_chunk(&mut cache, at(0), 50, true),
             "a waiting reader comes before reading ahead"
         );
         assert!(cache.read(at(1), place(0), true).is_some());
-        assert!(!bring(&mut cache, at(1), 70, true));
+        assert!(!load_chunk(&mut cache, at(1), 70, true));
         assert!(cache.read(at(1), place(10), true).is_none());
-        assert!(bring(&mut cache, at(1), 10, true));
-        assert!(!bring(&mut cache, at(19), 70, true) && bring(&mut cache, at(20), 70, true));
+        assert!(load_chunk(&mut cache, at(1), 10, true));
+        assert!(
+            !load_chunk(&mut cache, at(19), 70, true) && load_chunk(&mut cache, at(20), 70, true)
+        );
     }
 
     /// Regression: a chunk was evicted during each pause of its reader, and downloaded again for the next fetch.
@@ -403,7 +405,8 @@ mod tests {
                     let start = *offset / 10 * 10;
                     for (start, is_awaited) in [(start, true), (start + 10, false)] {
                         let is_new = !cache.entries.contains_key(&place(start + 10));
-                        downloads += u32::from(bring(&mut cache, now, start, is_awaited) && is_new);
+                        downloads +=
+                            u32::from(load_chunk(&mut cache, now, start, is_awaited) && is_new);
                     }
                 }
             }
@@ -415,9 +418,9 @@ mod tests {
     #[test]
     fn s9_a_chunk_is_verified_again_before_it_is_served_after_a_pause() {
         let mut cache = Cache::default();
-        bring(&mut cache, at(0), 0, true);
+        load_chunk(&mut cache, at(0), 0, true);
         assert!(cache.read(at(10), place(5), true).is_none() && cache.has_wishes());
-        bring(&mut cache, at(10), 0, true);
+        load_chunk(&mut cache, at(10), 0, true);
         assert!(cache.read(at(10), place(5), true).is_some());
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bo
         source_obstacle: None,
     };
     for need in replica.needs() {
-        attempt.fill(need, donors.clone()).await;
+        attempt.fill_hole(need, donors.clone()).await;
     }
     attempt.report_losses();
     if failures == FAILURES_BEFORE_WARNING && !attempt.has_repaired {
@@ -59,7 +59,7 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    async fn fill(&mut self, hole: Need, donors: Vec<BrokerId>) {
+    async fn fill_hole(&mut self, hole: Need, donors: Vec<BrokerId>) {
         let leader_epoch = hole.leader_epoch;
         let need = |offsets| Need {
             leader_epoch,
@@ -69,7 +69,7 @@ impl Attempt<'_> {
         while let Some(step) = search.step() {
             match step {
                 Step::Ask(donor, offsets) => {
-                    let answer = self.copy(donor, need(offsets)).await;
+                    let answer = self.take_from_replica(donor, need(offsets)).await;
                     search.answered(answer.unwrap_or_else(|reason| {
                         self.obstacles.insert(donor, reason);
                         Answer::None
@@ -77,13 +77,13 @@ impl Attempt<'_> {
                 }
                 Step::Deleted(donor, offsets) => self.drop_deleted(donor, need(offsets)).await,
                 Step::Lost(offsets) => {
-                    let rest = self.download(need(offsets)).await;
+                    let rest = self.take_from_remote_log(need(offsets)).await;
                     let rest = self.take_from_backups(need(rest)).await;
                     let lost = self.take_from_source(need(rest)).await;
                     self.lost.extend(lost.filter(|it| !it.is_empty()));
                 }
                 Step::Unanswered(_, offsets) => {
-                    let rest = self.download(need(offsets)).await;
+                    let rest = self.take_from_remote_log(need(offsets)).await;
                     let rest = self.take_from_backups(need(rest)).await;
                     self.take_from_source(need(rest)).await;
                 }
@@ -92,7 +92,7 @@ impl Attempt<'_> {
     }
 
     /// Asks the replica on broker `donor` for the missing offsets, and writes the batches that it sends into the log.
-    async fn copy(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
+    async fn take_from_replica(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
         let key = self.replica.key();
         let lent = lending::ask(self.broker, donor, key, &need, self.piece_bytes).await?;
         let (bytes, end) = match &lent {
@@ -100,7 +100,7 @@ impl Attempt<'_> {
             &Lent::Deleted { log_start } => return Ok(Answer::Deleted { log_start }),
             &Lent::Lacks { until } => return Ok(Answer::Lacks { until }),
         };
-        let offsets = ranges::shown(&(need.offsets.start..end));
+        let offsets = ranges::format_inclusive(&(need.offsets.start..end));
         if self.replica.patch(need, lent).await != Ok(true) {
             return Err("its batches could not be written to the log".to_owned());
         }
@@ -117,7 +117,7 @@ impl Attempt<'_> {
     }
 
     /// Repairs as much as possible from the partition's remote log, and returns the offsets beyond the end of that log.
-    async fn download(&mut self, mut need: Need) -> Range<Offset> {
+    async fn take_from_remote_log(&mut self, mut need: Need) -> Range<Offset> {
         let (key, remote) = (self.replica.key(), &self.broker.remote);
         let uploaded = remote
             .log(key)
@@ -135,7 +135,7 @@ impl Attempt<'_> {
             && self.replica.patch(need.clone(), lent).await == Ok(true)
         {
             self.has_repaired = true;
-            let offsets = ranges::shown(&(need.offsets.start..end));
+            let offsets = ranges::format_inclusive(&(need.offsets.start..end));
             tracing::info!(
                 topic = &**self.replica.topic(),
                 partition = key.partition.get(),
@@ -162,7 +162,7 @@ impl Attempt<'_> {
             && self.replica.patch(part, lent).await == Ok(true)
         {
             self.has_repaired = true;
-            let offsets = ranges::shown(&(start..end));
+            let offsets = ranges::format_inclusive(&(start..end));
             tracing::info!(
                 topic = &**self.replica.topic(),
                 partition = key.partition.get(),
@@ -188,7 +188,7 @@ impl Attempt<'_> {
                 break "its batches could not be written to the log".to_owned();
             }
             self.has_repaired = true;
-            let offsets = ranges::shown(&(need.offsets.start..end));
+            let offsets = ranges::format_inclusive(&(need.offsets.start..end));
             tracing::info!(
                 topic = &**self.replica.topic(),
                 partition = key.partition.get(),
@@ -202,7 +202,7 @@ impl Attempt<'_> {
     }
 
     async fn drop_deleted(&mut self, donor: BrokerId, need: Need) {
-        let (offsets, log_start) = (ranges::shown(&need.offsets), need.offsets.end);
+        let (offsets, log_start) = (ranges::format_inclusive(&need.offsets), need.offsets.end);
         if self.replica.patch(need, Lent::Deleted { log_start }).await == Ok(true) {
             self.has_repaired = true;
             tracing::info!(
@@ -225,7 +225,7 @@ impl Attempt<'_> {
             tracing::error!(
                 topic,
                 partition,
-                offsets = %ranges::shown(&lost),
+                offsets = %ranges::format_inclusive(&lost),
                 "records are lost: no replica has an intact copy, and consumers stop at them; to let consumers continue, run \
                  `ottla log repair {topic} -p {partition} --skip-lost`"
             );

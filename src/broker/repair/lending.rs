@@ -32,7 +32,7 @@ pub(crate) fn response(lent: Lent) -> ReadLogRangeResponse<'static> {
     }
 }
 
-fn lent(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
+fn parse_response(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
     if response.error_code.is_error() {
         return Err(format!("it answered {}", response.error_code.name()));
     }
@@ -75,6 +75,8 @@ pub(super) async fn ask(
         max_bytes,
     };
     broker
-        .ask_peer(donor, request, is_live, |response| lent(&response))
+        .ask_peer(donor, request, is_live, |response| {
+            parse_response(&response)
+        })
         .await?
 }

@@ -19,7 +19,7 @@ pub(super) fn merged(ranges: impl Iterator<Item = Range<Offset>>) -> Vec<Range<O
 }
 
 /// Divides `set` into the parts that are inside `other` (`true`) and those that are outside it.
-pub(super) fn divided(
+pub(super) fn split_by_overlap(
     set: &[Range<Offset>],
     other: &[Range<Offset>],
 ) -> Vec<(Range<Offset>, bool)> {
@@ -41,23 +41,23 @@ pub(super) fn divided(
 }
 
 /// The offsets of `set` that are in `other`.
-pub(super) fn within(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Range<Offset>> {
-    let parts = divided(set, other).into_iter();
+pub(super) fn intersection(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Range<Offset>> {
+    let parts = split_by_overlap(set, other).into_iter();
     parts
         .filter_map(|(part, is_inside)| is_inside.then_some(part))
         .collect()
 }
 
 /// The offsets of `set` that are not in `other`.
-pub(super) fn without(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Range<Offset>> {
-    let parts = divided(set, other).into_iter();
+pub(super) fn difference(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Range<Offset>> {
+    let parts = split_by_overlap(set, other).into_iter();
     parts
         .filter_map(|(part, is_inside)| (!is_inside).then_some(part))
         .collect()
 }
 
 /// Formats a range for messages as `first-last`, both inclusive.
-pub(super) fn shown(range: &Range<Offset>) -> String {
+pub(super) fn format_inclusive(range: &Range<Offset>) -> String {
     format!("{}-{}", range.start, range.end.saturating_sub(1))
 }
 
@@ -82,7 +82,7 @@ pub(super) mod tests {
         #[test]
         fn each_offset_ends_up_on_the_right_side(one in any_ranges(), two in any_ranges()) {
             let (set, other) = (merged(one.iter().cloned()), merged(two.iter().cloned()));
-            let (inside, outside) = (within(&set, &other), without(&set, &other));
+            let (inside, outside) = (intersection(&set, &other), difference(&set, &other));
             for offset in (0..50).map(Offset::from) {
                 let count = |ranges: &[Range<Offset>]| ranges.iter().filter(|it| it.contains(&offset)).count();
                 prop_assert_eq!(count(&inside), usize::from(count(&one) > 0 && count(&two) > 0));

@@ -69,7 +69,7 @@ pub(crate) async fn lost(
             leader_epoch: condition.leader_epoch,
             offsets: offsets.clone(),
         };
-        confirm(broker, replica, hole, force).await?;
+        confirm_lost(broker, replica, hole, force).await?;
         if !force {
             let lent = broker.lent_by_source(replica.key(), offsets.clone()).await;
             if lent.map_err(SkipError::SourceUnread)?.is_some() {
@@ -92,7 +92,7 @@ pub(crate) async fn lost(
         tracing::warn!(
             topic = &**replica.topic(),
             partition = replica.key().partition.get(),
-            offsets = %ranges::shown(offsets),
+            offsets = %ranges::format_inclusive(offsets),
             force,
             "skipped lost records on request"
         );
@@ -101,7 +101,7 @@ pub(crate) async fn lost(
 }
 
 /// Checks that no other replica has any part of a hole.
-async fn confirm(
+async fn confirm_lost(
     broker: &Broker,
     replica: &Replica,
     hole: Need,
@@ -136,7 +136,7 @@ async fn confirm(
                     let reason = reasons.remove(&donor);
                     return Err(SkipError::Unanswered {
                         donor,
-                        offsets: ranges::shown(&offsets),
+                        offsets: ranges::format_inclusive(&offsets),
                         reason: reason.unwrap_or_else(|| "its response is malformed".to_owned()),
                     });
                 }

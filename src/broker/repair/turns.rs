@@ -62,7 +62,7 @@ impl RepairSchedule {
         Some((key, turn.map_or(0, |turn| turn.backoff.failures())))
     }
 
-    pub(super) fn ended(&mut self, key: ReplicaKey, has_repaired: bool, now: MonoMillis) {
+    pub(super) fn finish_attempt(&mut self, key: ReplicaKey, has_repaired: bool, now: MonoMillis) {
         self.running.remove(&key);
         let Some(turn) = self.damaged.get_mut(&key) else {
             return;
@@ -100,7 +100,7 @@ pub(super) mod tests {
         for failures in 0..8 {
             turns.set_damaged(with_hole(10));
             assert_eq!(turns.take_due(now), Some((KEY, failures)));
-            turns.ended(KEY, false, now);
+            turns.finish_attempt(KEY, false, now);
             assert_eq!(turns.take_due(now), None);
             let due = turns.next_due().unwrap();
             pauses.push(due.since(now).as_millis());
@@ -119,7 +119,7 @@ pub(super) mod tests {
         turns.set_damaged(with_hole(15));
         assert_eq!(turns.next_due(), None);
         turns.set_damaged(BTreeMap::new());
-        turns.ended(KEY, true, MonoMillis::ZERO);
+        turns.finish_attempt(KEY, true, MonoMillis::ZERO);
         assert_eq!(turns.next_due(), None);
     }
 }

@@ -37,7 +37,7 @@ pub async fn run(broker: Arc<Broker>, fs: Arc<dyn Fs>) {
             let live = settings.borrow_and_update();
             (live.scrub_interval, live.scrub_rate)
         };
-        let pause = driver.turn(interval, rate);
+        let pause = driver.step_if_due(interval, rate);
         if pause.is_zero() {
             tokio::task::yield_now().await;
             continue;
@@ -82,13 +82,13 @@ impl<'a> Driver<'a> {
             last_step: (Duration::ZERO, 0),
         };
         if saved.is_none() {
-            driver.save();
+            driver.save_progress();
         }
         driver
     }
 
     /// Verifies the next part of a log if the schedule and the throttle allow it. Returns how long to wait before the next call.
-    fn turn(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
+    fn step_if_due(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
         self.take_request();
         let left = self.follow_schedule(interval);
         // A requested pass delays the scheduled one, so it too must read at the rate that the scheduled pass needs.
@@ -117,9 +117,9 @@ impl<'a> Driver<'a> {
             Stepped::Finished if is_requested => self.finish_requested(),
             Stepped::Finished => self.finish_scheduled(),
         }
-        self.publish();
+        self.publish_status();
         if !is_requested && clock::mono().since(self.saved_at) >= SAVE_EVERY {
-            self.save();
+            self.save_progress();
         }
         Duration::ZERO
     }
@@ -143,14 +143,14 @@ impl<'a> Driver<'a> {
             );
         }
         report_start("requested", walk);
-        self.publish();
+        self.publish_status();
     }
 
     /// Starts, resumes or suspends the scheduled pass, and returns the time until the next one is due.
     fn follow_schedule(&mut self, interval: Option<Duration>) -> Duration {
         let Some(interval) = interval else {
             if self.scheduled.is_some() {
-                self.save();
+                self.save_progress();
                 self.scheduled = None;
                 self.broker.scrubber.lock().status.scheduled.is_running = false;
             }
@@ -160,7 +160,7 @@ impl<'a> Driver<'a> {
         if self.progress.started > now {
             // The clock was set back, so count the interval from now. Waiting for the clock could suspend scrubbing for years.
             self.progress.started = now;
-            self.save();
+            self.save_progress();
         }
         let is_due = schedule::time_left(self.progress.started, interval, now).is_zero();
         if self.scheduled.is_none() && (is_due || self.progress.position.is_some()) {
@@ -172,8 +172,8 @@ impl<'a> Driver<'a> {
                 None => self.progress.started = now,
             }
             report_start("scheduled", walk);
-            self.publish();
-            self.save();
+            self.publish_status();
+            self.save_progress();
         }
         schedule::time_left(self.progress.started, interval, now)
     }
@@ -182,20 +182,20 @@ impl<'a> Driver<'a> {
         let mut shared = self.broker.scrubber.lock();
         // Keep the pass running if another request has just arrived, because its sender expects this pass to include its logs.
         if let Some(walk) = self.requested.take_if(|_| shared.request.is_none()) {
-            shared.status.requested = finished("requested", walk.pass);
+            shared.status.requested = finish_pass("requested", walk.pass);
         }
     }
 
     fn finish_scheduled(&mut self) {
         if let Some(walk) = self.scheduled.take() {
-            let pass = finished("scheduled", walk.pass);
+            let pass = finish_pass("scheduled", walk.pass);
             (self.progress.finished, self.progress.position) = (pass.finished, None);
-            self.save();
+            self.save_progress();
             self.broker.scrubber.lock().status.scheduled = pass;
         }
     }
 
-    fn publish(&self) {
+    fn publish_status(&self) {
         let status = &mut self.broker.scrubber.lock().status;
         if let Some(walk) = &self.scheduled {
             status.scheduled = walk.pass;
@@ -205,7 +205,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn save(&mut self) {
+    fn save_progress(&mut self) {
         if let Some(position) = self.scheduled.as_ref().and_then(Walk::position) {
             self.progress.position = Some(position);
         }
@@ -227,7 +227,7 @@ fn report_start(kind: &str, walk: &Walk) {
     tracing::info!(kind, logs = walk.pass.logs_total, "a scrub is running");
 }
 
-fn finished(kind: &str, pass: Pass) -> Pass {
+fn finish_pass(kind: &str, pass: Pass) -> Pass {
     tracing::info!(
         kind,
         logs = pass.logs_done,

@@ -23,17 +23,17 @@ pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: b
     let Some(bid) = session.with_turns(|turns| turns.bid(broker.id.get(), is_rationed)) else {
         return true;
     };
-    let mut others = others(&broker.metadata.load(), broker.id);
+    let mut others = brokers_to_ask(&broker.metadata.load(), broker.id);
     others.retain(|other| !is_skipped(broker, *other));
     let calls = others
         .into_iter()
-        .map(|other| objects(broker, other, session, bid));
+        .map(|other| peer_objects(broker, other, session, bid));
     let has_objection = join_all(calls).await.contains(&true);
     session.with_turns(|turns| turns.conclude(has_objection))
 }
 
 /// The brokers to ask: all other unfenced ones, because this broker does not know which of them the member also fetches from.
-fn others(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
+fn brokers_to_ask(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     if !image.supports(Feature::ShareTurns) {
         return Vec::new();
     }
@@ -41,7 +41,7 @@ fn others(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     running.map(|it| it.id).filter(|id| *id != own).collect()
 }
 
-async fn objects(broker: &Broker, other: BrokerId, session: &Session, bid: Bid) -> bool {
+async fn peer_objects(broker: &Broker, other: BrokerId, session: &Session, bid: Bid) -> bool {
     let request = TakeShareTurnRequest {
         group_id: session.group.to_string().into(),
         member_id: session.member.to_string().into(),

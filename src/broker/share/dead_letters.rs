@@ -68,7 +68,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
             return;
         }
         // Boxed, because most lenders never need this future's memory.
-        match Box::pin(write_some(cx, lender, letters)).await {
+        match Box::pin(write_one_batch(cx, lender, letters)).await {
             Ok(Written {
                 letters,
                 incomplete,
@@ -105,7 +105,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 }
                 tokio::time::sleep(backoff.fail()).await;
                 // Force a save, which stops this task if the group has been deleted meanwhile.
-                lender.verify();
+                lender.force_save();
             }
         }
     }
@@ -120,7 +120,7 @@ struct Written {
 }
 
 /// Writes as many letters as fit in one batch.
-async fn write_some(
+async fn write_one_batch(
     cx: &Context,
     lender: &Lender,
     mut letters: Vec<DeadLetters>,
@@ -134,7 +134,7 @@ async fn write_some(
             ..Written::default()
         });
     }
-    let topic = destination(cx, &config).await?;
+    let topic = find_or_create_topic(cx, &config).await?;
     let limits =
         TopicConfig::resolve(&broker.config_layers(&image, image.topic_overrides(topic.id())));
     let mut source = None;
@@ -172,7 +172,7 @@ async fn write_some(
             covered = found.batches.last().map_or(end, |it| it.offsets.end);
             source = Some(found);
         }
-        cut(&mut letters, covered);
+        truncate_letters(&mut letters, covered);
     }
     let draft = Draft {
         group: lender.group.clone(),
@@ -207,7 +207,7 @@ async fn write_some(
             topic.name()
         )
     })?;
-    cut(&mut letters, end);
+    truncate_letters(&mut letters, end);
     Ok(Written {
         letters,
         incomplete,
@@ -229,7 +229,7 @@ fn check_readers(broker: &Broker, group: &str, source: &str, letters: &str) -> R
 }
 
 /// Removes all offsets at or above `end` from `letters`.
-fn cut(letters: &mut Vec<DeadLetters>, end: i64) {
+fn truncate_letters(letters: &mut Vec<DeadLetters>, end: i64) {
     letters.retain_mut(|it| {
         it.offsets.end = it.offsets.end.min(end);
         !it.offsets.is_empty()
@@ -244,7 +244,10 @@ pub(super) fn settings_of(broker: &Broker, image: &MetadataImage, group: &str) -
 }
 
 /// The dead-letter topic, which is created first if the settings ask for that.
-async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<TopicImage>, String> {
+async fn find_or_create_topic(
+    cx: &Context,
+    config: &DeadLetterConfig,
+) -> Result<Arc<TopicImage>, String> {
     if let Some(topic) = configured_topic(&cx.broker.metadata.load(), config)? {
         return Ok(topic);
     }

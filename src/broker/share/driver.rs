@@ -82,7 +82,7 @@ impl Driver {
                     code.into()
                 }
                 Err(code)
-                    if self.pause(code).await && self.leads(None) && !lender.retire(false) =>
+                    if self.back_off(code).await && self.leads(None) && !lender.retire(false) =>
                 {
                     continue;
                 }
@@ -126,26 +126,27 @@ impl Driver {
             broker_epoch: BrokerEpoch::to_wire(cx.broker.epoch()),
             serial: cx.broker.shares.claims.fetch_add(1, Ordering::Relaxed) + 1,
         };
-        let progress = if let Some(progress) = self.store(Stored::load(claim)).await?.progress {
-            progress
-        } else {
-            let reset = OffsetReset::of(
-                cx.broker
-                    .metadata
-                    .load()
-                    .group_overrides(self.lender.group.as_str()),
-            );
-            Progress::at(
-                log::initial_offset(
-                    cx,
-                    replica,
-                    &first,
-                    latest,
-                    reset.unwrap_or(OffsetReset::Latest),
+        let progress =
+            if let Some(progress) = self.load_or_save(Stored::load(claim)).await?.progress {
+                progress
+            } else {
+                let reset = OffsetReset::of(
+                    cx.broker
+                        .metadata
+                        .load()
+                        .group_overrides(self.lender.group.as_str()),
+                );
+                Progress::at(
+                    log::initial_offset(
+                        cx,
+                        replica,
+                        &first,
+                        latest,
+                        reset.unwrap_or(OffsetReset::Latest),
+                    )
+                    .await?,
                 )
-                .await?,
-            )
-        };
+            };
         // The progress may name offsets that were appended while it was being loaded.
         let led = partitions::open_view(cx, replica, epoch).await?;
         let mut window = Window::new(
@@ -159,7 +160,7 @@ impl Driver {
         }
         if let Some(state) = window.next_save() {
             window.saved(state.revision);
-            self.store(state).await?;
+            self.load_or_save(state).await?;
         }
         self.lender.serve(epoch, window);
         Ok(epoch)
@@ -202,7 +203,7 @@ impl Driver {
             let is_idle = save.is_none();
             if let Some(state) = save {
                 let revision = state.revision;
-                match self.store(state).await {
+                match self.load_or_save(state).await {
                     Ok(_) => {
                         self.failure_count = 0;
                         self.reporter.clear();
@@ -210,7 +211,7 @@ impl Driver {
                         linger_end = Some(clock::mono().saturating_add(LINGER));
                     }
                     Err(ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound) => return,
-                    Err(code) if self.pause(code).await => {}
+                    Err(code) if self.back_off(code).await => {}
                     Err(_) => return,
                 }
             }
@@ -228,7 +229,7 @@ impl Driver {
         }
     }
 
-    async fn store(&self, state: Stored) -> Result<Stored, ErrorCode> {
+    async fn load_or_save(&self, state: Stored) -> Result<Stored, ErrorCode> {
         let (group, key) = (self.lender.group.clone(), self.lender.replica.key());
         store::at_coordinator(
             &self.cx.broker,
@@ -258,7 +259,7 @@ impl Driver {
     }
 
     /// Reports a failed load or save, and waits before the next attempt. Returns `false` if the node is stopping.
-    async fn pause(&mut self, code: ErrorCode) -> bool {
+    async fn back_off(&mut self, code: ErrorCode) -> bool {
         self.failure_count = self.failure_count.saturating_add(1);
         let (group, replica) = (shortened(self.lender.group.as_str()), &self.lender.replica);
         let (topic, partition) = (&**replica.topic(), replica.key().partition.get());

@@ -37,7 +37,7 @@ const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
 const STAGGER: Duration = Duration::from_millis(40);
 const STAGGER_STEPS: usize = 6;
 /// A pass yields to the core's other connections after this many partitions.
-const VISITS_PER_TURN: usize = 128;
+const PARTITIONS_PER_YIELD: usize = 128;
 
 /// The limits of a fetch. The record and byte limits decrease as records are reserved.
 #[derive(Clone, Copy, Debug)]
@@ -168,8 +168,8 @@ impl<'a> Gathering<'a> {
             if waited >= max_wait {
                 self.limits.min_bytes = 0;
             }
-            let again = self.pass().await;
-            self.wake_next();
+            let again = self.visit_partitions().await;
+            self.wake_next_fetch();
             let is_busy = again == Again::Now || !self.loading.is_empty();
             let patience = if is_busy {
                 max_wait.max(LOADING_WAIT_MIN)
@@ -205,7 +205,7 @@ impl<'a> Gathering<'a> {
                 }
             };
             if !self.park(start.saturating_add(until)).await {
-                return self.wake_next();
+                return self.wake_next_fetch();
             }
         }
     }
@@ -229,19 +229,19 @@ impl<'a> Gathering<'a> {
         .await
     }
 
-    fn wake_next(&self) {
+    fn wake_next_fetch(&self) {
         if let Some(lender) = self.session.inbox.unpark() {
-            lender.offer();
+            lender.wake_next_fetch();
         }
     }
 
     /// Tries once to reserve records in each partition that may have some. It stops early if the fetch is full or has to wait.
-    async fn pass(&mut self) -> Again {
+    async fn visit_partitions(&mut self) -> Again {
         let rules = super::rules(&self.cx.broker, &self.session.group);
         let mut again = Again::Never;
         self.deferred_bytes = 0;
         for count in 1..=self.session.inbox.begin_pass() {
-            if count % VISITS_PER_TURN == 0 {
+            if count % PARTITIONS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
             let Some(key) = self.session.next_listed() else {
@@ -251,7 +251,7 @@ impl<'a> Gathering<'a> {
                 continue;
             }
             self.loading.remove(&key);
-            match self.visit(key, rules).await {
+            match self.visit_partition(key, rules).await {
                 Ok(when) => again = again.max(when),
                 Err(refusal) => drop(self.refusals.insert(key, refusal)),
             }
@@ -270,7 +270,7 @@ impl<'a> Gathering<'a> {
         again
     }
 
-    async fn visit(&mut self, key: Key, rules: ShareRules) -> Result<Again, Refusal> {
+    async fn visit_partition(&mut self, key: Key, rules: ShareRules) -> Result<Again, Refusal> {
         let replica = match find_readable(self.cx, key) {
             Ok(replica) => replica,
             Err(Missing::NotApplied) => return Ok(Again::Soon),
@@ -282,10 +282,10 @@ impl<'a> Gathering<'a> {
         let Some(lender) = self.session.lender(self.cx, key, &replica) else {
             return Ok(Again::Never);
         };
-        match lender.prospect(&self.session.inbox, rules) {
-            Availability::From(offset, led) => {
-                Ok(self.borrow(key, lender, (offset, &led), rules).await?)
-            }
+        match lender.check_or_enqueue(&self.session.inbox, rules) {
+            Availability::From(offset, led) => Ok(self
+                .read_and_reserve(key, lender, (offset, &led), rules)
+                .await?),
             Availability::Nothing => Ok(Again::Never),
             Availability::Loading => {
                 self.loading.insert(key);
@@ -305,7 +305,7 @@ impl<'a> Gathering<'a> {
 
     /// Reads batches from one partition and tries to reserve their records. The log is read without the lender's lock, so another fetch
     /// may reserve them first.
-    async fn borrow(
+    async fn read_and_reserve(
         &mut self,
         key: Key,
         lender: Arc<Lender>,
@@ -407,6 +407,6 @@ impl<'a> Gathering<'a> {
 impl Drop for Gathering<'_> {
     fn drop(&mut self) {
         self.session.with_turns(Turns::withdraw);
-        self.wake_next();
+        self.wake_next_fetch();
     }
 }

@@ -128,7 +128,7 @@ async fn inspect(
             .await?;
     let mut answer = InspectedPartition::default();
     if let Some(lender) = cx.broker.shares.lender(group, replica.key()) {
-        if was_reset && let Some(revision) = lender.verify() {
+        if was_reset && let Some(revision) = lender.force_save() {
             // After a reset, the coordinator rejects this save, which stops the lender.
             let _ = lender
                 .await_save(revision, clock::mono().saturating_add(ANSWER_TIMEOUT))

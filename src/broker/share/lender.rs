@@ -81,7 +81,7 @@ impl Lender {
             if !matches!(state.phase, Phase::Ended(_)) {
                 state.session_count += 1;
                 drop(state);
-                lender.verify();
+                lender.force_save();
                 return lender.clone();
             }
         }
@@ -112,7 +112,7 @@ impl Lender {
         self.work.notify_one();
     }
 
-    pub(super) fn leave_line(&self, inbox: &Arc<Inbox>) {
+    pub(super) fn dequeue_session(&self, inbox: &Arc<Inbox>) {
         self.state
             .lock()
             .waiting_sessions
@@ -120,7 +120,7 @@ impl Lender {
     }
 
     /// Forces a save, to detect whether the group's progress was reset or deleted. If so, the save fails and the lender stops.
-    pub(super) fn verify(&self) -> Option<Revision> {
+    pub(super) fn force_save(&self) -> Option<Revision> {
         self.change(|window, _| window.touch())
     }
 
@@ -129,13 +129,13 @@ impl Lender {
     }
 
     /// Tells a fetch where to read. If there is nothing to read yet, it removes the partition from `inbox` and queues the session.
-    pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Availability {
+    pub(super) fn check_or_enqueue(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Availability {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
             // Wake the driver, because a retry delay may end earlier under the new settings.
             self.work.notify_one();
         }
-        let prospect = self.look(&state);
+        let prospect = self.availability(&state);
         if matches!(prospect, Availability::Nothing | Availability::Loading) {
             inbox.unlist(self.key());
             if !state
@@ -151,7 +151,7 @@ impl Lender {
 
     /// Checks for available records. The view is read under the lender's lock, so that a session queued as a result cannot miss a
     /// later change of the log.
-    fn look(&self, state: &State) -> Availability {
+    fn availability(&self, state: &State) -> Availability {
         match (&state.phase, &**self.replica.view()) {
             (Phase::Loading, _) => Availability::Loading,
             (Phase::Ended(refusal), _) => Availability::Ended(refusal.clone()),
@@ -167,14 +167,14 @@ impl Lender {
     }
 
     /// Wakes the next queued fetch, unless it would only have to wait again.
-    pub(super) fn offer(&self) {
-        self.offer_in(&mut self.state.lock());
+    pub(super) fn wake_next_fetch(&self) {
+        self.wake_next_fetch_locked(&mut self.state.lock());
     }
 
-    fn offer_in(&self, state: &mut State) {
+    fn wake_next_fetch_locked(&self, state: &mut State) {
         if !state.waiting_sessions.is_empty()
             && !matches!(
-                self.look(state),
+                self.availability(state),
                 Availability::Nothing | Availability::Loading
             )
         {
@@ -205,7 +205,7 @@ impl Lender {
             return None;
         };
         let result = act(window, &state.rules);
-        self.offer_in(state);
+        self.wake_next_fetch_locked(state);
         Some(result)
     }
 
@@ -309,7 +309,7 @@ impl Watch for Lender {
             self.work.notify_one();
         }
         if change.for_consumers() > 0 {
-            self.offer();
+            self.wake_next_fetch();
         }
     }
 }

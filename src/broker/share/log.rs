@@ -197,7 +197,12 @@ pub(super) async fn read(
     let Some(log) = log else { return Ok(None) };
     let found = match find_on_core(cx, &log, wanted).transpose() {
         Some(found) => found,
-        None => cx.broker.cold_reads.run(move || load(&log, wanted)).await,
+        None => {
+            cx.broker
+                .cold_reads
+                .run(move || find_on_cold_thread(&log, wanted))
+                .await
+        }
     };
     let mut found = found.map_err(|error| error.code())?;
     found.has_more |= is_remote;
@@ -212,7 +217,7 @@ fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Fo
     let Some(range) = cold_reads::read_if_warm(log, wanted.start(), wanted.limits())? else {
         return Ok(None);
     };
-    let found = walk(log, wanted, range)?;
+    let found = scan_batch_headers(log, wanted, range)?;
     if cold_reads::has_core_read_from_disk() {
         found.range.distrust();
         cold_reads::expect_more(cx);
@@ -222,9 +227,9 @@ fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Fo
 }
 
 /// Reads on a thread for cold reads. Only the batches within the fetch's limits are verified and loaded into the page cache.
-fn load(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
+fn find_on_cold_thread(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
     let before = DiskReads::now();
-    let found = walk(log, wanted, log.locate(wanted.start(), wanted.limits())?)?;
+    let found = scan_batch_headers(log, wanted, log.locate(wanted.start(), wanted.limits())?)?;
     if before.have_grown() {
         found.range.distrust();
     }
@@ -237,7 +242,7 @@ fn load(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
 }
 
 /// Reads batch headers of `range` until a limit is reached.
-fn walk(log: &LogView, wanted: Wanted, range: FileRange) -> Result<Found, ReadError> {
+fn scan_batch_headers(log: &LogView, wanted: Wanted, range: FileRange) -> Result<Found, ReadError> {
     let mut aborted = if wanted.skips_aborted {
         log.aborted_in(wanted.start(), &range)?
     } else {

@@ -13,7 +13,12 @@ use crate::Broker;
 /// Reports the groups coordinated here whose dead-letter topic is unusable. It needs only the metadata, so it works before any fetch.
 pub(crate) fn of_settings(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     configured_groups(broker, image)
-        .filter_map(|group| Some(blocked(group, &settings_error(broker, image, group)?)))
+        .filter_map(|group| {
+            Some(dead_letter_problem(
+                group,
+                &settings_error(broker, image, group)?,
+            ))
+        })
         .collect()
 }
 
@@ -50,7 +55,7 @@ pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem>
         .map(|(group, reason)| (group.as_str(), reason));
     let unexplained = failing.filter(|(group, _)| settings_error(broker, image, group).is_none());
     unexplained
-        .map(|(group, reason)| blocked(group, reason))
+        .map(|(group, reason)| dead_letter_problem(group, reason))
         .collect()
 }
 
@@ -67,7 +72,7 @@ pub(crate) fn settings_error(
     configured_topic(image, &config).err()
 }
 
-fn blocked(group: &str, reason: &str) -> Problem {
+fn dead_letter_problem(group: &str, reason: &str) -> Problem {
     let message = format!(
         "share group {} cannot write dead letters, so its rejected records pile up until deliveries stop: {reason}",
         shortened(group)

@@ -164,7 +164,7 @@ impl Session {
         for key in &added {
             self.inbox.list(*key, Weak::new());
             if let Some(lender) = state.lenders.get(key) {
-                lender.verify();
+                lender.force_save();
             }
         }
         for key in forgotten {
@@ -213,7 +213,7 @@ impl Session {
     fn end(&self) -> BTreeMap<Key, Arc<Lender>> {
         let state = std::mem::take(&mut *self.state.lock());
         for lender in state.lenders.values() {
-            lender.leave_line(&self.inbox);
+            lender.dequeue_session(&self.inbox);
         }
         self.inbox.interrupt();
         state.lenders
@@ -268,7 +268,7 @@ impl Session {
     /// Detaches from a lender that has ended, or whose partition this broker no longer leads.
     pub(super) fn drop_lender(&self, key: Key) {
         if let Some(lender) = self.state.lock().lenders.remove(&key) {
-            lender.leave_line(&self.inbox);
+            lender.dequeue_session(&self.inbox);
             lender.detach();
         }
     }

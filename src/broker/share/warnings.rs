@@ -29,7 +29,7 @@ pub(super) struct Recent {
 }
 
 /// Returns the group's and the partition's names for a warning, or `None` if that warning was already logged in this period.
-fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
+fn names_unless_logged(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
     let (mut recent, now) = (broker.shares.warned.lock(), clock::mono());
     if recent.since.is_none_or(|since| now.since(since) >= PERIOD) {
         recent.since = Some(now);
@@ -49,7 +49,7 @@ fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String
 }
 
 pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, offset: i64) {
-    if let Some((group, partition)) = admit(broker, lender, Kind::LockExpired) {
+    if let Some((group, partition)) = names_unless_logged(broker, lender, Kind::LockExpired) {
         let name = (lender.group.clone(), member.clone());
         let session = broker.shares.sessions.lock().get(&name).cloned();
         tracing::warn!(
@@ -66,7 +66,7 @@ pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, 
 }
 
 pub(super) fn record_dropped(broker: &Broker, lender: &Lender, first: &DeadLetters) {
-    if let Some((group, partition)) = admit(broker, lender, Kind::RecordDropped) {
+    if let Some((group, partition)) = names_unless_logged(broker, lender, Kind::RecordDropped) {
         let reason = match first.cause {
             Cause::Rejected => "a member rejected the record",
             Cause::DeliveryLimit => "the record reached share.delivery.count.limit",
@@ -83,7 +83,7 @@ pub(super) fn record_dropped(broker: &Broker, lender: &Lender, first: &DeadLette
 }
 
 pub(super) fn letter_incomplete(broker: &Broker, lender: &Lender, offset: i64) {
-    if let Some((group, partition)) = admit(broker, lender, Kind::LetterIncomplete) {
+    if let Some((group, partition)) = names_unless_logged(broker, lender, Kind::LetterIncomplete) {
         tracing::warn!(
             group,
             partition,

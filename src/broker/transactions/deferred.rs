@@ -59,7 +59,7 @@ pub(super) async fn defer(
     }
     for (id, (topic, indexes)) in lacking {
         let partition = indexes.first().copied().unwrap_or_default();
-        if let Err(reason) = record(broker, id, marker, indexes).await {
+        if let Err(reason) = record_outcome(broker, id, marker, indexes).await {
             let of = TopicPartition { topic, partition };
             failures.push((of, format!("the topic is deleted, and {reason}")));
         }
@@ -82,7 +82,7 @@ async fn is_coordinator_informed(broker: &Broker, producer_id: i64) -> bool {
     !has_deferred || catch_up(broker, image.version()).await
 }
 
-async fn record(
+async fn record_outcome(
     broker: &Broker,
     topic: TopicId,
     marker: &MarkerAppend,
@@ -151,7 +151,7 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
                 ErrorCode::TransactionCoordinatorFenced,
                 ErrorCode::PolicyViolation,
             ];
-            let marker = append_of(producer_id, marker);
+            let marker = to_marker_append(producer_id, marker);
             let failures = send_all(broker, &image, marker, partitions.collect_tree(), ended).await;
             let written = AlterKeptTopics::MarkerWritten {
                 id: deletion.id,
@@ -164,7 +164,7 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
     is_left
 }
 
-fn append_of(producer_id: i64, marker: &DeferredMarker) -> MarkerAppend {
+fn to_marker_append(producer_id: i64, marker: &DeferredMarker) -> MarkerAppend {
     MarkerAppend {
         id: ProducerId::from_wire(producer_id).unwrap_or_default(),
         epoch: ProducerEpoch::from_wire(marker.producer_epoch).unwrap_or_default(),
@@ -208,7 +208,7 @@ mod tests {
                 is_commit: true,
                 transaction_version: 2,
             };
-            let marker = append_of(producer_id, &outcome);
+            let marker = to_marker_append(producer_id, &outcome);
             let partitions = BTreeSet::from([TopicPartition {
                 topic: "t".into(),
                 partition: 0,

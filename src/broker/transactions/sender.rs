@@ -136,13 +136,19 @@ pub(super) async fn send_all(
     }
     let mut sending = JoinSet::new();
     for (leader, partitions) in by_leader {
-        sending.spawn_local(send(broker.clone(), leader, marker, partitions, ended));
+        sending.spawn_local(send_to_leader(
+            broker.clone(),
+            leader,
+            marker,
+            partitions,
+            ended,
+        ));
     }
     failures.extend(sending.join_all().await.into_iter().flatten());
     failures
 }
 
-async fn send(
+async fn send_to_leader(
     broker: Arc<Broker>,
     leader: BrokerId,
     marker: MarkerAppend,
@@ -159,7 +165,12 @@ async fn send(
         };
         let read = |response: WriteTxnMarkersResponse<'_>| codes_of(&response, &partitions);
         broker
-            .ask_peer(leader, request(&marker, &partitions), is_right, read)
+            .ask_peer(
+                leader,
+                markers_request(&marker, &partitions),
+                is_right,
+                read,
+            )
             .await
     };
     let codes = match codes {
@@ -180,7 +191,7 @@ async fn send(
     failed.collect()
 }
 
-fn request(
+fn markers_request(
     marker: &MarkerAppend,
     partitions: &[TopicPartition],
 ) -> WriteTxnMarkersRequest<'static> {

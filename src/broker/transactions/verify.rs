@@ -135,7 +135,7 @@ async fn ask_coordinator(
         Some(coordinator) if coordinator == broker.id => match ask(
             broker,
             &claim.transactional_id,
-            operation(claim, partitions),
+            coordinator_operation(claim, partitions),
         )
         .await
         {
@@ -151,9 +151,16 @@ async fn ask_coordinator(
         Some(coordinator) => {
             let is_right =
                 |image: &MetadataImage| coordinator_of(broker, image, claim) == Some(coordinator);
-            let read = |response: AddPartitionsToTxnResponse<'_>| refusals(&response, partitions);
+            let read = |response: AddPartitionsToTxnResponse<'_>| {
+                unverified_partitions(&response, partitions)
+            };
             match broker
-                .ask_peer(coordinator, request(claim, partitions), is_right, read)
+                .ask_peer(
+                    coordinator,
+                    add_partitions_request(claim, partitions),
+                    is_right,
+                    read,
+                )
                 .await
             {
                 Ok(refusals) => return refusals,
@@ -179,7 +186,7 @@ fn coordinator_of(broker: &Broker, image: &MetadataImage, claim: &Claim) -> Opti
         .1
 }
 
-fn operation(claim: &Claim, partitions: &BTreeSet<TopicPartition>) -> Operation {
+fn coordinator_operation(claim: &Claim, partitions: &BTreeSet<TopicPartition>) -> Operation {
     let partitions = Partitions {
         producer: Producer {
             id: claim.producer.get(),
@@ -193,7 +200,7 @@ fn operation(claim: &Claim, partitions: &BTreeSet<TopicPartition>) -> Operation 
     }
 }
 
-fn request(
+fn add_partitions_request(
     claim: &Claim,
     partitions: &BTreeSet<TopicPartition>,
 ) -> AddPartitionsToTxnRequest<'static> {
@@ -215,7 +222,7 @@ fn request(
 }
 
 /// The partitions that the response does not confirm, including those that it omits.
-fn refusals(
+fn unverified_partitions(
     response: &AddPartitionsToTxnResponse<'_>,
     partitions: &BTreeSet<TopicPartition>,
 ) -> BTreeMap<TopicPartition, Unverified> {

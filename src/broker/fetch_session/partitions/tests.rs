@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::super::tests::{key, partition, quiet};
+use super::super::tests::{empty_answer, key, partition};
 use super::*;
 
 const NONE: [i32; 0] = [];
@@ -17,8 +17,8 @@ fn serve(partitions: &mut Partitions, viewpoint: &Viewpoint, answer: &PartitionA
     found.into_iter().map(|(_, partition)| partition).collect()
 }
 
-fn looked_at(partitions: &mut Partitions) -> Vec<i32> {
-    serve(partitions, &Viewpoint::default(), &quiet())
+fn read_by_next_fetch(partitions: &mut Partitions) -> Vec<i32> {
+    serve(partitions, &Viewpoint::default(), &empty_answer())
 }
 
 fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
@@ -27,23 +27,23 @@ fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
 }
 
 /// Partitions 0, 1 and 2, all resting.
-fn resting() -> Partitions {
+fn idle_partitions() -> Partitions {
     let mut partitions = Partitions::default();
     partitions.replace(&asks(&[(0, 5), (1, 5), (2, 5)]));
-    assert_eq!(looked_at(&mut partitions), [0, 1, 2]);
-    assert_eq!(looked_at(&mut partitions), NONE);
+    assert_eq!(read_by_next_fetch(&mut partitions), [0, 1, 2]);
+    assert_eq!(read_by_next_fetch(&mut partitions), NONE);
     partitions
 }
 
 #[test]
 fn a_full_request_wakes_only_partitions_with_changed_parameters() {
-    let mut partitions = resting();
+    let mut partitions = idle_partitions();
     partitions.replace(&asks(&[(2, 5), (3, 5), (0, 6), (2, 5)]));
-    assert_eq!(looked_at(&mut partitions), [3, 0]);
+    assert_eq!(read_by_next_fetch(&mut partitions), [3, 0]);
     let named = partitions
-        .named()
+        .last_full_request_partitions()
         .map(|(_, key, told)| (key.partition, told));
-    let told = quiet().offsets;
+    let told = empty_answer().offsets;
     assert_eq!(named.collect::<Vec<_>>(), [(2, told), (3, told), (0, told)]);
     assert_eq!(partitions.count(), 3);
 }
@@ -53,70 +53,73 @@ fn a_partition_stays_awake_while_there_is_more_to_tell() {
     let more = [
         PartitionAnswer {
             has_records: true,
-            ..quiet()
+            ..empty_answer()
         },
         PartitionAnswer {
             has_error: true,
-            ..quiet()
+            ..empty_answer()
         },
         PartitionAnswer {
             must_be_named: true,
-            ..quiet()
+            ..empty_answer()
         },
         // The other partitions have used up the response's bytes.
         PartitionAnswer {
             is_at_end: false,
-            ..quiet()
+            ..empty_answer()
         },
     ];
     for answer in more {
-        let mut partitions = resting();
+        let mut partitions = idle_partitions();
         partitions.set(&key(1), partition(4));
         assert_eq!(serve(&mut partitions, &Viewpoint::default(), &answer), [1]);
-        assert_eq!(looked_at(&mut partitions), [1], "{answer:?}");
-        assert_eq!(looked_at(&mut partitions), NONE);
+        assert_eq!(read_by_next_fetch(&mut partitions), [1], "{answer:?}");
+        assert_eq!(read_by_next_fetch(&mut partitions), NONE);
     }
 }
 
 #[test]
 fn a_change_during_a_fetch_keeps_its_partition_awake_for_the_next_one() {
-    let mut partitions = resting();
+    let mut partitions = idle_partitions();
     partitions.begin();
     partitions.news.note(Place(2), 0).unwrap();
     assert!(partitions.gather());
     let found = partitions.find(&Viewpoint::default(), |place, _, _| place, |_| None);
     assert_eq!(found, [Place(2)]);
-    partitions.learn(Place(2), &quiet());
-    assert_eq!(looked_at(&mut partitions), [2]);
-    assert_eq!(looked_at(&mut partitions), NONE);
+    partitions.learn(Place(2), &empty_answer());
+    assert_eq!(read_by_next_fetch(&mut partitions), [2]);
+    assert_eq!(read_by_next_fetch(&mut partitions), NONE);
 }
 
 #[test]
 fn a_fetch_that_is_never_answered_loses_no_change() {
-    let mut partitions = resting();
+    let mut partitions = idle_partitions();
     partitions.news.note(Place(0), 1).unwrap();
     partitions.begin();
     partitions.find(&Viewpoint::default(), |_, _, _| (), |()| None);
-    assert_eq!(looked_at(&mut partitions), [0]);
+    assert_eq!(read_by_next_fetch(&mut partitions), [0]);
 }
 
 #[test]
 fn another_viewpoint_wakes_every_partition() {
-    let mut partitions = resting();
+    let mut partitions = idle_partitions();
     let viewpoint = Viewpoint {
         rules: ImageVersion(7),
         ..Viewpoint::default()
     };
-    assert_eq!(serve(&mut partitions, &viewpoint, &quiet()), [0, 1, 2]);
+    assert_eq!(
+        serve(&mut partitions, &viewpoint, &empty_answer()),
+        [0, 1, 2]
+    );
 }
 
 #[test]
-fn a_reader_that_comes_back_after_its_news_were_abandoned_looks_at_everything() {
-    let mut partitions = resting();
+fn all_partitions_are_read_after_the_change_queue_overflows() {
+    let mut partitions = idle_partitions();
     while partitions.news.note(Place(0), 1).is_ok() {}
-    assert_eq!(looked_at(&mut partitions), [0, 1, 2]);
+    assert_eq!(read_by_next_fetch(&mut partitions), [0, 1, 2]);
     assert!(partitions.news.note(Place(1), 1).is_ok());
-    assert_eq!(looked_at(&mut partitions), [1]);
+    assert_eq!(read_by_next_fetch(&mut partitions), [1]);
 }
 
 proptest! {
@@ -135,11 +138,11 @@ proptest! {
                     order.push(*index);
                 }
             }
-            let named: Vec<_> = partitions.named().map(|(_, key, _)| key.partition).collect();
+            let named: Vec<_> = partitions.last_full_request_partitions().map(|(_, key, _)| key.partition).collect();
             prop_assert_eq!(&named, &order);
             prop_assert_eq!(partitions.count(), order.len());
             order.retain(|index| request.iter().any(|(at, offset)| at == index && before.get(at) != Some(offset)));
-            prop_assert_eq!(looked_at(&mut partitions), order);
+            prop_assert_eq!(read_by_next_fetch(&mut partitions), order);
             before = request.into_iter().collect();
         }
     }

@@ -62,9 +62,9 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: Reading) -
         for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
             partitions.learn(target.place, &read.answer());
         }
-        // `targets` and `named()` are both in request order, so one pass can merge them.
+        // `targets` and `last_full_request_partitions()` are both in request order, so one pass can merge them.
         let mut awake = admitted.targets.iter().zip(reading.partitions).peekable();
-        for (place, key, told) in partitions.named() {
+        for (place, key, told) in partitions.last_full_request_partitions() {
             match awake.next_if(|(target, _)| target.place == place) {
                 Some((target, read)) => add(key, Some(target), read),
                 None => add(key, None, PartitionRead::without_records(told)),

@@ -144,7 +144,7 @@ fn a_directory_that_is_gone_is_shown_with_its_replicas_offline() {
 fn a_replica_that_is_to_move_is_shown_in_both_directories() {
     with_world(TWO_LOG_DIRS, |world| async move {
         world.create("t", 2).await;
-        world.broker.caught_up().await;
+        world.broker.wait_until_applied().await;
         let ask = async |path: &'static str, topic: &'static str, partition| {
             let topics = vec![AlterReplicaLogDirTopic {
                 name: topic.into(),

@@ -91,7 +91,7 @@ impl Facts<'_> {
             Holdup::RetentionTimestamp(segment) => {
                 (self.is_leader && segment.is_far_ahead(self.wall)).then(|| Stoppage {
                     cause: Cause::RetentionTimestamp,
-                    message: format!("retention.ms deletes nothing in {}, because {}", name(), future_record(segment)),
+                    message: format!("retention.ms deletes nothing in {}, because {}", name(), describe_future_timestamp(segment)),
                     cure: format!(
                         "correct the producer's timestamps; when the records below offset {end} are no longer needed, \
                          delete them with `ottla topic trim {topic} -p {partition} --to-offset {end}`",
@@ -105,7 +105,7 @@ impl Facts<'_> {
                     message: format!(
                         "compaction of {} waits for min.compaction.lag.ms, because {}",
                         name(),
-                        future_record(segment)
+                        describe_future_timestamp(segment)
                     ),
                     cure: format!(
                         "correct the producer's timestamps, run `ottla topic alter {topic} --set min.compaction.lag.ms=0`, \
@@ -115,7 +115,7 @@ impl Facts<'_> {
             }
             Holdup::Round { advanced_at } => {
                 let pause = self.now.since(*advanced_at);
-                (pause > self.patience()?).then(|| Stoppage {
+                (pause > self.stall_timeout()?).then(|| Stoppage {
                     cause: Cause::StalledRound,
                     message: format!(
                         "the compaction of {} has not advanced for {} s, and other logs may be waiting for it",
@@ -127,7 +127,7 @@ impl Facts<'_> {
                 })
             }
             Holdup::Failures { first_at, last_at, count, reason } => {
-                let has_lasted = last_at.since(*first_at) > self.patience()?;
+                let has_lasted = last_at.since(*first_at) > self.stall_timeout()?;
                 (has_lasted && *count >= FAILURES_MIN).then(|| Stoppage {
                     cause: Cause::FailingRounds,
                     message: format!("the compaction of {} has failed {count} times in a row: {reason}", name()),
@@ -138,7 +138,7 @@ impl Facts<'_> {
             Holdup::Deletes { horizon, delete_retention } => {
                 // Only an out-of-sync replica counts. An in-sync one cleans at its own pace, and reports its own cleaner's failures.
                 let absent = self.out_of_sync.first().filter(|_| self.is_leader)?;
-                let is_late = horizon.saturating_add(self.patience()?.max(*delete_retention)) < self.wall;
+                let is_late = horizon.saturating_add(self.stall_timeout()?.max(*delete_retention)) < self.wall;
                 is_late.then(|| Stoppage {
                     cause: Cause::AbsentReplica,
                     message: format!(
@@ -154,7 +154,7 @@ impl Facts<'_> {
     }
 
     /// How long the cleaner may make no progress. `None` if it is disabled, which is reported as a separate problem.
-    fn patience(&self) -> Option<Duration> {
+    fn stall_timeout(&self) -> Option<Duration> {
         Some(
             self.backoff?
                 .saturating_mul(PATIENCE_BACKOFFS)
@@ -163,7 +163,7 @@ impl Facts<'_> {
     }
 }
 
-fn future_record(segment: &Postdated) -> String {
+fn describe_future_timestamp(segment: &Postdated) -> String {
     let Postdated { timestamp, end, .. } = segment;
     format!("a record below offset {end} has the timestamp {timestamp}, which is far in the future")
 }
@@ -186,7 +186,7 @@ mod tests {
         WallMillis::from_millis(i64::from(seconds) * 1000)
     }
 
-    fn leader() -> Facts<'static> {
+    fn leader_facts() -> Facts<'static> {
         Facts {
             topic: "t",
             partition: PartitionIndex::from_wire(0).unwrap(),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     /// A holdup of `count` failed rounds in `within` seconds, the last of them an hour ago.
-    fn failed(count: u32, within: u32) -> Holdup {
+    fn failed_rounds(count: u32, within: u32) -> Holdup {
         Holdup::Failures {
             first_at: mono(NOW - HOUR - within),
             last_at: mono(NOW - HOUR),
@@ -240,8 +240,8 @@ mod tests {
     }
 
     #[test]
-    fn only_a_holdup_that_is_well_past_its_setting_is_a_stoppage() {
-        let leader = leader();
+    fn blocked_cleanup_is_reported_only_well_past_its_normal_delay() {
+        let leader = leader_facts();
         let follower = Facts {
             is_leader: false,
             ..leader.clone()
@@ -288,10 +288,10 @@ mod tests {
             (&follower, silent_for(301), Some(Cause::StalledRound)),
             (&hasty, silent_for(30), None),
             (&hasty, silent_for(31), Some(Cause::StalledRound)),
-            (&leader, failed(20, 300), None),
-            (&leader, failed(2, DAY), None),
-            (&follower, failed(3, 301), Some(Cause::FailingRounds)),
-            (&off, failed(3, 301), None),
+            (&leader, failed_rounds(20, 300), None),
+            (&leader, failed_rounds(2, DAY), None),
+            (&follower, failed_rounds(3, 301), Some(Cause::FailingRounds)),
+            (&off, failed_rounds(3, 301), None),
             (&leader, expired_for(9 * DAY), None),
             (&degraded, expired_for(DAY), None),
             (&degraded, expired_for(DAY + 1), Some(Cause::AbsentReplica)),

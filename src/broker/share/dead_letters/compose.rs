@@ -58,12 +58,12 @@ struct Letter<'a> {
 }
 
 /// The batch that is being filled.
-struct Filling {
+struct OpenBatch {
     builder: BatchBuilder,
     incomplete: Vec<i64>,
 }
 
-impl Filling {
+impl OpenBatch {
     fn finish(self, end: i64) -> Result<Composed, Error> {
         Ok(Composed {
             batch: self.builder.build()?,
@@ -76,7 +76,7 @@ impl Filling {
 impl Draft {
     /// Builds a batch with as many letters as fit. A record that `source` lacks gets a letter without a copy.
     pub(super) fn compose(&self, source: &[u8]) -> Result<Composed, Error> {
-        let mut filling = Filling {
+        let mut filling = OpenBatch {
             builder: BatchBuilder::new(),
             incomplete: Vec::new(),
         };
@@ -124,7 +124,7 @@ impl Draft {
     }
 
     /// Adds a letter to the batch. Returns `false` if it does not fit, and has to wait for the next batch.
-    fn add(&self, filling: &mut Filling, letter: Letter<'_>) -> Result<bool, Error> {
+    fn add(&self, filling: &mut OpenBatch, letter: Letter<'_>) -> Result<bool, Error> {
         let mut content = match letter.record {
             Some(record) if record.headers.count() > HEADERS_MAX => Content::Key,
             Some(_) => Content::Whole,
@@ -133,7 +133,9 @@ impl Draft {
         if filling.builder.record_count() == 0 {
             (filling.builder, content) = self.begin_batch(letter, content)?;
         } else {
-            let size = self.alone(letter, content)?.size_uncompressed();
+            let size = self
+                .single_letter_batch(letter, content)?
+                .size_uncompressed();
             // The margin allows for a topic that compresses the batch and thereby enlarges it.
             let size_max = (self.batch_size_max() / 8 * 7)
                 .min(self.policy.record_size_max)
@@ -168,7 +170,7 @@ impl Draft {
         };
         let contents = [Content::Whole, Content::KeyAndHeaders, Content::Key];
         for content in contents.into_iter().filter(|it| *it <= most) {
-            let plain = self.alone(letter, content)?;
+            let plain = self.single_letter_batch(letter, content)?;
             if plain.size_uncompressed() - HEADER_SIZE
                 > policy.record_size_max.min(policy.decompressed_size_max)
             {
@@ -181,10 +183,17 @@ impl Draft {
                 }
             }
         }
-        Ok((self.alone(letter, Content::Nothing)?, Content::Nothing))
+        Ok((
+            self.single_letter_batch(letter, Content::Nothing)?,
+            Content::Nothing,
+        ))
     }
 
-    fn alone(&self, letter: Letter<'_>, content: Content) -> Result<BatchBuilder, Error> {
+    fn single_letter_batch(
+        &self,
+        letter: Letter<'_>,
+        content: Content,
+    ) -> Result<BatchBuilder, Error> {
         let mut builder = BatchBuilder::new();
         self.append(&mut builder, letter, content)?;
         Ok(builder)

@@ -117,7 +117,7 @@ fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
         let client = world.client();
         wait_for_coordinator(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
-        world.broker.contact.heard(clock::mono());
+        world.broker.contact.record_heartbeat_answer(clock::mono());
         tokio::time::sleep(Duration::from_millis(250)).await;
         assert!(!world.broker.has_controller());
         for version in [1, 7, 9] {
