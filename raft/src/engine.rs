@@ -11,7 +11,7 @@ use crate::machine::Machine;
 use crate::types::{Member, NodeId};
 
 openraft::declare_raft_types!(
-    /// The type parameters of openraft. With this `LeaderId`, a term has at most one leader, as in standard Raft (Q2).
+    /// The type parameters of openraft. With this `LeaderId`, a term has at most one leader, as in standard Raft (invariant Q2).
     pub(crate) Types:
         D = Command,
         R = Response,

@@ -3,10 +3,10 @@
 //! Start each node with [`Raft::start`]. In a new quorum, exactly one node then sets the initial members. Submit commands to the leader
 //! with [`Raft::propose`]. Every node applies the committed commands to its [`StateMachine`].
 //!
-//! - Q1: committed entries are applied once, in order, on every node.
-//! - Q2: a term has at most one leader.
-//! - Q3: when `Raft::barrier` succeeds, the node has applied every entry that was committed before the call.
-//! - Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
+//! - Invariant Q1: committed entries are applied once, in order, on every node.
+//! - Invariant Q2: a term has at most one leader.
+//! - Invariant Q3: when `Raft::barrier` succeeds, the node has applied every entry that was committed before the call.
+//! - Invariant Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
 //!
 //! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A full disk does not. The node then
 //! rejects new commands, and uses the log's preallocated space for votes and elections.

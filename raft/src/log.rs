@@ -3,8 +3,8 @@
 //!
 //! - The stream is append-only. A truncation is a frame like any other, so old frames are never overwritten and truncated entries cannot
 //!   reappear.
-//! - A write is reported as complete only after a sync that covers it (Q4). Frames that arrive during a sync are queued, and then share one
-//!   write and one sync.
+//! - A write is reported as complete only after a sync that covers it (invariant Q4). Frames that arrive during a sync are queued, and then
+//!   share one write and one sync.
 //! - After a crash, the log opens as a prefix of the stream that contains every synced frame. Recovery zeroes the rest of the segment
 //!   before anything is appended.
 //! - Recovery never truncates damage that lies before the durable position. The log refuses to open instead.

@@ -309,7 +309,7 @@ impl Raft {
     }
 
     /// Returns once this node, confirmed as the leader by a majority, has applied every command
-    /// that was committed anywhere before the call (Q3). The state machine may now be read.
+    /// that was committed anywhere before the call (invariant Q3). The state machine may now be read.
     ///
     /// # Errors
     ///

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use crate::types::{LogIndex, Peer};
 
-/// The state to which committed commands are applied. Calls come one at a time and in log order (Q1), but not always on the same thread.
+/// The state to which committed commands are applied. Calls come one at a time and in log order (invariant Q1), but not always on the same
+/// thread.
 pub trait StateMachine: Send + 'static {
     /// Applies the command at `index` and returns the response for the proposer. This cannot fail. Even an invalid command must produce a
     /// response, which must be the same on every node.

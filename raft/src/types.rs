@@ -27,7 +27,7 @@ number! {
     NodeId
 }
 number! {
-    /// A Raft term. Each term has at most one leader (Q2).
+    /// A Raft term. Each term has at most one leader (invariant Q2).
     Term
 }
 number! {

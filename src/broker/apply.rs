@@ -47,7 +47,7 @@ impl Broker {
 }
 
 /// The effective configuration of a topic on this broker. If the nodes that hold the topic have different defaults, the value that
-/// retains the most data is used (N2).
+/// retains the most data is used (invariant N2).
 pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> TopicConfig {
     let holders = match image.existing_or_kept(topic) {
         Some(found) => Holders::of_topic(here.id, image, found),
@@ -410,7 +410,7 @@ fn changes_broker_config(broker: BrokerId, delta: &MetadataDelta) -> bool {
 
 fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     let (here, image) = (configs.here, configs.image);
-    // A change to any broker's defaults can affect every topic, because the value that retains the most data wins (N2).
+    // A change to any broker's defaults can affect every topic, because the value that retains the most data wins (invariant N2).
     let is_default =
         |it: &ConfigResource| matches!(it, ConfigResource::Cluster | ConfigResource::Broker(_));
     let topics: Vec<_> = if delta.configs.iter().any(is_default) {

@@ -115,7 +115,7 @@ pub(crate) fn read_if_warm(
 
 /// Like [`LogView::read`], but also loads the range into the page cache, so that a core can send it. Do not call it on a data core.
 ///
-/// S9: bytes that come from the disk are verified, even if they were written recently.
+/// Invariant S9: bytes that come from the disk are verified, even if they were written recently.
 pub(crate) fn load(
     log: &LogView,
     offset: Offset,

@@ -1,7 +1,7 @@
 //! Decides whether a broker can still trust that it leads its partitions, from its contact with other nodes (decision 0016).
 //!
 //! - A broker's metadata are *outdated* if another node has shown that they no longer advance, or that the broker has been fenced
-//!   in a newer version. The broker then rejects writes and does not serve committed offsets (N1).
+//!   in a newer version. The broker then rejects writes and does not serve committed offsets (invariant N1).
 //! - A broker that merely cannot reach the controller keeps serving.
 //! - If the whole process was paused, the broker would handle the requests in its sockets before learning that it was replaced.
 //!   They therefore wait briefly for the controller's next answer. A pause is detected as a gap between regular readings of the

@@ -1,7 +1,8 @@
 //! Serves the brokers' calls while this node is the controller. It decodes each call into a command, and encodes the result.
 //!
 //! - A call is rejected if it comes from another cluster, if it is addressed to another node, or if this node does not lead the quorum.
-//! - If the sender's image differs from this node's at the same version, their histories have diverged, and the sender must exit (M1).
+//! - If the sender's image differs from this node's at the same version, their histories have diverged, and the sender must exit
+//!   (invariant M1).
 //! - The controller decides whether a command is accepted. This module only translates to and from the protocol.
 
 use std::pin::Pin;

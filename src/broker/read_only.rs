@@ -1,4 +1,4 @@
-//! X7: clients cannot change a standby, or a cluster that was made read-only (decision 0052).
+//! Invariant X7: clients cannot change a standby, or a cluster that was made read-only (decision 0052).
 //!
 //! Two checks are elsewhere. The controller checks topic settings, because a standby may still change some of them. The schema
 //! registry rejects changes with its own message.
@@ -61,7 +61,7 @@ pub(crate) fn refuses_group_settings(cx: &Context) -> bool {
 mod tests {
     use super::*;
 
-    /// X7: a read-only cluster rejects clients' changes, with these exceptions on a standby.
+    /// Invariant X7: a read-only cluster rejects clients' changes, with these exceptions on a standby.
     #[test]
     fn only_a_standby_allows_deleting_topics_and_changing_users_that_it_does_not_copy() {
         let standby = ReadOnly::Standby("m".to_owned());

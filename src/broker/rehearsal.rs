@@ -1,4 +1,4 @@
-//! A1: a broker applies its own authorizer before it forwards a request, because the controller's settings may lack one.
+//! Invariant A1: a broker applies its own authorizer before it forwards a request, because the controller's settings may lack one.
 //!
 //! Only the handlers know which permissions a request needs. So the broker *rehearses* the request: it runs the handler as if there
 //! were no controller, which changes nothing, and then forwards only the items that were not denied.

@@ -1,6 +1,6 @@
 //! The quorum's state machine, which runs on every node. It applies committed entries and publishes the resulting images.
 //!
-//! - M1: the images depend only on the entries.
+//! - Invariant M1: the images depend only on the entries.
 //! - An entry that has an unknown format, or is corrupt despite passing the log's checks, stops the node. Skipping it would make this
 //!   node's metadata diverge (decision 0021).
 
@@ -236,7 +236,7 @@ mod tests {
         .unwrap()
     }
 
-    /// Q1 and M1: a state machine that is restored from a snapshot behaves exactly like the one that wrote it.
+    /// Invariants Q1 and M1: a state machine that is restored from a snapshot behaves exactly like the one that wrote it.
     #[test]
     fn a_snapshot_carries_the_whole_state() {
         let (mut first, publisher, _) = machine();

@@ -3,9 +3,9 @@
 //! `shard` is the entry point for one partition of `__consumer_offsets`. `groups` routes each request to its group, which follows one
 //! of three protocols: `classic`, `consumer` (KIP-848) or `share`.
 //!
-//! - C1: no two members own the same partition in the same generation or epoch.
-//! - C2: a fetched offset is never older than the last acknowledged commit.
-//! - C4: a fenced member cannot change anything.
+//! - Invariant C1: no two members own the same partition in the same generation or epoch.
+//! - Invariant C2: a fetched offset is never older than the last acknowledged commit.
+//! - Invariant C4: a fenced member cannot change anything.
 
 pub mod census;
 pub mod classic;

@@ -1,8 +1,8 @@
 //! The logic of the transaction coordinator (pure). It takes decoded requests, and returns records, markers and responses.
 //!
-//! - C3: a single record decides a transaction's outcome. Markers are written only after that record is committed. Every later
+//! - Invariant C3: a single record decides a transaction's outcome. Markers are written only after that record is committed. Every later
 //!   coordinator writes them again until all partitions have their marker.
-//! - C4: a producer with an outdated epoch cannot change anything.
+//! - Invariant C4: a producer with an outdated epoch cannot change anything.
 
 pub mod request;
 pub mod shard;

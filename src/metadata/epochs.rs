@@ -1,4 +1,4 @@
-//! Computes every new leader epoch (M2), and derives a partition's history from the value of its epoch. Pure.
+//! Computes every new leader epoch (invariant M2), and derives a partition's history from the value of its epoch. Pure.
 //!
 //! An election raises the epoch by one. After an import, a restore or a recovery of the quorum, the epoch instead jumps over all values
 //! that the previous cluster may have used. A jump that would overflow returns -1, which the image rejects.
@@ -53,7 +53,7 @@ pub fn after_restore(epoch: i32) -> i32 {
     Era::of(epoch).later(5).first_epoch()
 }
 
-/// Returns the leader epoch in which the copy of a mirrored topic begins (X2), or `None` if the source's epoch leaves no room.
+/// Returns the leader epoch in which the copy of a mirrored topic begins (invariant X2), or `None` if the source's epoch leaves no room.
 pub fn above_source(source: i32) -> Option<i32> {
     (source < i32::MAX - 2 * MIRROR_LEAD).then(|| source.max(0) + MIRROR_LEAD)
 }

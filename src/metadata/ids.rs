@@ -70,7 +70,7 @@ non_negative! {
 }
 
 non_negative! {
-    /// The version of a partition's metadata. Every change increases it by one (M2).
+    /// The version of a partition's metadata. Every change increases it by one (invariant M2).
     PartitionEpoch(i32)
 }
 

@@ -4,7 +4,7 @@
 //! share, so a change copies only a few small chunks.
 //!
 //! - [`MetadataImage::apply`] never fails. It either applies the entry, or rejects it and only counts the rejection. The result depends on
-//!   nothing but the image and the entry (M1).
+//!   nothing but the image and the entry (invariant M1).
 //! - The digest depends only on the image's content, and is updated incrementally.
 
 mod acls;
@@ -210,7 +210,7 @@ impl MetadataImage {
         self.topics.load(broker).led > 0
     }
 
-    /// A hash of the image's version and content, used to detect diverging nodes (M1).
+    /// A hash of the image's version and content, used to detect diverging nodes (invariant M1).
     ///
     /// It omits the count of rejected entries. A rejection does not change the version, so two nodes at the same version can have different
     /// counts.

@@ -111,7 +111,7 @@ pub struct MirrorOptions {
     pub allow_missed_deletes: bool,
 }
 
-/// The TLS stores and the password with which a mirror connects to its source, in the client's encoding. It is never shown (A3).
+/// The TLS stores and the password with which a mirror connects to its source, in the client's encoding. It is never shown (invariant A3).
 #[derive(
     Clone,
     Default,

@@ -6,7 +6,7 @@
 //!
 //! - The types here belong to the newest format version, and those in `v1` to the first. A released format never changes.
 //! - Entries are written in the format version that equals the cluster's feature level, so the oldest node can read them.
-//! - Decoding never panics. Bytes from a disk are treated as untrusted, like input from the network (W1).
+//! - Decoding never panics. Bytes from a disk are treated as untrusted, like input from the network (invariant W1).
 
 pub(super) mod v1;
 
@@ -486,7 +486,7 @@ pub struct PartitionState {
     pub leader: i32,
     /// Increases when the leader changes, when a replica is removed, and in the other cases that M2 lists.
     pub leader_epoch: i32,
-    /// Rises by one with each change of the partition (M2).
+    /// Rises by one with each change of the partition (invariant M2).
     pub partition_epoch: i32,
     /// Whether the leader may lack records after an unclean election.
     pub recovering: bool,

@@ -128,8 +128,8 @@ pub struct RemoteStore {
     /// A counter that increases with each sweep (a deletion of unneeded objects). Every object is tagged with the generation in which its
     /// upload began.
     pub generation: u64,
-    /// T3: the controller accepts no new reference to an object with a generation below this value. A sweep can therefore safely delete
-    /// such objects if they are unreferenced.
+    /// Invariant T3: the controller accepts no new reference to an object with a generation below this value. A sweep can therefore safely
+    /// delete such objects if they are unreferenced.
     pub fence: u64,
     pub swept_at_ms: i64,
     /// Whether the deletion of unreferenced objects is suspended, because the metadata may have lost references. It resumes when an

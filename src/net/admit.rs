@@ -1,6 +1,6 @@
 //! Authenticates a newly accepted connection, by running its TLS handshake and then its SASL login.
 //!
-//! - A2: the service receives only `ApiVersions` requests until both steps have succeeded.
+//! - Invariant A2: the service receives only `ApiVersions` requests until both steps have succeeded.
 //! - Unauthenticated connections take no resources from authenticated ones. They do not use the memory budget for requests, and their
 //!   handshakes run on another thread.
 //! - Unauthenticated connections are limited in duration, in request size and in number. See [`Strangers`].

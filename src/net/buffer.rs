@@ -3,8 +3,9 @@
 //! - Buffers are aligned to a page. A large block from the allocator starts 16 bytes after a page boundary, which halves the speed of
 //!   copying from the socket.
 //! - Buffers are reused, because faulting in new pages costs more than copying into them. Buffers that stay unused are freed.
-//! - W1: a connection reserves bytes from its own budget and from the listener's before it reads them, and stops reading when either is
-//!   exhausted. The reservation for an incomplete frame grows with the received bytes, so announcing a large size reserves little.
+//! - Invariant W1: a connection reserves bytes from its own budget and from the listener's before it reads them, and stops reading when
+//!   either is exhausted. The reservation for an incomplete frame grows with the received bytes, so announcing a large size reserves
+//!   little.
 
 use std::cell::RefCell;
 use std::rc::Rc;

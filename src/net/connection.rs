@@ -3,8 +3,8 @@
 //! The connection reads frames, starts a request for each frame, and writes the responses. It works in *turns*: after a limited time or
 //! number of bytes, it yields to the core's other connections.
 //!
-//! - W2: requests start in order and are answered in order, but several can be waiting at once. A request in the state `Held` prevents
-//!   later requests from starting.
+//! - Invariant W2: requests start in order and are answered in order, but several can be waiting at once. A request in the state `Held`
+//!   prevents later requests from starting.
 //! - The connection applies back-pressure by not reading. It reads only while its requests in flight and its unsent responses are below
 //!   their limits in count and bytes. A client that does not read its responses therefore stalls itself.
 //! - A client that exceeds its quota still gets its responses, but no further request is read or started until the throttle time has passed

@@ -1,7 +1,7 @@
 //! Caches the last short file range that a data core has read. An append wakes all readers of its partition, and their responses contain
 //! the same bytes.
 //!
-//! - The cache keeps its hold on the file range, so the file's bytes cannot change while they are cached (S5).
+//! - The cache keeps its hold on the file range, so the file's bytes cannot change while they are cached (invariant S5).
 //! - That hold also keeps the file open, so a core clears its cache before it sleeps. A core that never sleeps clears it after
 //!   [`CACHE_LIFETIME`].
 

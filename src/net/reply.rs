@@ -2,8 +2,8 @@
 //!
 //! The service returns a `Reply` for each request. It tells the connection to send a response, to send nothing, to wait, or to close.
 //!
-//! - W2: each request gets exactly one response, or none with `acks=0`. The connection sends the responses in the order of the requests,
-//!   even if they complete in another order.
+//! - Invariant W2: each request gets exactly one response, or none with `acks=0`. The connection sends the responses in the order of the
+//!   requests, even if they complete in another order.
 //! - Records are not copied into a response. A response consists of encoded pieces and of references to file ranges, whose bytes never
 //!   change while they are referenced.
 

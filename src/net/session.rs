@@ -2,8 +2,8 @@
 //!
 //! The session sees each frame before the service does, and answers the SASL requests itself.
 //!
-//! - A2: while a login is required or in progress, any other request except `ApiVersions` closes the connection. Between the SASL handshake
-//!   and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and close it too.
+//! - Invariant A2: while a login is required or in progress, any other request except `ApiVersions` closes the connection. Between the SASL
+//!   handshake and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and close it too.
 //! - A failed login is answered after a delay, and closes the connection.
 //! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
 //!   the connection.

@@ -1,5 +1,5 @@
-//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its guarantees (Q1 to Q4). This module finds or
-//! creates the quorum at startup, and provides its listener and connections.
+//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its guarantees (invariants Q1 to Q4). This module
+//! finds or creates the quorum at startup, and provides its listener and connections.
 //!
 //! A recovery, restore or import starts a new *incarnation* of the cluster. Nodes of different incarnations refuse each other's Raft calls.
 //!

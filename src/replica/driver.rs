@@ -287,7 +287,7 @@ impl Driver {
             Event::Play(part) => self.assign_role(now, part),
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.note(fetch.follower, now);
-                // R12: ignore the fetch of a follower that has deleted records which this leader retains.
+                // Invariant R12: ignore the fetch of a follower that has deleted records which this leader retains.
                 if self.retains_below(now, fetch.log_start) {
                     return;
                 }
@@ -461,7 +461,7 @@ impl Driver {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
                 if let Some(epoch) = self.core.policy().epoch_in_log(leader_epoch) {
-                    // The log rejects this epoch if it already has a later one. `check_invariants` then stops the replica (R5).
+                    // The log rejects this epoch if it already has a later one. `check_invariants` then stops the replica (invariant R5).
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }

@@ -3,7 +3,7 @@
 //! A replica with a hole describes it as a `Need`. Another replica reads (*lends*) those records, and the first one patches its log with
 //! them.
 //!
-//! - R8: a damaged replica reports its damage to the controller, and stays out of the ISR until it is repaired.
+//! - Invariant R8: a damaged replica reports its damage to the controller, and stays out of the ISR until it is repaired.
 //! - Records pass only between replicas that are *aligned* in the same leader epoch. The leader is always aligned. A follower is aligned
 //!   once the leader has confirmed that the follower's log is a prefix of its own. A patch therefore never mixes two histories.
 

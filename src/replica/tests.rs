@@ -668,7 +668,7 @@ fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
     assert!(matches!(**replica.view(), View::Closed));
 }
 
-/// R7, R4: acknowledged records are visible, with the leader's epoch and with consecutive offsets.
+/// Invariants R7, R4: acknowledged records are visible, with the leader's epoch and with consecutive offsets.
 #[test]
 fn appends_are_visible_when_they_are_acknowledged() {
     let world = World::opened(&[]);
@@ -712,7 +712,7 @@ fn only_a_flush_after_each_message_delays_the_acknowledgement() {
     }
 }
 
-/// S7: a failed sync takes the directory offline, and no pending write is acknowledged.
+/// Invariant S7: a failed sync takes the directory offline, and no pending write is acknowledged.
 #[test]
 fn a_failed_flush_is_never_a_success() {
     let world = World::opened(&[("flush.on.ack", "true")]);
@@ -883,7 +883,7 @@ fn a_partition_deleted_while_it_is_opened_is_removed_too() {
     drop(replica);
 }
 
-/// S6: records that were flushed and acknowledged survive a power cut, at the same offsets.
+/// Invariant S6: records that were flushed and acknowledged survive a power cut, at the same offsets.
 #[test]
 fn what_was_flushed_survives_a_power_cut() {
     for seed in 0..20 {

@@ -48,7 +48,7 @@ pub struct Followed {
     /// The log's flushed end, if `is_fetchable` is false only because of a pending flush. The log can accept further records meanwhile.
     pub flushing_from: Option<Offset>,
     /// The log start to report to the leader. It excludes earlier records that are still being copied again, so that the follower does not
-    /// count as in sync without them (R12).
+    /// count as in sync without them (invariant R12).
     pub reported_start: Offset,
     /// The log.
     pub log: Arc<LogView>,
@@ -97,12 +97,12 @@ impl Led {
         })
     }
 
-    /// R7: consumers see only the records below this offset.
+    /// Invariant R7: consumers see only the records below this offset.
     pub fn high_watermark(&self) -> Offset {
         self.state.high_watermark
     }
 
-    /// R7: `read_committed` consumers see only the records below this offset.
+    /// Invariant R7: `read_committed` consumers see only the records below this offset.
     pub fn last_stable_offset(&self) -> Offset {
         self.log.last_stable_offset(self.state.high_watermark)
     }

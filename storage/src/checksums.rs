@@ -1,6 +1,6 @@
 //! The file `checksums`, which stores a CRC for files in the same directory that have no checksum of their own (the *guarded* files).
 //!
-//! - All guarded files can be rebuilt from the log (S8). A file that does not match its entry is rebuilt instead of used.
+//! - All guarded files can be rebuilt from the log (invariant S8). A file that does not match its entry is rebuilt instead of used.
 //! - A file without an entry is trusted, because earlier releases write no entries. A damaged `checksums` file counts as empty.
 //! - A crash between writing a file and writing its entry leaves a mismatch. So does an earlier release that changes the file without
 //!   updating the entry. In both cases, the only cost is that the file is rebuilt.

@@ -4,7 +4,8 @@
 //!
 //! - A *shortage* is a lack of disk space, file descriptors or memory. It is temporary, so the failed job is retried later. While the disk
 //!   is full, the directory refuses appends but still serves reads.
-//! - S7: a failed sync, or any other fault that is not a shortage, takes the directory offline until a restart. Nothing is retried.
+//! - Invariant S7: a failed sync, or any other fault that is not a shortage, takes the directory offline until a restart. Nothing is
+//!   retried.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -56,7 +57,7 @@ pub(crate) enum Fault {
     /// The process or the machine is out of file descriptors or memory. The operation can be retried.
     #[error("out of file descriptors or memory")]
     OutOfResources(#[source] io::Error),
-    /// A sync failed, so the contents of the disk are unknown (S7).
+    /// A sync failed, so the contents of the disk are unknown (invariant S7).
     #[error("fsync failed")]
     Sync(#[source] io::Error),
     /// A call other than a sync failed, and the cause is not a shortage.

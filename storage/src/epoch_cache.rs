@@ -1,6 +1,6 @@
 //! The leader epoch cache, which records the offset at which each leader epoch of a log starts. Pure.
 //!
-//! R6: replicas compare these histories to find the offset at which their logs diverge, and the follower truncates there.
+//! Invariant R6: replicas compare these histories to find the offset at which their logs diverge, and the follower truncates there.
 //!
 //! - Both the epochs and their start offsets are strictly increasing.
 //! - A missing entry is worse than an extra entry, so entries are added both at elections and from batch headers.

@@ -3,7 +3,7 @@
 //! - A write is visible immediately, but durable only after [`File::sync`].
 //! - Creating, renaming or removing a file is durable only after [`Fs::sync_dir`] on its directory.
 //! - [`Fs::create_dir`] is durable when it returns, because every file that is later synced in the new directory depends on that.
-//! - An implementation never retries a failed sync. It returns the error, and the caller takes the data directory offline (S7).
+//! - An implementation never retries a failed sync. It returns the error, and the caller takes the data directory offline (invariant S7).
 //!
 //! [`StdFs`] is the real implementation. Tests also use an in-memory disk, and a wrapper over real files that can discard unsynced writes.
 
@@ -76,12 +76,14 @@ pub trait File: Debug + Send + Sync {
     /// Writing at the end extends the file. A full disk causes the error `StorageFull`.
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
 
-    /// Makes the file's data and length durable (`fdatasync`). After an error, the caller must take the data directory offline (S7).
+    /// Makes the file's data and length durable (`fdatasync`). After an error, the caller must take the data directory offline
+    /// (invariant S7).
     fn sync(&self) -> io::Result<()>;
 
     /// Starts to write the data to the disk without waiting for it, so that the next [`File::sync`] takes less time.
     ///
-    /// It makes nothing durable, and it may do nothing at all. After an error, the caller must take the data directory offline (S7).
+    /// It makes nothing durable, and it may do nothing at all. After an error, the caller must take the data directory offline
+    /// (invariant S7).
     fn start_sync(&self) -> io::Result<()> {
         Ok(())
     }
@@ -121,7 +123,7 @@ pub trait Fs: Debug + Send + Sync {
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Makes the entries of `dir` durable. An error for lack of file descriptors or memory means that the sync was not attempted. Any other
-    /// error takes the data directory offline (S7).
+    /// error takes the data directory offline (invariant S7).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Creates `path` if needed and locks it against other processes until the returned file is dropped.

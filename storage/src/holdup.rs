@@ -49,7 +49,7 @@ pub enum Holdup {
         /// The error of the latest failure.
         reason: String,
     },
-    /// R10: expired tombstones or markers cannot be removed yet, because another replica has not been compacted beyond them.
+    /// Invariant R10: expired tombstones or markers cannot be removed yet, because another replica has not been compacted beyond them.
     Deletes {
         /// When the earliest tombstone or marker expired.
         horizon: WallMillis,

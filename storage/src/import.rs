@@ -1,6 +1,6 @@
 //! Imports a partition directory that Apache Kafka wrote. The result is a cleanly closed ottla log (decision 0038).
 //!
-//! - Kafka's files are only read. Every batch is read once and checked (S2, S3, S4).
+//! - Kafka's files are only read. Every batch is read once and checked (invariants S2, S3, S4).
 //! - Indexes, producer state and aborted transactions are rebuilt from the batches, because Kafka maintains those files by different rules.
 //! - An offset gap between two segments is covered by a new segment with an empty batch (a filler), so no imported segment is modified.
 //! - A segment is hard-linked only if it is sealed, synced and committed, so that Kafka will not modify it. All others are copied.

@@ -1,7 +1,7 @@
 //! The sparse offset index and time index of a segment, in Kafka's layout. Pure.
 //!
-//! - S8: an index is only a cache. Losing, rebuilding or rejecting it changes the result of no request. A lookup may return a position
-//!   before its target, but never after it.
+//! - Invariant S8: an index is only a cache. Losing, rebuilding or rejecting it changes the result of no request. A lookup may return a
+//!   position before its target, but never after it.
 //! - In the offset index, offsets and positions strictly increase. In the time index, timestamps strictly increase and offsets never
 //!   decrease. An append that violates this order is rejected, and a file that violates it is corrupt.
 //! - The active segment's indexes are in memory, where one writer appends to them and readers use snapshots. A sealed segment's indexes are

@@ -54,7 +54,7 @@ impl std::fmt::Display for LogKey {
 
 /// The state of one log, as recorded in the journal.
 ///
-/// S1: `recovery_point <= log_end`, `log_start <= log_end`, and everything below `recovery_point` is on stable storage.
+/// Invariant S1: `recovery_point <= log_end`, `log_start <= log_end`, and everything below `recovery_point` is on stable storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogState {
     /// The topic's name. Together with the partition number, it gives the name of the log's directory.
@@ -408,7 +408,7 @@ impl Journal {
     /// Syncs all records that were appended so far. Does nothing if they are already synced.
     ///
     /// # Errors
-    /// This sync or an earlier one failed, which is fatal for the directory (S7).
+    /// This sync or an earlier one failed, which is fatal for the directory (invariant S7).
     pub fn sync(&self) -> io::Result<()> {
         let mut has_failed = self.has_sync_failed.lock();
         if *has_failed {

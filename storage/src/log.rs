@@ -8,11 +8,12 @@
 //! cache with one call. `commit` makes them part of the log. If the write fails, the file is truncated to its old size and the whole group
 //! fails without changing the log.
 //!
-//! - S1: `log_start <= log_end`, and `flushed_end <= log_end`.
-//! - S2: a leader assigns offsets without gaps, and a follower accepts only increasing offsets. S3: leader epochs never decrease.
-//! - S5: nothing below the log end changes, except by truncation, repair and compaction. Compaction removes only superseded records. No
-//!   byte in a reader's file range is ever overwritten, because a truncated log continues in a new file and a cleaned segment is a new file
-//!   too.
+//! - Invariant S1: `log_start <= log_end`, and `flushed_end <= log_end`.
+//! - Invariant S2: a leader assigns offsets without gaps, and a follower accepts only increasing offsets. Invariant S3: leader epochs never
+//!   decrease.
+//! - Invariant S5: nothing below the log end changes, except by truncation, repair and compaction. Compaction removes only superseded
+//!   records. No byte in a reader's file range is ever overwritten, because a truncated log continues in a new file and a cleaned segment
+//!   is a new file too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -309,7 +310,7 @@ impl PartitionLog {
     /// Records that `epoch` starts at the log end. A new leader calls this. No sync is needed, because recovery rebuilds the epoch from its
     /// batches if any of them survive a crash.
     ///
-    /// Returns false and changes nothing if the log already has a later epoch (S3).
+    /// Returns false and changes nothing if the log already has a later epoch (invariant S3).
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) -> bool {
         if self
             .epochs

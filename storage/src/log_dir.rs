@@ -9,7 +9,7 @@
 //!   write-ahead log. Only the dirty logs are then scanned, and they cannot be opened before their scan.
 //! - If a log's subdirectory is missing, all its offsets are marked as missing (one hole). The log is never treated as empty.
 //! - A clean stop durably writes a marker as its last step. Startup durably removes the marker before it serves anything.
-//! - S7: a failed sync takes the directory offline until a restart.
+//! - Invariant S7: a failed sync takes the directory offline until a restart.
 //!
 //! The files of a directory are described in docs/formats/log-directory.md.
 
@@ -424,7 +424,8 @@ impl LogDir {
         self.directory.oldest_call_age()
     }
 
-    /// Takes the directory offline because a call has been blocked for `age`. It stays offline even if the call returns later (S7).
+    /// Takes the directory offline because a call has been blocked for `age`. It stays offline even if the call returns later
+    /// (invariant S7).
     pub fn give_up(&self, age: Duration) {
         let text = format!(
             "the disk hangs: a file system call has not returned for {} ms",

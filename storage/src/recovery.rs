@@ -3,10 +3,10 @@
 //! `load` trusts the files of a cleanly closed log. `scan` checks any other log, starting at the segment with the recovery point. `salvage`
 //! splits a damaged segment into intact segments and holes, and `patch` later fills those holes.
 //!
-//! - S6: after any crash, the log opens as a prefix of the appended records that includes all synced records. Records that are damaged or
-//!   missing below the recovery point become a hole (S10).
-//! - S4: the scan checks the CRC of every batch that it reads. Above the recovery point, the log ends at the first invalid batch.
-//! - S8: missing indexes, snapshots and leader epochs are rebuilt from the batches.
+//! - Invariant S6: after any crash, the log opens as a prefix of the appended records that includes all synced records. Records that are
+//!   damaged or missing below the recovery point become a hole (invariant S10).
+//! - Invariant S4: the scan checks the CRC of every batch that it reads. Above the recovery point, the log ends at the first invalid batch.
+//! - Invariant S8: missing indexes, snapshots and leader epochs are rebuilt from the batches.
 
 use std::collections::BTreeSet;
 use std::io;

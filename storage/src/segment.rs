@@ -1,8 +1,9 @@
 //! One segment of a log, which consists of a file of batches and its indexes.
 //!
-//! - The writer only appends to the file. Bytes below a size that has been published to readers never change (S5), so readers share the
-//!   segment with the writer and never wait for it.
-//! - The index is a cache (S8). A lookup returns a position at or before its target, and the search then continues in the log file.
+//! - The writer only appends to the file. Bytes below a size that has been published to readers never change (invariant S5), so readers
+//!   share the segment with the writer and never wait for it.
+//! - The index is a cache (invariant S8). A lookup returns a position at or before its target, and the search then continues in the log
+//!   file.
 //! - A sealed segment stores its own size. The size of the active segment is stored in each view of the log.
 
 use std::io;
@@ -347,7 +348,7 @@ impl Segment {
         self.file.get_or_open_for_write()
     }
 
-    /// Returns the file handle for a `FileRange` of `len` bytes. The range's bytes never change while it exists (S5).
+    /// Returns the file handle for a `FileRange` of `len` bytes. The range's bytes never change while it exists (invariant S5).
     pub(crate) fn file_for_range(&self, len: u64) -> io::Result<Arc<dyn File>> {
         self.file.handle_for_range(len)
     }

@@ -7,7 +7,7 @@
 //! - A read must start at an offset in `log_start..=log_end`. It stops at the reader's upper bound, such as the high watermark or the last
 //!   stable offset.
 //! - A file range holds only whole batches of one segment, and its bytes are never overwritten.
-//! - S9: a read returns only bytes that this process has recently written or verified, and never skips lost records.
+//! - Invariant S9: a read returns only bytes that this process has recently written or verified, and never skips lost records.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -294,7 +294,7 @@ impl LogView {
         self.log_end
     }
 
-    /// The last stable offset. R7: every transaction that began below it has ended with a marker below `high_watermark`.
+    /// The last stable offset. Invariant R7: every transaction that began below it has ended with a marker below `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let first = self.transactions.first_unstable;
         first.map_or(high_watermark, |first| {

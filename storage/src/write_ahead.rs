@@ -6,7 +6,8 @@
 //! - An entry only extends a segment whose name, earlier bytes and leader epochs are durable ([`LogShared::extension`]).
 //! - A file is removed only after the segments of all its entries are synced.
 //! - While a file may exist, the journal has a version that earlier releases refuse.
-//! - S12: code that truncates, replaces or hands over a log's segments calls [`release`] first, so a replay restores no removed record.
+//! - Invariant S12: code that truncates, replaces or hands over a log's segments calls [`release`] first, so a replay restores no removed
+//!   record.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -103,7 +104,8 @@ impl Files {
             return Ok(());
         };
         old.sync_some(directory);
-        // Keep the file if the directory is offline. After any failed sync, a segment may look synced although its bytes are lost (S7).
+        // Keep the file if the directory is offline. After any failed sync, a segment may look synced although its bytes are lost
+        // (invariant S7).
         if let Some(failure) = directory.failure() {
             return Err(Fault::Call(failure.source.kind().into()));
         }

@@ -132,7 +132,7 @@ fn snapshot(vote: VoteRecord, (term, index): (u64, u64), offset: u64, is_last: b
     }
 }
 
-/// Regression (W1): the receive buffer grew up to the offset of a piece, however large that offset was.
+/// Regression (invariant W1): the receive buffer grew up to the offset of a piece, however large that offset was.
 #[tokio::test]
 async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     let raft = start().await;
@@ -155,7 +155,8 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     assert_eq!(send_piece(&raft, 20, false).await, mismatch(0, 20));
 }
 
-/// Regression (W1): openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in one term.
+/// Regression (invariant W1): openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in
+/// one term.
 #[tokio::test]
 async fn a_vote_that_cannot_exist_is_refused() {
     for (term, voted_for, refusal) in [
@@ -184,7 +185,7 @@ async fn a_vote_that_cannot_exist_is_refused() {
     }
 }
 
-/// Regression (W1): openraft compares terms first, so it tried to apply entries that the log did not have.
+/// Regression (invariant W1): openraft compares terms first, so it tried to apply entries that the log did not have.
 #[tokio::test]
 async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
     let raft = start().await;

@@ -188,8 +188,8 @@ async fn check(log: &mut LogStore, model: &Model) {
     assert_eq!(committed.map(LogIdRecord::from), model.committed);
 }
 
-/// Q1: a majority can commit an entry before this node has written it. If the committed index were written first, a power failure could
-/// leave it pointing at an older entry that was about to be replaced.
+/// Invariant Q1: a majority can commit an entry before this node has written it. If the committed index were written first, a power failure
+/// could leave it pointing at an older entry that was about to be replaced.
 #[tokio::test(start_paused = true)]
 async fn the_committed_index_is_written_after_its_entry() {
     let fs = Memory::default();

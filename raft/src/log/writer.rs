@@ -237,7 +237,7 @@ impl Writer {
     /// slows the next startup and loses no entry.
     ///
     /// A majority can commit an entry that is not yet written here. So the index is read before the queue is emptied, and is
-    /// written last. Otherwise a start after a power cut could apply the older entry that the committed one replaces (Q1).
+    /// written last. Otherwise a start after a power cut could apply the older entry that the committed one replaces (invariant Q1).
     fn begin_group(&self, first: Job, queue: &mut mpsc::Receiver<Job>) -> Group {
         let committed = self.shared.with_state(State::take_pending_committed);
         let mut jobs = vec![first];
@@ -305,7 +305,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Fails if the log's files have been deleted. Writes to an unlinked file succeed, but would be lost at the next startup (Q4).
+    /// Fails if the log's files have been deleted. Writes to an unlinked file succeed, but would be lost at the next startup
+    /// (invariant Q4).
     fn check_files(&self) -> io::Result<()> {
         if matches!(super::LogStore::is_begun(&*self.fs, &self.dir), Ok(false)) {
             return Err(io::Error::other(format!(

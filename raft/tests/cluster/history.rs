@@ -122,7 +122,7 @@ impl History {
         self.lock().counts
     }
 
-    /// Q1: the same command at the same index on every node, and the same state after it.
+    /// Invariant Q1: the same command at the same index on every node, and the same state after it.
     fn note_applied(&self, node: NodeId, index: u64, command: &[u8], digest: u64) {
         let mut facts = self.lock();
         assert!(
@@ -190,7 +190,7 @@ impl History {
             .collect()
     }
 
-    /// Q2: one leader per term.
+    /// Invariant Q2: one leader per term.
     pub(crate) fn note_leader(&self, term: Term, node: NodeId) {
         let mut facts = self.lock();
         let known = *facts.leaders.entry(term.0).or_insert(node);

@@ -245,7 +245,7 @@ impl Operated {
             .is_some_and(|now| now.number == process.number)
     }
 
-    /// Checks that each term has only one leader (Q2), and that the process has no fatal error.
+    /// Checks that each term has only one leader (invariant Q2), and that the process has no fatal error.
     async fn check_leadership_and_health(self: Rc<Self>, process: Process) {
         let (node, mut leadership) = (process.raft.node(), process.raft.leadership());
         while self.is_running(&process) {

@@ -423,7 +423,7 @@ fn points_beyond_a_limit_are_dropped_and_counted() {
 }
 
 proptest! {
-    /// W1: no payload from a client can make the decoder panic.
+    /// Invariant W1: no payload from a client can make the decoder panic.
     #[test]
     fn a_damaged_payload_never_panics(flips in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..6)) {
         let mut bytes = payload(&[("m.1", &[("topic", "t")]), ("m.2", &[])]);

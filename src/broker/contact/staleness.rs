@@ -119,7 +119,7 @@ mod tests {
         );
     }
 
-    /// N1: a broker must not act on its metadata while they lack a fence that another node has reported.
+    /// Invariant N1: a broker must not act on its metadata while they lack a fence that another node has reported.
     #[test]
     fn a_broker_counts_as_replaced_until_it_has_the_fence_that_another_node_has_seen() {
         let mut staleness = Staleness::default();

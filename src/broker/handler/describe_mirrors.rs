@@ -60,7 +60,7 @@ fn hidden_topics(cx: &Context, image: &MetadataImage) -> BTreeSet<TopicId> {
     hidden.map(|it| it.id()).collect_tree()
 }
 
-/// The inputs to the decision whether a caller may export the users' credentials (A3).
+/// The inputs to the decision whether a caller may export the users' credentials (invariant A3).
 #[derive(Clone, Copy)]
 struct UserExportAccess<'a> {
     allowed: Option<&'a str>,
@@ -103,7 +103,7 @@ impl<'a> UserExportAccess<'a> {
 mod tests {
     use super::*;
 
-    /// A3: the export to a standby is the only response that may contain credentials.
+    /// Invariant A3: the export to a standby is the only response that may contain credentials.
     #[test]
     fn only_the_named_principal_gets_the_users_and_only_with_an_authorizer_and_tls() {
         let allowed = UserExportAccess {

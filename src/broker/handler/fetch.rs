@@ -6,16 +6,16 @@
 //! A partition is *resting* if the client has read all of it and nothing has changed since. Otherwise it is *awake*. A fetch reads only the
 //! awake partitions: see [`crate::fetch_session::Partitions`].
 //!
-//! - R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset. Both offsets and
-//!   the records come from one view of the partition, so they are consistent.
-//! - A follower reads up to the log end, and its fetch offset acknowledges all records below it (R4). A fetch acknowledges nothing if its
-//!   broker epoch is stale (KIP-903), or if the broker holds no replica.
+//! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset. Both
+//!   offsets and the records come from one view of the partition, so they are consistent.
+//! - A follower reads up to the log end, and its fetch offset acknowledges all records below it (invariant R4). A fetch acknowledges
+//!   nothing if its broker epoch is stale (KIP-903), or if the broker holds no replica.
 //! - A follower may have several fetches in flight. Their acknowledgements are processed on arrival, but each fetch reads only after the
 //!   earlier fetches are answered (decision 0013).
 //! - Permissions apply to each request, not to its session. A client that fetches as a follower without permission gets an error for every
 //!   partition, and has none of a follower's privileges in quotas and sessions.
 //! - The response refers to records as file ranges, so the handler never copies them into memory. The log reads them only for verification,
-//!   if it has not recently written or verified them (S9).
+//!   if it has not recently written or verified them (invariant S9).
 //! - A wake-up is only a hint, so a waiting fetch reads all awake partitions again when it is woken.
 //! - As in Kafka, a consumer's fetch still waits if some of its partitions are unknown or unauthorized. Other errors are returned at once.
 //!   A follower's fetch with an unknown partition returns at once too: the follower may have learned of a new topic before the leader, and

@@ -1,7 +1,7 @@
 //! `OffsetFetch`: returns the committed offsets of groups.
 //!
 //! A broker returns no offsets once it knows that its metadata are out of date. Another broker may have become the coordinator and
-//! acknowledged newer commits (C2).
+//! acknowledged newer commits (invariant C2).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -161,8 +161,8 @@ async fn ask_coordinator(
     group: &str,
     fetch: FetchOffsets,
 ) -> Result<Vec<FetchedOffset>, GroupError> {
-    // C2: reject the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the controller keeps
-    // serving, because librdkafka does not retry a rejected request.
+    // Invariant C2: reject the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the
+    // controller keeps serving, because librdkafka does not retry a rejected request.
     cx.broker.contact.wait_after_pause().await;
     if cx.broker.contact.is_replaced() {
         return Err(GroupError::NotCoordinator);

@@ -1,4 +1,4 @@
-//! Reports settings that have no effect or are unsafe. The messages never include a value that may be a secret (A3).
+//! Reports settings that have no effect or are unsafe. The messages never include a value that may be a secret (invariant A3).
 
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::{

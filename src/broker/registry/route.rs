@@ -266,8 +266,8 @@ fn request_with_visibility(broker: &Broker, origin: &Origin, call: &Arc<Call>) -
     }
 }
 
-/// If a mirror would copy `_schemas`, returns the message with which the registry rejects changes. G2: a standby must not start its own
-/// registry while its source may still start one.
+/// If a mirror would copy `_schemas`, returns the message with which the registry rejects changes. Invariant G2: a standby must not start
+/// its own registry while its source may still start one.
 fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<String> {
     let selects = broker.schemas.selects.get();
     let (name, _) = image.mirrors().iter().find(|(_, it)| {

@@ -6,7 +6,7 @@
 //! - All chunks, including those being downloaded, fit into the capacity. A chunk may exceed it only if it is the only one.
 //! - A requested chunk stays until its reader has had time to read it, so that many readers cannot starve each other.
 //! - If there are more readers than chunks, they take turns. Evicting a half-read chunk would cost a whole download for each fetch.
-//! - S9: a chunk is served only for a limited time after its file was verified.
+//! - Invariant S9: a chunk is served only for a limited time after its file was verified.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};

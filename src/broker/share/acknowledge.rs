@@ -1,4 +1,5 @@
-//! The acknowledgements of one request. They take effect when the request starts, and are confirmed once they are replicated (C5).
+//! The acknowledgements of one request. They take effect when the request starts, and are confirmed once they are replicated
+//! (invariant C5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Writes a dead letter for each record that a member has rejected, or that has reached the delivery limit (KIP-1191).
 //!
-//! C6: a record is finished only after its letter is replicated. A failed write is retried for as long as the group has a dead-letter
-//! topic. After a failover, a letter may be written twice.
+//! Invariant C6: a record is finished only after its letter is replicated. A failed write is retried for as long as the group has a
+//! dead-letter topic. After a failover, a letter may be written twice.
 
 mod compose;
 
@@ -214,8 +214,9 @@ async fn write_one_batch(
     })
 }
 
-/// Fails if a principal may read the dead-letter topic but not the source topic, because copying records would disclose them (A1).
-/// This is checked for each batch of letters, because a group can subscribe to a topic long after its settings were changed.
+/// Fails if a principal may read the dead-letter topic but not the source topic, because copying records would disclose them
+/// (invariant A1). This is checked for each batch of letters, because a group can subscribe to a topic long after its settings were
+/// changed.
 fn check_readers(broker: &Broker, group: &str, source: &str, letters: &str) -> Result<(), String> {
     let access = &broker.security.access;
     let Some(principal) = access.dead_letter_eavesdropper(group, source, letters) else {

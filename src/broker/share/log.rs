@@ -137,7 +137,7 @@ pub(super) fn start(broker: &Broker, replica: &Replica, led: &Led) -> i64 {
     broker.remote.log_start(replica.key(), &led.log).get()
 }
 
-/// R7: the group sees the records below this offset.
+/// Invariant R7: the group sees the records below this offset.
 pub(super) fn visible_end(led: &Led, rules: &ShareRules) -> Offset {
     if rules.is_read_committed {
         led.last_stable_offset()
@@ -180,7 +180,7 @@ pub(super) async fn initial_offset(
     Ok(hit.map_or(latest, |hit| hit.offset.min(latest)).get())
 }
 
-/// Reads verified batches (S9). Returns `None` while they are being downloaded from the object store.
+/// Reads verified batches (invariant S9). Returns `None` while they are being downloaded from the object store.
 pub(super) async fn read(
     cx: &Context,
     replica: &Replica,

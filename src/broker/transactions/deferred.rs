@@ -1,7 +1,7 @@
 //! Defers the markers of transactions that were open when one of their topics was deleted but kept for restoring (decision 0032).
 //!
-//! C3: such a transaction completes only once its outcome is recorded in the metadata. If the topic is restored, the controller's node
-//! writes the marker. Until then, the coordinator does not let the producer add a partition of that topic to a new transaction.
+//! Invariant C3: such a transaction completes only once its outcome is recorded in the metadata. If the topic is restored, the controller's
+//! node writes the marker. Until then, the coordinator does not let the producer add a partition of that topic to a new transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
     use crate::handler::tests::with_world;
 
-    /// C3: the deferred marker would also end a transaction that the producer began too early.
+    /// Invariant C3: the deferred marker would also end a transaction that the producer began too early.
     #[test]
     fn a_transaction_waits_until_its_coordinator_knows_the_deferred_marker() {
         with_world(&[], |world| async move {

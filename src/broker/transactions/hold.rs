@@ -1,4 +1,4 @@
-//! Briefly pauses the sending of transaction markers, so that a backup can choose end offsets that split no transaction (B1).
+//! Briefly pauses the sending of transaction markers, so that a backup can choose end offsets that split no transaction (invariant B1).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Sends the commit and abort markers of the transactions that this broker coordinates to the leaders of their partitions.
 //!
-//! - C3: a transaction is complete when each of its partitions has committed a marker, or was deleted (see `deferred`). Until then the
-//!   marker is sent again, for as long as this broker is its coordinator.
+//! - Invariant C3: a transaction is complete when each of its partitions has committed a marker, or was deleted (see `deferred`). Until
+//!   then the marker is sent again, for as long as this broker is its coordinator.
 //! - Each transaction has a task of its own, so one that is stuck holds up no other.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -48,7 +48,8 @@ pub(super) fn elect(
     Decision::last(elections.records, outcome)
 }
 
-/// Removes repeated topics and partitions, and keeps the order of the topics. Two elections of one partition would get the same epoch (M2).
+/// Removes repeated topics and partitions, and keeps the order of the topics. Two elections of one partition would get the same epoch
+/// (invariant M2).
 fn without_duplicates(topics: &[(String, Vec<i32>)]) -> Vec<(&str, BTreeSet<i32>)> {
     let mut merged: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partitions) in topics {

@@ -5,7 +5,7 @@
 //! - A request that changes nothing produces no record, so a leader can safely retry after a lost response.
 //! - A leader that is asked for a handover grants it by proposing an ISR without itself.
 //! - Rejecting an ineligible replica raises the partition epoch. After the rejection the leader stops waiting for that replica, so a
-//!   delayed copy of the same request must never be accepted (R4).
+//!   delayed copy of the same request must never be accepted (invariant R4).
 
 use std::collections::BTreeSet;
 

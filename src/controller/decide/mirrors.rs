@@ -1,7 +1,7 @@
 //! Validates a broker's change to a mirror and turns it into records (decision 0037).
 //!
 //! - A change is rejected if the mirrors' metadata have changed since the revision on which the broker based it.
-//! - X2: a mirrored partition's leader epoch is above every epoch of the source, and every change of a topic's phase raises it.
+//! - Invariant X2: a mirrored partition's leader epoch is above every epoch of the source, and every change of a topic's phase raises it.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -270,7 +270,8 @@ impl Plan<'_> {
             (Some(state), None) => {
                 self.add(vec![Record::of_mirrored_topic(id, state)]);
                 let leader_epoch = self.raise_leader_epochs(&topic, epoch)?;
-                // R9: recording an unclean election allows the followers to set aside committed records that the source never received.
+                // Invariant R9: recording an unclean election allows the followers to set aside committed records that the source never
+                // received.
                 let elections = topic
                     .partitions()
                     .map(|(index, _)| Record::UncleanElection {

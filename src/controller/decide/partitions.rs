@@ -3,7 +3,7 @@
 //! A caller creates a `PartitionUpdate`, describes an event such as a broker leaving the ISR, and calls `build`. That method completes a
 //! reassignment if possible, updates the ELR, elects a leader and returns the records.
 //!
-//! - An update that changes nothing produces no record. Every other update raises the partition epoch (M2).
+//! - An update that changes nothing produces no record. Every other update raises the partition epoch (invariant M2).
 //! - The leader epoch rises if the leader changes or is lost, or if a replica is removed. It also rises when added replicas start to count
 //!   for `min.insync.replicas`, because a leader that missed this change would commit records with too few copies.
 //! - The ELR holds the replicas that left the ISR cleanly while it was below its minimum (KIP-966). The high watermark does not advance in

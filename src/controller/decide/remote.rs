@@ -1,7 +1,7 @@
 //! Records uploads, backups and sweeps (decisions 0039 and 0040).
 //!
-//! - T1: only a partition's current leader changes its remote log, and only on top of the manifest that is recorded.
-//! - T3: the metadata never gain a reference to an object that a sweep may delete.
+//! - Invariant T1: only a partition's current leader changes its remote log, and only on top of the manifest that is recorded.
+//! - Invariant T3: the metadata never gain a reference to an object that a sweep may delete.
 
 mod history;
 mod restore;
@@ -69,7 +69,7 @@ fn records_for_change(
                 changed_log(image, &store, key, *leader_epoch, change)?,
             ));
             // The remote log may now end beyond the leader's local log, which has accepted no writes since the recovery. A new leader epoch
-            // makes the leader continue from the end of the remote log (T4).
+            // makes the leader continue from the end of the remote log (invariant T4).
             if matches!(change, LogChange::Replace { .. })
                 && image.may_have_forgotten_uploads(key.0, key.1)
             {

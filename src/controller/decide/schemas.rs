@@ -7,7 +7,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};
 
-/// Validates the new settings of the topic `name`. For the registry's topic, it also adds `flush.on.ack` (G2).
+/// Validates the new settings of the topic `name`. For the registry's topic, it also adds `flush.on.ack` (invariant G2).
 pub(super) fn complete_and_check_topic(
     image: &MetadataImage,
     name: &str,

@@ -56,7 +56,7 @@ pub trait Quorum {
     /// Appends an entry and returns the state machine's answer once this node has applied it.
     async fn propose(&self, entry: Vec<u8>) -> Result<Vec<u8>, QuorumError>;
 
-    /// Confirms that this node still leads, and waits until it has applied every entry committed before the call (Q3).
+    /// Confirms that this node still leads, and waits until it has applied every entry committed before the call (invariant Q3).
     async fn barrier(&self) -> Result<(), QuorumError>;
 
     /// The current term and leader.

@@ -4,9 +4,9 @@
 //! assignment, and each member gets its part with `SyncGroup`. Cooperative rebalancing (KIP-429) needs no support here: the members
 //! simply rejoin after they have revoked partitions.
 //!
-//! - C1: all members of a generation get parts of the same assignment. A generation starts only when every member of the previous
+//! - Invariant C1: all members of a generation get parts of the same assignment. A generation starts only when every member of the previous
 //!   generation has rejoined or left, or the rebalance timeout has passed.
-//! - C4: a request with an unknown member id or the wrong generation changes nothing.
+//! - Invariant C4: a request with an unknown member id or the wrong generation changes nothing.
 //! - Every request is answered exactly once, either immediately or when its wait ends.
 //! - The caller must call [`ClassicGroup::tick`] at [`ClassicGroup::next_deadline`]. A request can make a timer due immediately.
 //!

@@ -5,8 +5,8 @@
 //! group epoch rises when the members, the topics or the assignor change. The target's epoch follows when a heartbeat computes the new
 //! target. A member's epoch follows once the member has revoked the partitions that are not in its target.
 //!
-//! - C1: a partition has at most one owner at any time. A member owns a partition from its assignment until the member confirms the
-//!   revocation or is fenced. Only then can another member get the partition.
+//! - Invariant C1: a partition has at most one owner at any time. A member owns a partition from its assignment until the member confirms
+//!   the revocation or is fenced. Only then can another member get the partition.
 //! - The durable state is in `facts`, and changes only through written records. Replaying those records yields the same group. Timers
 //!   are not durable, so `start` sets them again.
 

@@ -3,9 +3,9 @@
 //! An offset is *in flight* from the time it is written until its record is committed in the log. A transactional offset is then
 //! *pending* until the transaction's marker is committed.
 //!
-//! - C2: fetches return only committed values. A value takes effect when its record is committed.
-//! - C3: a pending offset takes effect only if its transaction commits. If two offsets for a partition both take effect, the later
-//!   record in the log wins, as it does in compaction.
+//! - Invariant C2: fetches return only committed values. A value takes effect when its record is committed.
+//! - Invariant C3: a pending offset takes effect only if its transaction commits. If two offsets for a partition both take effect, the
+//!   later record in the log wins, as it does in compaction.
 //! - An offset is removed with its group or its topic, by an operator, or when it expires (KIP-211).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

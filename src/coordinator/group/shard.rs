@@ -2,7 +2,7 @@
 //! and holds their responses until those batches are committed.
 //!
 //! - A response waits for the records of its own event, and for all earlier records about its group's members. So no member acts on a
-//!   generation that a failover could undo, and no acknowledged commit can be lost (C2).
+//!   generation that a failover could undo, and no acknowledged commit can be lost (invariant C2).
 //! - Batches are appended in the order of their ids. If the log definitely rejects a batch, the memory no longer matches the log, so
 //!   the runtime discards the shard and reloads it. A batch with an unknown outcome needs no rollback: either it is in this leader's
 //!   log, or this broker is no longer the leader.

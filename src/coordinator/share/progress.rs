@@ -151,7 +151,7 @@ impl Stored {
         }
     }
 
-    /// The state after a leader's request, or `None` if the request's claim is fenced or its revision is outdated (C4).
+    /// The state after a leader's request, or `None` if the request's claim is fenced or its revision is outdated (invariant C4).
     pub(crate) fn after(&self, request: Self) -> Option<Self> {
         if request.progress.is_some() {
             return (request.claim == self.claim && request.revision > self.revision)

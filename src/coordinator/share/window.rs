@@ -3,7 +3,8 @@
 //!
 //! - Every change takes effect here immediately and has a [`Revision`]. No client learns of the change before that revision is saved. A
 //!   failed save is retried and never undone, because it may have reached the log.
-//! - Lending has two steps. A fetch reserves records, and gets them once a later save has shown that this leader is not fenced (C5).
+//! - Lending has two steps. A fetch reserves records, and gets them once a later save has shown that this leader is not fenced
+//!   (invariant C5).
 //! - The runs are contiguous, and equal neighbours are merged, so there are at most two runs for each unfinished record.
 
 use std::ops::Range;
@@ -154,7 +155,7 @@ impl Window {
     /// Builds the window from the progress that was loaded from the coordinator. `claim` is the fencing token of that load.
     ///
     /// `valid_end` is the offset up to which this leader's log matches the log that the progress refers to. After an unclean election,
-    /// later offsets belong to different records, which must be delivered (C6).
+    /// later offsets belong to different records, which must be delivered (invariant C6).
     pub fn new(claim: Claim, progress: &Progress, valid_end: i64) -> Self {
         let start = progress.start.min(valid_end);
         let (mut first, mut runs) = (start, Vec::new());

@@ -3,7 +3,7 @@
 //!
 //! - A request sees all earlier changes, including uncommitted ones. Its response waits until the latest record of its id is committed,
 //!   so no client sees a state that a failover could undo. This applies to errors too.
-//! - C3: the shard requests a transaction's markers only after the record with its outcome is committed.
+//! - Invariant C3: the shard requests a transaction's markers only after the record with its outcome is committed.
 //! - A request that arrives while markers are being written waits briefly for them. Kafka rejects such a request, which makes the
 //!   client back off.
 

@@ -5,7 +5,7 @@
 //!
 //! - A kept topic is not in `TopicsImage`, so its partitions do not change and its name can be reused. Its configs stay under its id.
 //! - The `Deletion` remains after the topic is restored, because a transaction that was open at the deletion may still be open.
-//! - It also remains after the purge, so that a broker that was down learns that it may remove the logs (S11).
+//! - It also remains after the purge, so that a broker that was down learns that it may remove the logs (invariant S11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -46,7 +46,7 @@ pub struct PartitionImage {
     pub leader: Option<BrokerId>,
     /// The leader epoch. It also increases when the partition loses its leader.
     pub leader_epoch: LeaderEpoch,
-    /// Increases by one with each change (M2), so that the controller can reject a request that is based on an outdated state.
+    /// Increases by one with each change (invariant M2), so that the controller can reject a request that is based on an outdated state.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader may lack acknowledged records.
     pub recovery_state: RecoveryState,
@@ -167,7 +167,7 @@ impl PartitionImage {
         if next.leader != self.leader && !is_new_epoch {
             return Err(RecordError::Field("leader epoch"));
         }
-        // M2: every change raises the partition epoch by exactly one.
+        // Invariant M2: every change raises the partition epoch by exactly one.
         next.partition_epoch = PartitionEpoch::from_wire(change.partition_epoch)
             .filter(|epoch| self.partition_epoch.next() == Some(*epoch))
             .ok_or(RecordError::Field("partition epoch"))?;
@@ -195,8 +195,8 @@ impl PartitionImage {
         }
     }
 
-    /// Checks that the ISR and the ELR are disjoint subsets of the replicas, and that the leader is in the ISR (M3). None of these lists
-    /// may contain duplicates.
+    /// Checks that the ISR and the ELR are disjoint subsets of the replicas, and that the leader is in the ISR (invariant M3). None of
+    /// these lists may contain duplicates.
     fn check_invariants(&self) -> Result<(), RecordError> {
         let is_set = |list: &[BrokerId]| {
             list.iter()

@@ -181,8 +181,8 @@ fn digest_from_scratch(image: &MetadataImage) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// M1: equal logs produce equal digests, the incremental digest equals one computed from scratch, and different versions have different
-    /// digests.
+    /// Invariant M1: equal logs produce equal digests, the incremental digest equals one computed from scratch, and different versions have
+    /// different digests.
     #[test]
     fn the_digest_is_a_function_of_the_content(log in log()) {
         let images = replay_log(&log);
@@ -237,7 +237,7 @@ proptest! {
         prop_assert_eq!(loaded.brokers_and_acls_version(), last.version());
     }
 
-    /// M1: equal images produce equal snapshots, and decoding a snapshot returns the original image.
+    /// Invariant M1: equal images produce equal snapshots, and decoding a snapshot returns the original image.
     #[test]
     fn an_image_survives_its_snapshot(log in log()) {
         let images = replay_log(&log);
@@ -409,7 +409,8 @@ fn an_unsupported_feature_level_has_its_own_error() {
     assert!(upgrade.to_string().contains("upgrade me"));
 }
 
-/// M1: replaying a log always produces the same image, including the order of its contents. Otherwise nodes could diverge unnoticed.
+/// Invariant M1: replaying a log always produces the same image, including the order of its contents. Otherwise nodes could diverge
+/// unnoticed.
 #[test]
 fn every_replay_of_a_log_comes_to_the_same_image() {
     let registration = |broker: u8| BrokerRegistration {
@@ -476,7 +477,8 @@ fn a_snapshot_has_the_form_of_the_feature_level() {
     assert_eq!(loaded.group_overrides("g"), image.group_overrides("g"));
 }
 
-/// M1: a snapshot preserves the epoch of an unclean election. A downgrade removes it, so that the image matches an older release's.
+/// Invariant M1: a snapshot preserves the epoch of an unclean election. A downgrade removes it, so that the image matches an older
+/// release's.
 #[test]
 fn an_unclean_epoch_survives_a_snapshot_and_ends_with_a_downgrade() {
     let level = |level| Record::FeatureLevel {

@@ -29,7 +29,7 @@ pub struct Site {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Standing {
     pub is_standby: bool,
-    /// Whether the source's history has contradicted the copy (X8). The flag stays set until an operator accepts the source.
+    /// Whether the source's history has contradicted the copy (invariant X8). The flag stays set until an operator accepts the source.
     pub is_contradicted: bool,
     pub position: Option<SourcePosition>,
     /// The users that both clusters have, sorted by name. It is empty while the mirror copies the users.

@@ -332,7 +332,7 @@ fn version_11_has_remote_logs_and_backups() {
     assert_eq!(entry.encode(10), Err(NO_REMOTE));
 }
 
-/// A3: `ottla log` prints records with `Debug`, so that output must not contain secrets.
+/// Invariant A3: `ottla log` prints records with `Debug`, so that output must not contain secrets.
 #[test]
 fn a_credential_shows_neither_salt_nor_keys() {
     let shown = format!("{:?}", security_records()[0]);

@@ -255,7 +255,7 @@ fn read_to_end(client: &mut Client) -> Vec<u8> {
     all
 }
 
-/// W2: responses are sent in the order of the requests, even if a later request completes first.
+/// Invariant W2: responses are sent in the order of the requests, even if a later request completes first.
 #[test]
 fn answers_come_in_the_order_of_the_requests() {
     let node = Node::start(limits());

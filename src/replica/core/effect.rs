@@ -201,7 +201,7 @@ pub(crate) enum Event {
     Moved(LogBounds),
     /// Time has passed, so pending requests may have timed out.
     Tick,
-    /// The log or its directory is offline until the process restarts (S7).
+    /// The log or its directory is offline until the process restarts (invariant S7).
     Offline,
     /// The partition is no longer assigned to this broker. All further requests get the given refusal.
     Stop(Refusal),

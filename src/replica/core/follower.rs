@@ -1,9 +1,10 @@
 //! The follower's role: decides how a replica reacts to its leader's fetch responses.
 //!
-//! - R6: a follower truncates its log where its leader epochs diverge from the leader's, never at the high watermark (KIP-101, KIP-279).
+//! - Invariant R6: a follower truncates its log where its leader epochs diverge from the leader's, never at the high watermark (KIP-101,
+//!   KIP-279).
 //! - A follower ignores responses from another leader epoch. It also takes no high watermark from a response that reports a divergence
 //!   (KAFKA-14704).
-//! - R1: a follower takes the leader's high watermark, limited to the bounds of its own log. That high watermark may decrease.
+//! - Invariant R1: a follower takes the leader's high watermark, limited to the bounds of its own log. That high watermark may decrease.
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 

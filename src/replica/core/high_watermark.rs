@@ -1,7 +1,7 @@
 //! The high watermark of a partition that this broker leads.
 //!
-//! - R1: `log_start <= high_watermark <= log_end`.
-//! - R2: within one leader epoch the high watermark never moves back.
+//! - Invariant R1: `log_start <= high_watermark <= log_end`.
+//! - Invariant R2: within one leader epoch the high watermark never moves back.
 
 use ottla_storage::ids::Offset;
 
@@ -47,7 +47,7 @@ mod tests {
     }
 
     proptest! {
-        /// R2 and R4: the high watermark never decreases, and it advances only to an offset that every replica has reached.
+        /// Invariants R2 and R4: the high watermark never decreases, and it advances only to an offset that every replica has reached.
         #[test]
         fn it_is_monotone_and_bounded_by_every_replica(
             now in offset(),

@@ -1,9 +1,9 @@
 //! The leader's view of a partition's ISR: the set that the controller has committed, and at most one proposed change.
 //!
 //! - A leader is a member of its own ISR.
-//! - While the committed ISR is smaller than the effective minimum, no further records are committed (R3).
+//! - While the committed ISR is smaller than the effective minimum, no further records are committed (invariant R3).
 //! - The controller may already have applied an unanswered proposal, so the members of both sets must have a record before it is committed
-//!   (R4). So an expansion counts from the moment it is proposed, a shrink only once it is committed.
+//!   (invariant R4). So an expansion counts from the moment it is proposed, a shrink only once it is committed.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ mod tests {
             .collect()
     }
 
-    /// R4: an expansion counts at once, a shrink only once it is committed.
+    /// Invariant R4: an expansion counts at once, a shrink only once it is committed.
     #[test]
     fn committed_and_proposed_members_both_count() {
         let epoch = PartitionEpoch::ZERO;

@@ -18,7 +18,7 @@ use super::policy::{Floor, LogPolicy, Writers};
 /// A request to remove some of a log's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Removal {
-    /// R6: the leader's epochs agree with this log's only below the offset.
+    /// Invariant R6: the leader's epochs agree with this log's only below the offset.
     Diverged(Offset),
     /// The leader's log ends at the offset.
     LeaderEnds(Offset),
@@ -115,7 +115,7 @@ pub(crate) enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Objection {
     Unfounded,
-    /// R9: the leader lacks committed records from the offset on, and no unclean election has authorized their loss.
+    /// Invariant R9: the leader lacks committed records from the offset on, and no unclean election has authorized their loss.
     Conflict(Offset),
     Broken(Breach),
 }
@@ -153,8 +153,8 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// Checks that the log's offsets are in order (S1), that the high watermark is within the log (R1), and that the log has no leader
-    /// epoch beyond the metadata's (R5).
+    /// Checks that the log's offsets are in order (invariant S1), that the high watermark is within the log (invariant R1), and that the
+    /// log has no leader epoch beyond the metadata's (invariant R5).
     pub(crate) fn check(&self) -> Result<(), Breach> {
         let (bounds, (epoch, high_watermark)) = (self.bounds, self.standing.position().unzip());
         if bounds.start.max(bounds.flushed_end) > bounds.end {
@@ -176,7 +176,7 @@ impl Facts {
         self.check().map_err(Objection::Broken)?;
         let (epoch, committed) = self.standing.position().unzip();
         let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
-        // R1: the start never passes the high watermark.
+        // Invariant R1: the start never passes the high watermark.
         let advance = |to: Offset| Step::AdvanceStart(to.min(committed));
         let is_mirrored_in = |asked| self.policy.writers == Writers::Mirror && epoch == Some(asked);
         let step = match (removal, self.standing) {
@@ -191,8 +191,8 @@ impl Facts {
             }
             (&Removal::LeaderDeleted(start), Follows { .. })
             | (&Removal::Expired(start), Leads(_)) => Some(advance(start)),
-            // R12: a follower deletes nothing by its own clock and settings. The second arm also covers closed logs, for which the driver
-            // requests retention only on the leader.
+            // Invariant R12: a follower deletes nothing by its own clock and settings. The second arm also covers closed logs, for which
+            // the driver requests retention only on the leader.
             (Removal::Retention, Follows { .. }) => Some(Step::AdvanceStart(self.bounds.start)),
             (Removal::Retention, _) => Some(Step::Expire),
 
@@ -207,7 +207,7 @@ impl Facts {
                 })
             }
             (&Removal::Reversal(asked, from), Leads(_)) if is_mirrored_in(asked) => {
-                // T4: uploaded records are never replaced.
+                // Invariant T4: uploaded records are never replaced.
                 let is_local = self.floor.is_none_or(|floor| floor.end <= from);
                 is_local.then_some(Step::Truncate(from, Fate::SetAside))
             }
@@ -219,7 +219,7 @@ impl Facts {
                 },
                 Leads(_),
             ) => {
-                // T1: the local start never passes the end of the recorded remote log.
+                // Invariant T1: the local start never passes the end of the recorded remote log.
                 let is_uploaded = Some(below) <= recorded.or_else(|| Some(self.floor?.end));
                 (self.policy.is_tiered && epoch == Some(leader_epoch) && is_uploaded)
                     .then_some(advance(below))
@@ -248,8 +248,8 @@ impl Facts {
 
     /// Decides whether a follower may truncate its log at `to`, and whether it sets the removed records aside.
     ///
-    /// R9: a follower removes committed records only after an unclean election that an operator or the topic's setting authorized. At
-    /// feature levels that do not record such elections, it trusts its leader.
+    /// Invariant R9: a follower removes committed records only after an unclean election that an operator or the topic's setting
+    /// authorized. At feature levels that do not record such elections, it trusts its leader.
     fn fate_of_truncated(
         &self,
         to: Offset,
@@ -297,7 +297,7 @@ pub(crate) enum Eviction {
 impl Eviction {
     /// Returns the fate of the log and a reason for the log message, or `None` if the log must stay.
     ///
-    /// S11: a log is never deleted only because the metadata do not mention it, since the metadata may be wrong.
+    /// Invariant S11: a log is never deleted only because the metadata do not mention it, since the metadata may be wrong.
     pub(crate) fn judge(self) -> Option<(Fate, &'static str)> {
         Some(match self {
             Self::TopicDeleted { is_kept: true } | Self::Moved { has_copy: false } => return None,

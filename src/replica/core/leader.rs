@@ -5,11 +5,11 @@
 //!
 //! - Each request is answered exactly once: when its offset is reached, at its deadline, or when the epoch ends. No request outlives the
 //!   epoch, because its offset may refer to other records in a later epoch.
-//! - R3: the high watermark does not advance while the ISR is below its minimum size.
-//! - R4: the high watermark never passes a replica that is, or may be, in the ISR. See [`Isr`].
+//! - Invariant R3: the high watermark does not advance while the ISR is below its minimum size.
+//! - Invariant R4: the high watermark never passes a replica that is, or may be, in the ISR. See [`Isr`].
 //! - To join the ISR, a follower must have all committed records, and all records from before this epoch. Otherwise it could be elected
 //!   without them. It must also have deleted the records that the leader has deleted, or its election would bring them back.
-//! - R14: the leader grants a handover only when the followers have every record that it has acknowledged. See [`handover`].
+//! - Invariant R14: the leader grants a handover only when the followers have every record that it has acknowledged. See [`handover`].
 
 mod handover;
 

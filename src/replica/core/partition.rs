@@ -1,7 +1,7 @@
 //! The top of a replica's state machine. It tracks the replica's role, passes events to that role, and refuses requests that the role
 //! cannot serve.
 //!
-//! - R5: a replica never acts under a leader epoch older than the latest one that it has seen.
+//! - Invariant R5: a replica never acts under a leader epoch older than the latest one that it has seen.
 //! - Every `Produce` and `DeleteRecords` gets exactly one answer. After an `Append` effect, the driver must either report `Appended` or
 //!   fail the ticket itself.
 //! - A replica that has gone offline or stopped refuses all requests permanently.

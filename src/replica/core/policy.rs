@@ -1,8 +1,8 @@
 //! The restrictions on mirrored and tiered partitions. They determine who may write, how the log start advances, and which records a leader
 //! must have.
 //!
-//! - X1: only the mirror changes a mirrored log, and that log has only the source's leader epochs.
-//! - T4: a replica leads only with a log that continues the remote log.
+//! - Invariant X1: only the mirror changes a mirrored log, and that log has only the source's leader epochs.
+//! - Invariant T4: a replica leads only with a log that continues the remote log.
 
 use ottla_metadata::remote::RemoteLog;
 use ottla_storage::ids::{LeaderEpoch, Offset};
@@ -50,7 +50,7 @@ impl LogPolicy {
         self.writers != Writers::Mirror && !self.is_tiered
     }
 
-    /// The epoch that a leader records in its log, or `None` if the log is mirrored (X1).
+    /// The epoch that a leader records in its log, or `None` if the log is mirrored (invariant X1).
     pub(crate) fn epoch_in_log(self, leader_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
         (self.writers != Writers::Mirror).then_some(leader_epoch)
     }
@@ -64,7 +64,7 @@ pub(crate) struct Tier {
     pub(crate) no_writes_until: Option<LeaderEpoch>,
 }
 
-/// The end of a partition's remote log. T4: a leader's log must continue from there.
+/// The end of a partition's remote log. Invariant T4: a leader's log must continue from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Floor {
     pub end: Offset,
@@ -103,7 +103,7 @@ impl Floor {
             .is_some_and(|(local, remote)| local != remote);
         // Each leader checks its log against the remote log before it writes. A log with records from the uploader's epoch or a later one
         // came from such a leader, so `differs` is ignored for it. This also holds for a mirrored log, because a leader copies only epochs
-        // below its own (X2).
+        // below its own (invariant X2).
         log_end < self.end || (differs && at_end < self.uploader_epoch)
     }
 }

@@ -180,7 +180,7 @@ mod tests {
         assert_eq!(progress.broker_epoch(), BrokerEpoch::from_wire(7));
     }
 
-    /// R13: records that the leader has only sent do not count as the follower's progress.
+    /// Invariant R13: records that the leader has only sent do not count as the follower's progress.
     #[test]
     fn answers_in_flight_keep_a_follower_caught_up_only_while_it_acknowledges_them() {
         let is_caught_up = |acknowledged: fn(u32) -> u32, unsent: u32| {

@@ -103,8 +103,8 @@ impl Driver {
         self.run_core(now, event);
     }
 
-    /// R12: whether a follower counts as in sync only if its log starts no later than its leader's. This does not apply at older feature
-    /// levels, or to a tiered follower, which can rely on the object store instead.
+    /// Invariant R12: whether a follower counts as in sync only if its log starts no later than its leader's. This does not apply at older
+    /// feature levels, or to a tiered follower, which can rely on the object store instead.
     pub(super) fn must_match_leader_start(&self) -> bool {
         Feature::Checkups.exists_at(self.directories.feature_level())
             && !self.core.policy().is_tiered

@@ -1,6 +1,6 @@
 //! Applies a mirror's changes to the leader's log.
 //!
-//! X3: once a mirrored topic has been made writable, no batch is checked against the state of a producer from the source cluster.
+//! Invariant X3: once a mirrored topic has been made writable, no batch is checked against the state of a producer from the source cluster.
 
 use ottla_config::TopicOrigin;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError};

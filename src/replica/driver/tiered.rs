@@ -1,6 +1,6 @@
 //! Applies the rules and requests of tiered storage to a partition's local log.
 //!
-//! T4: a replica leads only with a log that continues the remote log. Uploaded records therefore survive every election.
+//! Invariant T4: a replica leads only with a log that continues the remote log. Uploaded records therefore survive every election.
 
 use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;

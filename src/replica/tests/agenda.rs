@@ -294,7 +294,7 @@ fn keyed_batch(mut builder: BatchBuilder) -> Vec<u8> {
     builder.build().unwrap()
 }
 
-/// R12: after a failover, a follower's log may start later than the new leader's, because of the previous leader's retention.
+/// Invariant R12: after a failover, a follower's log may start later than the new leader's, because of the previous leader's retention.
 #[test]
 fn a_leader_takes_a_later_start_only_if_its_own_retention_agrees() {
     for (limit, start) in [

@@ -44,7 +44,7 @@ fn encode_empty_batch(
 ) -> [u8; HEADER_SIZE] {
     let count = offsets.end.since(offsets.start).unwrap_or(0);
     if !(1..=OFFSET_SPAN_MAX).contains(&count) {
-        // S2: no batch can cover this range, so return invalid bytes. Appends reject them, and reads report them as damage.
+        // Invariant S2: no batch can cover this range, so return invalid bytes. Appends reject them, and reads report them as damage.
         return [0; HEADER_SIZE];
     }
     let mut header = BatchHeader {

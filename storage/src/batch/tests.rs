@@ -233,7 +233,7 @@ fn a_malformed_record_is_rejected() {
     );
 }
 
-/// S2: offsets rise. S3: epochs never fall. S4: the CRC is checked.
+/// Invariant S2: offsets rise. Invariant S3: epochs never fall. Invariant S4: the CRC is checked.
 #[test]
 fn log_order_is_enforced_but_gaps_are_allowed() {
     let batch = |base: u32, epoch: u16| {

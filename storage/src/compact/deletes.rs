@@ -46,8 +46,8 @@ impl Deletes {
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
-    /// Whether a round is due to remove tombstones or markers. R10: another replica may still need the batches at or above `deletable_end`,
-    /// so they do not make a round due.
+    /// Whether a round is due to remove tombstones or markers. Invariant R10: another replica may still need the batches at or above
+    /// `deletable_end`, so they do not make a round due.
     pub(crate) fn are_due(self, now: WallMillis, deletable_end: Offset) -> bool {
         match self {
             Self::Unknown => true,
@@ -76,7 +76,7 @@ impl Deletes {
 mod tests {
     use super::*;
 
-    /// R10: an expired batch triggers a round only after every replica has been compacted beyond that batch.
+    /// Invariant R10: an expired batch triggers a round only after every replica has been compacted beyond that batch.
     #[test]
     fn a_round_is_due_only_when_it_can_remove_something() {
         let at = WallMillis::from_millis;

@@ -30,7 +30,7 @@ pub enum CleanError {
     Io {
         /// The operating system's error.
         source: io::Error,
-        /// Whether it was a sync that failed (S7).
+        /// Whether it was a sync that failed (invariant S7).
         is_sync: bool,
     },
     /// A segment can't be read.

@@ -45,7 +45,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// S2: each segment is in exactly one group, and each group fits into one segment.
+        /// Invariant S2: each segment is in exactly one group, and each group fits into one segment.
         #[test]
         fn every_segment_is_in_one_group_within_the_size_limits(parts in vec((1..3_000_000_000_u64, 0..2000_u64), 0..20)) {
             let mut base = Offset::ZERO;

@@ -2,8 +2,8 @@
 //!
 //! - For each key, the record with the highest offset is kept.
 //! - A tombstone is kept until its delete horizon, which the first round that processes it writes into its batch (KIP-534). The same
-//!   applies to a marker whose transaction has no batches left. R10: both are also kept until every replica has cleaned past them, because
-//!   a replica that missed them would keep the records that they delete or abort.
+//!   applies to a marker whose transaction has no batches left. Invariant R10: both are also kept until every replica has cleaned past
+//!   them, because a replica that missed them would keep the records that they delete or abort.
 //! - Records without a key are removed. Nothing could ever supersede them, and a compacted topic does not accept them.
 //! - Records beyond the range that the offset map covers are kept, unless they were aborted. A cleaned segment therefore has no aborted
 //!   records, and needs no index of aborted transactions.
@@ -11,7 +11,7 @@
 //!   sequence, the last batch of a copy preserves the segment's end offset, and the first batch of a leader epoch preserves the epoch's
 //!   start. A needed marker also keeps its record, because kafka-python and aiokafka cannot read past an empty control batch.
 //! - The last batch whose delete horizon has passed is also kept, at least as a header. Its expired horizon shows a mirror that it may have
-//!   missed a tombstone or a marker, even if `delete.retention.ms` has changed since (X4).
+//!   missed a tombstone or a marker, even if `delete.retention.ms` has changed since (invariant X4).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -7,7 +7,7 @@
 //!    with what is left to do.
 //! 3. The indexes of the first original are removed, all files of the others renamed to `.deleted`; the directory is synced.
 //! 4. The copy takes the name of the first original's log file; the directory is synced.
-//! 5. Its indexes are written. Without them they are made again (S8).
+//! 5. Its indexes are written. Without them they are made again (invariant S8).
 //!
 //! Readers already see the copy before step 2. File ranges that were handed out keep the originals' files open. A reader with an older view
 //! can read the originals as long as their files stay open, but does not use index files, which may now describe the copy.

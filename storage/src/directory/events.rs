@@ -46,7 +46,7 @@ pub enum LogEvent {
         /// The offset after the last flushed record.
         up_to: Offset,
     },
-    /// A flush failed: the directory is offline (S7).
+    /// A flush failed: the directory is offline (invariant S7).
     FlushFailed,
     /// The I/O thread has finished replacing files after a truncation or compaction. Operations that had to wait can be retried.
     FilesReady,
@@ -70,7 +70,7 @@ pub enum LogEvent {
 /// An event that concerns a whole directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryEvent {
-    /// The directory is offline until a restart, because a call failed that must not be retried (S7).
+    /// The directory is offline until a restart, because a call failed that must not be retried (invariant S7).
     Offline,
     /// The disk is full. Appends are refused until space is freed.
     DiskFull,

@@ -3,7 +3,7 @@
 //! Logs with few new bytes go first, and share one sync of the write-ahead log. The others sync their own files.
 //!
 //! A flush first syncs the data, leader epochs and directory entries of every log. It then syncs the journal, if the record that marks one
-//! of these logs as dirty is not durable yet. Only then does it report success, so recovery finds all flushed records (S6).
+//! of these logs as dirty is not durable yet. Only then does it report success, so recovery finds all flushed records (invariant S6).
 //!
 //! The write-back of all logs in a group starts before the first of them is synced. That only saves time: a log counts as
 //! flushed when its own syncs have succeeded.
@@ -117,7 +117,7 @@ fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFail
     } else {
         SyncFailure::Finally
     };
-    // Report the fault to the directory at once, so that no thread goes on to another log after a failed sync (S7).
+    // Report the fault to the directory at once, so that no thread goes on to another log after a failed sync (invariant S7).
     directory.handle(fault);
     Err(failed)
 }

@@ -1,4 +1,4 @@
-//! Tracks whether a data directory is online. The first fatal I/O error takes it offline until a restart (S7).
+//! Tracks whether a data directory is online. The first fatal I/O error takes it offline until a restart (invariant S7).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl Health {
     /// Takes the directory offline. Only the first failure is recorded.
     pub(crate) fn fail(&self, source: io::Error) {
         // The kernel may already have dropped the dirty pages, so a second sync could falsely report success. The directory therefore goes
-        // offline, and its partitions fail over to their other replicas (S7).
+        // offline, and its partitions fail over to their other replicas (invariant S7).
         let failure = DirectoryFailure {
             path: self.path.clone(),
             source,

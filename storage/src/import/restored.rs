@@ -1,7 +1,7 @@
 //! Builds a cleanly closed log from the batches of a backup (decision 0040).
 //!
-//! B1: each transaction that is open at the end of the backup gets an abort marker. The markers depend only on the batches and on the
-//! caller's arguments, so every replica gets the same bytes.
+//! Invariant B1: each transaction that is open at the end of the backup gets an abort marker. The markers depend only on the batches and on
+//! the caller's arguments, so every replica gets the same bytes.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -168,7 +168,8 @@ impl RestoredLog {
         Ok(true)
     }
 
-    /// Checks and appends whole batches (S2, S3, S4). Skips batches below the log start offset, and batches that a resumed log already has.
+    /// Checks and appends whole batches (invariants S2, S3, S4). Skips batches below the log start offset, and batches that a resumed log
+    /// already has.
     ///
     /// # Errors
     /// A batch fails a check, or a write fails.

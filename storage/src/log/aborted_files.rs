@@ -2,7 +2,7 @@
 //! the disk, so a data core must not call them.
 //!
 //! - The files are durable before a snapshot is written. Transactions that were aborted after the snapshot are found by replaying the log.
-//! - S8: a log that has aborted transactions has the file [`FLAG`], and an index for every segment, empty or not. So a missing
+//! - Invariant S8: a log that has aborted transactions has the file [`FLAG`], and an index for every segment, empty or not. So a missing
 //!   index is noticed, and the log is replayed from its start. The same happens if an index does not match its checksum,
 //!   or if `checksums` lists the flag and the flag is missing.
 

@@ -81,7 +81,7 @@ pub enum PrepareError {
     /// A failed write could not be undone, so the log accepts no more appends.
     #[error("the log's end is not known after a failed write")]
     Failed,
-    /// The log already has a later leader epoch (S3).
+    /// The log already has a later leader epoch (invariant S3).
     #[error("leader epoch {found} is older than the log's latest epoch {last}")]
     StaleEpoch {
         /// The epoch in the log.
@@ -463,7 +463,7 @@ impl PartitionLog {
     pub(super) fn register_batch(&mut self, header: &BatchHeader) {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
-            // A roll should have prevented this, so it is a bug. The index is only a cache, so the log continues (S8).
+            // A roll should have prevented this, so it is a bug. The index is only a cache, so the log continues (invariant S8).
             tracing::error!(log = %self.shared.key, %error, "could not update the index of the \
                 active segment; no records are affected, but please report this as a bug");
         }

@@ -2,7 +2,7 @@
 //!
 //! - The writer accepts a copy only if its originals are still consecutive segments of the log, and the log was not truncated since the
 //!   round began. A truncation may have removed the newer records that allowed the cleaner to drop older ones.
-//! - S5: no byte in a reader's file range changes. The cleaner removes superseded records, and the others keep their offsets.
+//! - Invariant S5: no byte in a reader's file range changes. The cleaner removes superseded records, and the others keep their offsets.
 
 use std::sync::Arc;
 

@@ -62,7 +62,8 @@ impl RemovedSegment {
         self.base
     }
 
-    /// Keeps the log file open for readers that still hold ranges of it (S5). This must succeed before the file is renamed or replaced.
+    /// Keeps the log file open for readers that still hold ranges of it (invariant S5). This must succeed before the file is renamed or
+    /// replaced.
     pub(crate) fn pin_for_readers(&self) -> Result<(), Fault> {
         let file = self.file.upgrade();
         file.map_or(Ok(()), |file| file.prepare_for_unlink(PathState::Lost))

@@ -1,4 +1,4 @@
-//! Rebuilds the indexes of sealed segments while the log stays open (S8). Until then lookups scan the segment from its start.
+//! Rebuilds the indexes of sealed segments while the log stays open (invariant S8). Until then lookups scan the segment from its start.
 
 use std::sync::Arc;
 

@@ -148,7 +148,7 @@ impl SealJob {
                 // The sync lets the recovery point advance to the next segment's base offset.
                 log.request_sync();
             }
-            // The segment keeps its index in memory. If the files are never written, recovery rebuilds them (S8).
+            // The segment keeps its index in memory. If the files are never written, recovery rebuilds them (invariant S8).
             Err(fault) => {
                 if fault.is_passing() {
                     let retry = Self {

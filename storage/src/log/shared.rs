@@ -1,7 +1,7 @@
 //! The state that an open log's writer shares with the I/O thread: the current view, and how much of the log is on stable storage.
 //!
-//! - S1: `synced <= flushed <= log_end`. Everything below `synced` is durable in the log's own files, and the rest below `flushed` is
-//!   durable in the write-ahead log.
+//! - Invariant S1: `synced <= flushed <= log_end`. Everything below `synced` is durable in the log's own files, and the rest below
+//!   `flushed` is durable in the write-ahead log.
 //! - The log is marked dirty in the journal before its first unsynced write ([`LogShared::begin_write`]). It is marked clean only when
 //!   every write that has begun is synced ([`LogShared::finish_flush`]). Both steps hold the same lock, so no write can begin between the
 //!   check and the clean mark.
@@ -62,7 +62,7 @@ pub(crate) struct LogShared {
 #[derive(Debug)]
 pub(crate) struct Tail {
     /// The shortened segment. If the file is truncated again, the new `Tail` has this segment as its `before`. This reference
-    /// therefore delays the later cut until this one is done (S5).
+    /// therefore delays the later cut until this one is done (invariant S5).
     pub(crate) segment: Arc<Segment>,
     /// The file is held directly, because the segment may leave the log and the file may be renamed before the tail is removed.
     pub(crate) file: Arc<SegmentFile>,

@@ -1,6 +1,7 @@
 //! Tracks a log's aborted transactions and its last stable offset.
 //!
-//! - R7: the last stable offset never passes the start of a transaction that is open, or whose marker is not below the high watermark.
+//! - Invariant R7: the last stable offset never passes the start of a transaction that is open, or whose marker is not below the high
+//!   watermark.
 //! - A view lists every aborted transaction that has records in the view. It lists none whose marker has been removed, because a consumer
 //!   skips the producer's batches until it reads that marker.
 

@@ -1,6 +1,6 @@
 //! Reconciles the journal with the logs that are on the disk, at startup.
 //!
-//! S11: no log is deleted or shortened because a record about it is missing. Where the journal is lost or damaged, the files say
+//! Invariant S11: no log is deleted or shortened because a record about it is missing. Where the journal is lost or damaged, the files say
 //! where a log starts, and a scan says where it ends.
 
 use std::collections::{BTreeMap, BTreeSet};

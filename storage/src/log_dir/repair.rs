@@ -1,6 +1,6 @@
 //! Repairs a log's files. A repair closes the log, changes its files on a separate thread, and reopens it.
 //!
-//! The log counts as open throughout, so nothing else touches it. Readers keep using their views of the old files (S5).
+//! The log counts as open throughout, so nothing else touches it. Readers keep using their views of the old files (invariant S5).
 
 use std::ops::Range;
 use std::sync::Arc;

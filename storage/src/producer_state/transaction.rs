@@ -2,7 +2,7 @@
 //!
 //! - A batch may begin a transaction only if the coordinator has confirmed that the partition belongs to the transaction, and no marker has
 //!   ended the transaction since. Otherwise the transaction would hang, and block `read_committed` consumers forever.
-//! - C4: a marker with an outdated producer epoch or coordinator epoch is rejected.
+//! - Invariant C4: a marker with an outdated producer epoch or coordinator epoch is rejected.
 
 use super::{ProducerAppend, ProducerEntry, ProducerError, ProducerStates, StagedProducers};
 use crate::batch::EndTxnMarker;

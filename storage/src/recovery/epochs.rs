@@ -1,6 +1,7 @@
 //! Loads a log's leader epochs from their checkpoint, and rebuilds missing ones from the batches.
 //!
-//! R6: a log must know the epochs of all its records. Without them, a follower could not find where its log diverges from the leader's.
+//! Invariant R6: a log must know the epochs of all its records. Without them, a follower could not find where its log diverges from the
+//! leader's.
 
 use std::io;
 

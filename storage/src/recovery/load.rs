@@ -284,7 +284,7 @@ fn index_batches(
     let mut scan = HeaderScan::new(file, from, size);
     let mut next = base;
     while let Some((position, header)) = scan.next().map_err(fault)? {
-        // S9: reject an out-of-order base offset before it gets into the index, because the repair of a segment trusts the index.
+        // Invariant S9: reject an out-of-order base offset before it gets into the index, because the repair of a segment trusts the index.
         if header.base_offset() < next {
             return Err(fault(ScanError::Corrupt { position }).into());
         }

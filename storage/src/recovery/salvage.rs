@@ -1,7 +1,7 @@
 //! Turns a damaged segment into intact segments and holes, on a closed log.
 //!
-//! - S10: the log keeps its end and its epochs, and no intact batch below the recovery point is dropped.
-//! - S5: the damaged file is not changed. Its intact pieces are copied into new files, and it is set aside.
+//! - Invariant S10: the log keeps its end and its epochs, and no intact batch below the recovery point is dropped.
+//! - Invariant S5: the damaged file is not changed. Its intact pieces are copied into new files, and it is set aside.
 //! - The pieces are renamed into place from last to first. After a crash, the damaged file merely overlaps them and is salvaged again.
 
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Reads the batches of a segment, and verifies their CRCs, offsets and leader epochs (S9).
+//! Reads the batches of a segment, and verifies their CRCs, offsets and leader epochs (invariant S9).
 //!
 //! The CRC covers neither a batch's base offset nor its leader epoch. The base offset is confirmed by the neighbouring batches, or
 //! by the offset index where compaction has left a gap. The epoch is confirmed by the log's epochs. A batch is fully confirmed

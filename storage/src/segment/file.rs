@@ -1,9 +1,9 @@
 //! The log file of a segment. Its descriptor may be closed while nobody uses it, and is opened again by the next call.
 //!
-//! - S7: a file with writes that no sync has covered keeps its descriptor. The kernel records a failed write-back in the inode, and
-//!   it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
-//! - S5: the bytes of a `FileRange` never change. Before a file is renamed or removed, it is opened for the ranges that refer to it, and it
-//!   stays open until the last range is dropped. If no descriptor is available, reads of those ranges fail instead.
+//! - Invariant S7: a file with writes that no sync has covered keeps its descriptor. The kernel records a failed write-back in the inode,
+//!   and it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
+//! - Invariant S5: the bytes of a `FileRange` never change. Before a file is renamed or removed, it is opened for the ranges that refer to
+//!   it, and it stays open until the last range is dropped. If no descriptor is available, reads of those ranges fail instead.
 //! - A reopened file must have the same inode and length as when it was closed.
 
 use std::io::{self, IoSlice};

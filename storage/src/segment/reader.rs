@@ -1,6 +1,6 @@
 //! Reads the batches of a segment sequentially. The buffer has a fixed size, and grows only to hold a larger batch.
 //!
-//! The CRC of every batch is checked (S4), so that callers such as the cleaner never rewrite damaged data.
+//! The CRC of every batch is checked (invariant S4), so that callers such as the cleaner never rewrite damaged data.
 
 use crate::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
 use crate::crc::Crc32c;

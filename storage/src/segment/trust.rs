@@ -1,4 +1,5 @@
-//! Tracks which bytes of a segment this process has recently written or verified. Only those may be served without a new check (S9).
+//! Tracks which bytes of a segment this process has recently written or verified. Only those may be served without a new check
+//! (invariant S9).
 //!
 //! Being in the page cache does not prove that bytes are intact, because read-ahead caches damaged pages too. Recent use is better
 //! evidence: a page that was used a few seconds ago is very unlikely to have been evicted and read from the disk again. A caller that does

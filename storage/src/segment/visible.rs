@@ -1,7 +1,7 @@
 //! A segment as one view sees it, with the size and the index that it had when the view was published.
 //!
-//! S8: an index only provides a position at or before the target of a search. If the index is damaged or missing, the search scans the
-//! segment from its start.
+//! Invariant S8: an index only provides a position at or before the target of a search. If the index is damaged or missing, the search
+//! scans the segment from its start.
 
 use std::sync::Arc;
 

@@ -115,7 +115,7 @@ impl LogView {
     }
 
     /// Creates a view of a log that consists of one excerpt and begins at `start`. `file` must hold `bytes`. Reads from this view are not
-    /// verified, so the caller must ensure that the file is intact (S9).
+    /// verified, so the caller must ensure that the file is intact (invariant S9).
     ///
     /// # Errors
     /// The bytes are not an excerpt.

@@ -1,4 +1,4 @@
-//! Verifies a file range before it is handed to a reader (S9).
+//! Verifies a file range before it is handed to a reader (invariant S9).
 
 use super::{FileRange, LogView};
 use crate::ids::Offset;

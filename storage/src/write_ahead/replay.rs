@@ -102,7 +102,7 @@ fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
     state.active_base == entry.base && state.active_size > 0
 }
 
-/// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as damage (S10).
+/// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as damage (invariant S10).
 fn state_after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
@@ -282,7 +282,8 @@ impl SegmentEntries<'_> {
     }
 }
 
-/// Converts a fault to an I/O error. A failed sync loses its error kind, so that the caller cannot retry it like a full disk (S7).
+/// Converts a fault to an I/O error. A failed sync loses its error kind, so that the caller cannot retry it like a full disk
+/// (invariant S7).
 fn into_io_error(fault: Fault) -> io::Error {
     match fault {
         Fault::Sync(source) => io::Error::other(source),

@@ -39,7 +39,7 @@ fn what_is_appended_is_read_across_segments() {
     assert_eq!(log.log_start(), Offset::ZERO);
 }
 
-/// S5: later changes to the log do not affect an existing view.
+/// Invariant S5: later changes to the log do not affect an existing view.
 #[test]
 fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
     let bench = bench();
@@ -141,7 +141,7 @@ fn a_producers_retry_is_recognised_after_reopening() {
     assert!(matches!(next.0, Prepared::Append { .. }));
 }
 
-/// S3: leader epochs never decrease along the log.
+/// Invariant S3: leader epochs never decrease along the log.
 #[test]
 fn a_leader_of_an_earlier_epoch_can_not_append() {
     let bench = bench();

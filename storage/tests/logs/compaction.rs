@@ -107,7 +107,7 @@ fn a_record_without_a_key_is_removed() {
     assert_eq!(offsets_of(&records(&log), "a"), [4]);
 }
 
-/// Regression (N2): no tombstone was ever removed while the node's clock was behind that of the majority.
+/// Regression (invariant N2): no tombstone was ever removed while the node's clock was behind that of the majority.
 #[test]
 fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     let (_disk, bench, mut log) = open(&config());
@@ -374,7 +374,7 @@ fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     send(&mut log, 2);
 }
 
-/// R6: even after cleaning, the start of every leader epoch can be rebuilt from the batches.
+/// Invariant R6: even after cleaning, the start of every leader epoch can be rebuilt from the batches.
 #[test]
 fn every_leader_epoch_keeps_its_first_batch() {
     let (disk, bench, mut log) = open(&config());
@@ -621,7 +621,7 @@ fn an_unchanged_segment_is_not_copied() {
     assert!(written < 3000, "{written} bytes written");
 }
 
-/// S5: a round does not change the ranges that readers hold, and an old view stays readable.
+/// Invariant S5: a round does not change the ranges that readers hold, and an old view stays readable.
 #[test]
 fn old_views_and_ranges_stay_readable_after_compaction() {
     let dir = tempfile::tempdir().unwrap();
@@ -868,7 +868,7 @@ fn retention_during_a_round_is_not_mistaken_for_damage() {
     clean(&mut log, &bench);
 }
 
-/// R7: the cleaner does not touch records that are uncommitted or unsynced.
+/// Invariant R7: the cleaner does not touch records that are uncommitted or unsynced.
 #[test]
 fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
     let (_disk, bench, mut log) = open(&config());
@@ -947,7 +947,7 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
     }
 }
 
-/// S8: losing the indexes of a cleaned segment changes no answer. A timestamp lookup must not return an empty batch.
+/// Invariant S8: losing the indexes of a cleaned segment changes no answer. A timestamp lookup must not return an empty batch.
 #[test]
 fn a_cleaned_log_answers_alike_without_its_indexes() {
     let (disk, bench, mut log) = open(&config());

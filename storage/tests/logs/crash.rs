@@ -1,5 +1,5 @@
 //! Runs random histories with power failures on a simulated disk. The log must always reopen as a prefix of the appended records that
-//! includes all flushed records (S6, S1), and must know its leader epochs (R6).
+//! includes all flushed records (invariants S6, S1), and must know its leader epochs (invariant R6).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -120,7 +120,7 @@ fn config(rng: &mut Rng) -> Arc<LogConfig> {
     })
 }
 
-/// R6: checks that the log reports the right epoch for each batch, and the right end offset for each epoch.
+/// Invariant R6: checks that the log reports the right epoch for each batch, and the right end offset for each epoch.
 fn check_epochs(log: &PartitionLog, seed: u64) {
     let (view, batches) = (log.view(), batch_epochs(log));
     for (at, (base, epoch)) in batches.iter().enumerate() {

@@ -98,7 +98,7 @@ fn a_second_process_is_refused() {
     start(Arc::new(StdFs), root.path()).unwrap();
 }
 
-/// S7: after one failed sync the directory stays offline, even if later syncs would succeed.
+/// Invariant S7: after one failed sync the directory stays offline, even if later syncs would succeed.
 #[test]
 fn a_failed_sync_takes_the_directory_offline_for_good() {
     let disk = SimDisk::new();
@@ -1016,8 +1016,8 @@ fn a_removal_waits_for_a_running_recovery_scan() {
     assert_eq!(dir.log_count(), 0);
 }
 
-/// Regression (R4): a power failure lost the first segment of an unsynced log, but not the later ones. The log reported the missing records
-/// as deleted, so an incomplete replica joined the ISR.
+/// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not the later ones. The log reported the
+/// missing records as deleted, so an incomplete replica joined the ISR.
 #[test]
 fn a_log_that_lost_its_beginning_is_set_aside_unless_the_journal_is_lost_too() {
     let config = small_config();

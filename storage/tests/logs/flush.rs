@@ -281,7 +281,7 @@ fn one_failure_in_a_group_fails_all_of_its_flushes() {
     }
 }
 
-/// S7: two threads of a group may both need the journal, and the kernel reports a failure only to the first.
+/// Invariant S7: two threads of a group may both need the journal, and the kernel reports a failure only to the first.
 #[test]
 fn a_journal_whose_sync_failed_never_reports_success() {
     let disk = SimDisk::new();
@@ -294,7 +294,7 @@ fn a_journal_whose_sync_failed_never_reports_success() {
     assert!(!journal.is_synced(number));
 }
 
-/// Checks durability (S6) with real threads. Syncs are blocked while the requests are posted, so that the requests form groups.
+/// Checks durability (invariant S6) with real threads. Syncs are blocked while the requests are posted, so that the requests form groups.
 #[test]
 fn logs_that_are_made_flushed_and_closed_in_groups_survive_a_power_cut() {
     const LOGS: u32 = 100;

@@ -104,7 +104,7 @@ fn a_range_for_sendfile_keeps_its_descriptor() {
     assert!(range.file().unwrap().fd().is_some());
 }
 
-/// S7: a file must be synced through the same descriptor that wrote to it.
+/// Invariant S7: a file must be synced through the same descriptor that wrote to it.
 #[test]
 fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
     let disk = SimDisk::new();

@@ -17,7 +17,7 @@ fn file(name: &str) -> PathBuf {
     Path::new(DATA).join(format!("{TOPIC}-0")).join(name)
 }
 
-/// S6: however much of the last segment's unsynced tail is missing, the log opens as a prefix that includes all flushed records.
+/// Invariant S6: however much of the last segment's unsynced tail is missing, the log opens as a prefix that includes all flushed records.
 #[test]
 fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     let disk = SimDisk::new();
@@ -136,7 +136,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
     assert_eq!(unnoticed, [""; 0]);
 }
 
-/// S8: indexes are only caches.
+/// Invariant S8: indexes are only caches.
 #[test]
 fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
     let disk = SimDisk::new();
@@ -440,8 +440,8 @@ fn epoch_ends(log: &PartitionLog) -> Vec<Option<EpochEnd>> {
         .collect()
 }
 
-/// Regression (R6): a scan that began inside an epoch moved that epoch's start forward, if a later epoch existed. That also moved the end
-/// of the previous epoch, so a follower that had diverged below it was not told to truncate.
+/// Regression (invariant R6): a scan that began inside an epoch moved that epoch's start forward, if a later epoch existed. That also moved
+/// the end of the previous epoch, so a follower that had diverged below it was not told to truncate.
 #[test]
 fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
     let disk = SimDisk::new();
@@ -462,7 +462,7 @@ fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
     });
 }
 
-/// S8 and R6: a log knows the epochs of its records, even if the checkpoint file is missing or damaged.
+/// Invariants S8 and R6: a log knows the epochs of its records, even if the checkpoint file is missing or damaged.
 #[test]
 fn epochs_that_were_lost_are_found_in_the_batches() {
     let disk = SimDisk::new();

@@ -19,7 +19,7 @@ fn recreated_topic_key() -> LogKey {
     }
 }
 
-/// S11: two logs take turns using the same directory name. A crash at any step of the renames loses no record.
+/// Invariant S11: two logs take turns using the same directory name. A crash at any step of the renames loses no record.
 #[test]
 fn a_kept_log_survives_a_crash_at_every_step_of_a_rename() {
     let config = small_config();

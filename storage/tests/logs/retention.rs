@@ -261,8 +261,8 @@ fn a_failed_retention_check_is_retried() {
     assert!((5..40).contains(&refused), "{refused} looks met it");
 }
 
-/// Regression (S6): retention removed the last segment before it was synced, and later records were reported as flushed. A power failure
-/// brought part of that segment back. Recovery found a gap after it, and discarded the flushed records.
+/// Regression (invariant S6): retention removed the last segment before it was synced, and later records were reported as flushed. A power
+/// failure brought part of that segment back. Recovery found a gap after it, and discarded the flushed records.
 #[test]
 fn records_flushed_after_an_expired_segment_survive_a_power_failure() {
     let config = config(retention_by_age(Duration::from_secs(100)));

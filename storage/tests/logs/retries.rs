@@ -114,7 +114,7 @@ fn the_duplicate_search_stops_at_the_log_start() {
     assert_eq!(retry(&mut log, 4), Some(offsets[4]));
 }
 
-/// X3: a producer of a mirror's source may have had the same id.
+/// Invariant X3: a producer of a mirror's source may have had the same id.
 #[test]
 fn x3_the_duplicate_search_ignores_mirrored_batches() {
     let (bench, mut log) = started(&SimDisk::new());

@@ -312,7 +312,7 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
                 }
                 3 => {
                     bench.close(log);
-                    // S8: missing transaction indexes are rebuilt.
+                    // Invariant S8: missing transaction indexes are rebuilt.
                     let files = bench.files().into_iter();
                     for name in files.filter(|name| name.ends_with(".txnindex") && rng.chance(10)) {
                         bench.fs.remove(&file(&name)).unwrap();

@@ -219,7 +219,8 @@ fn a_log_that_is_set_aside_keeps_its_flushed_records() {
     }
 }
 
-/// S7: a failed sync is final, whether it is that of the write-ahead log or that of a segment with records in the write-ahead log.
+/// Invariant S7: a failed sync is final, whether it is that of the write-ahead log or that of a segment with records in the write-ahead
+/// log.
 #[test]
 fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
     for is_retiring in [false, true] {
@@ -358,7 +359,7 @@ fn a_replay_may_use_the_space_of_the_ballast() {
     assert_eq!(later_values(&restart(&disk).1).len(), 3);
 }
 
-/// S10: damage costs only the batches that it touches.
+/// Invariant S10: damage costs only the batches that it touches.
 #[test]
 fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     let disk = after_power_failure();

@@ -113,7 +113,7 @@ pub(super) fn read_on_core(
 }
 
 /// Discards the results so far, because the data core has accessed the disk. The records may have come from the disk instead of the page
-/// cache, so they must be verified even if they were written recently (S9).
+/// cache, so they must be verified even if they were written recently (invariant S9).
 fn restart_after_disk_access(admitted: &AdmittedFetch, reading: &mut Reading) -> Progress {
     reading.ranges().for_each(FileRange::distrust);
     *reading = Reading::new(admitted);

@@ -1,4 +1,4 @@
-//! Serves the list of problems. A1: a user sees only the problems of resources that it may describe.
+//! Serves the list of problems. Invariant A1: a user sees only the problems of resources that it may describe.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -191,7 +191,7 @@ fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     });
 }
 
-/// M1: a node must stop if its image differs from the controller's image at the same version.
+/// Invariant M1: a node must stop if its image differs from the controller's image at the same version.
 #[test]
 fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_world(&[], |world| async move {
@@ -235,7 +235,7 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     });
 }
 
-/// W1: a malformed call gets an explicit rejection and does no harm.
+/// Invariant W1: a malformed call gets an explicit rejection and does no harm.
 ///
 /// Regression: such a call got no answer, so its sender assumed that the node was still starting and retried 300 times.
 #[test]

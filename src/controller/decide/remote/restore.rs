@@ -1,7 +1,7 @@
 //! Creates a topic that is restored from a backup, and makes it writable once it has been copied (decision 0047).
 //!
-//! The topic follows the rules for mirrored topics (X1 to X3), with the backup as its source. From feature level 20 on it starts frozen, so
-//! that consumer groups wait until their offsets have been restored.
+//! The topic follows the rules for mirrored topics (invariants X1 to X3), with the backup as its source. From feature level 20 on it starts
+//! frozen, so that consumer groups wait until their offsets have been restored.
 
 use ottla_metadata::epochs::{self, RaiseError};
 use ottla_metadata::feature::Feature;
@@ -92,7 +92,7 @@ pub(super) fn finish(
     }
     let (first_epoch, changes) =
         epochs::raise_topic(topic, 0).map_err(|error| restore_error(&error))?;
-    // X3: the producers in the backup may still run, and their new batches must not be taken for duplicates.
+    // Invariant X3: the producers in the backup may still run, and their new batches must not be taken for duplicates.
     let phase = Phase::Promoted(Promotion {
         at_ms: now_ms,
         forced: false,

@@ -17,7 +17,7 @@ fn report_health(world: &mut World, id: i32, ailment: Option<Ailment>) {
     )));
 }
 
-/// N3: sidelining never shrinks an ISR below two members or below `min.insync.replicas`.
+/// Invariant N3: sidelining never shrinks an ISR below two members or below `min.insync.replicas`.
 #[test]
 fn sidelining_moves_the_leader_but_keeps_min_isr_and_at_least_two_members() {
     for (replicas, minimum, isr) in [
@@ -103,7 +103,7 @@ fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
     );
 }
 
-/// N2: nodes that disagree on retention use the safest value, which they would no longer do after the downgrade.
+/// Invariant N2: nodes that disagree on retention use the safest value, which they would no longer do after the downgrade.
 #[test]
 fn a_downgrade_is_unsafe_while_the_nodes_differ_in_retention() {
     let mut world = world(&[1], "1");

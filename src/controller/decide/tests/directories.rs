@@ -69,7 +69,7 @@ fn a_directory_that_a_broker_names_is_noted_once() {
     assert_eq!(world.directory("t", 3), Some(both_dirs()[1]));
     assert_eq!(world.directory("t", 1), before.directory_of(broker(1)));
     assert_eq!(Some(after.partition_epoch), before.partition_epoch.next());
-    // M2: assigning a directory does not raise the leader epoch.
+    // Invariant M2: assigning a directory does not raise the leader epoch.
     assert_eq!(after.leader_epoch, before.leader_epoch);
     assert_eq!((after.leader, &after.isr), (before.leader, &before.isr));
     let version = world.partition("t", 0).partition_epoch;

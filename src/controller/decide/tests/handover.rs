@@ -1,4 +1,4 @@
-//! R14: a leader that still runs is replaced only with its consent.
+//! Invariant R14: a leader that still runs is replaced only with its consent.
 
 use ottla_metadata::image::Ailment;
 use ottla_metadata::snapshot;

@@ -334,8 +334,8 @@ fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     alter_one(&mut world, 1, one).unwrap();
 }
 
-/// Regression (R4): a request timed out, its retry was rejected, and the original arrived after the follower was unfenced. The follower
-/// joined the ISR without the records that the leader had committed since the rejection.
+/// Regression (invariant R4): a request timed out, its retry was rejected, and the original arrived after the follower was unfenced. The
+/// follower joined the ISR without the records that the leader had committed since the rejection.
 #[test]
 fn a_refused_request_is_never_accepted_later() {
     let mut world = world();

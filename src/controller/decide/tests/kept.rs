@@ -25,7 +25,7 @@ fn at(millis: i64) -> WallMillis {
 }
 
 impl World {
-    /// Runs a command, and checks that the resulting image survives a snapshot unchanged (M1).
+    /// Runs a command, and checks that the resulting image survives a snapshot unchanged (invariant M1).
     fn run_and_snapshot(&mut self, command: Command) -> Outcome {
         let outcome = self.run(command);
         let loaded = snapshot::decode(&snapshot::encode(&self.image).unwrap());
@@ -90,7 +90,7 @@ fn a_kept_topic_leaves_its_name_free_and_returns_with_its_settings() {
     assert!(delta.topics_deleted.contains_key(&id) && delta.topics_created.contains_key(&id));
 }
 
-/// R4: a broker that has restarted since the deletion may have lost records, although it is still in the kept topic's ISR.
+/// Invariant R4: a broker that has restarted since the deletion may have lost records, although it is still in the kept topic's ISR.
 #[test]
 fn only_a_broker_that_has_not_restarted_leads_without_a_log_comparison() {
     for (restarted, leader, compared) in [
@@ -124,7 +124,7 @@ fn the_old_leader_leads_again() {
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
 }
 
-/// C3: an open transaction refers to a topic by the name that the topic had when the transaction wrote to it.
+/// Invariant C3: an open transaction refers to a topic by the name that the topic had when the transaction wrote to it.
 #[test]
 fn a_topic_that_is_deleted_again_is_found_by_each_of_its_names() {
     let (mut world, id) = world();
@@ -207,7 +207,8 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
     assert!(world.image.is_purged(oldest[1]));
 }
 
-/// C3: only a producer's first outcome applies to the deleted topic. Its later transactions belong to a new topic with the same name.
+/// Invariant C3: only a producer's first outcome applies to the deleted topic. Its later transactions belong to a new topic with the same
+/// name.
 #[test]
 fn the_first_outcome_of_a_producer_is_kept_until_it_is_written() {
     let (mut world, id) = world();

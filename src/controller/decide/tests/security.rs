@@ -124,7 +124,7 @@ fn an_acl_exists_once_and_is_listed_by_every_filter_that_deletes_it() {
     );
 }
 
-/// M1: users, ACLs and quotas survive a snapshot unchanged.
+/// Invariant M1: users, ACLs and quotas survive a snapshot unchanged.
 #[test]
 fn users_acls_and_quotas_survive_a_snapshot_and_block_a_downgrade() {
     let mut world = World::with_brokers(settings(), 1);

@@ -1,6 +1,6 @@
 //! The server-side assignors, which compute a consumer group's target assignment.
 //!
-//! - Each partition of a subscribed topic goes to exactly one of the topic's subscribers. No other partition is assigned (C1).
+//! - Each partition of a subscribed topic goes to exactly one of the topic's subscribers. No other partition is assigned (invariant C1).
 //! - The result is deterministic: maps and sets are ordered, and ties are broken by name.
 
 mod mixed;

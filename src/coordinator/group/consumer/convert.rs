@@ -1,6 +1,6 @@
 //! Upgrades a classic group to a consumer group, and downgrades it again, while its members keep consuming.
 //!
-//! - C1: members keep their partitions, including those that a cooperative member has not revoked yet. If two members claim a
+//! - Invariant C1: members keep their partitions, including those that a cooperative member has not revoked yet. If two members claim a
 //!   partition, the first member gets it.
 //! - The old group's tombstones and the new group's records are written in the same batch.
 //! - A downgrade uses the group epoch as the generation, so neither epochs nor generations decrease.

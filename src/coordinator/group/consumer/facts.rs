@@ -3,7 +3,7 @@
 //! - The state depends only on the group's records, so it is the same on a live coordinator and after a load.
 //! - Records can be applied in any order. Compaction keeps only the last record of each key, so a member's assignment may come before
 //!   the member's own record.
-//! - C1: a partition's only owner is the member whose current assignment lists it as assigned or as being revoked.
+//! - Invariant C1: a partition's only owner is the member whose current assignment lists it as assigned or as being revoked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

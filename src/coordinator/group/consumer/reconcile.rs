@@ -1,6 +1,6 @@
 //! Reconciliation: moves a member's current assignment towards its target, one step for each heartbeat.
 //!
-//! - C1: a partition is assigned only when it has no owner. A member that must revoke a partition owns it until it confirms the
+//! - Invariant C1: a partition is assigned only when it has no owner. A member that must revoke a partition owns it until it confirms the
 //!   revocation.
 //! - A member advances to the target's epoch only after it has revoked all partitions that are not in its target.
 //! - A step never lowers a member's epoch. `previous_epoch` keeps the value before the last change, because a member that has missed

@@ -233,7 +233,7 @@ fn is_accepted(response: Option<&Response>) -> bool {
     matches!(response, Some(Response::CommitOffsets(Ok(all))) if all.iter().all(Result::is_ok))
 }
 
-/// C2: an offset commit is acknowledged, and becomes visible to fetches, only once its record is committed in the log.
+/// Invariant C2: an offset commit is acknowledged, and becomes visible to fetches, only once its record is committed in the log.
 #[test]
 fn an_offset_is_acknowledged_and_visible_once_its_record_is_committed() {
     let mut world = World::new();

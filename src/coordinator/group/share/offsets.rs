@@ -86,8 +86,8 @@ impl ShareGroup {
     }
 
     /// After a downgrade of the feature level, rewrites each partition's progress as a full snapshot, because an older release ignores
-    /// the incremental `Supplement` records (C5). Each partition gets its own entry in `outcomes`, because together they may not fit
-    /// in one batch.
+    /// the incremental `Supplement` records (invariant C5). Each partition gets its own entry in `outcomes`, because together they may not
+    /// fit in one batch.
     pub(in crate::group) fn snapshot_after_downgrade(
         &mut self,
         image: &MetadataImage,

@@ -549,7 +549,7 @@ fn alone_in_the_isr_an_append_is_committed_at_once() {
     assert_eq!(world.high_watermark(), offset(10));
 }
 
-/// R7: under `flush.on.ack` nothing is visible or acknowledged before its flush.
+/// Invariant R7: under `flush.on.ack` nothing is visible or acknowledged before its flush.
 #[test]
 fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     let mut world = World::new(settings(1, true));
@@ -656,7 +656,7 @@ fn members(ids: &[i32]) -> Vec<BrokerId> {
         .collect()
 }
 
-/// R4: every ISR member has every record that was acknowledged with `acks=all`.
+/// Invariant R4: every ISR member has every record that was acknowledged with `acks=all`.
 #[test]
 fn a_record_is_committed_when_every_member_has_fetched_beyond_it() {
     let mut world = World::new(settings(2, false));
@@ -920,7 +920,7 @@ fn a_follower_truncates_to_where_the_logs_part() {
     assert_eq!(world.truncations, [offset(25), offset(20), offset(7)]);
 }
 
-/// R5: a leader becomes a follower only in a later epoch, and then refuses its pending requests.
+/// Invariant R5: a leader becomes a follower only in a later epoch, and then refuses its pending requests.
 #[test]
 fn a_deposed_leader_follows_and_refuses_what_waited() {
     let mut world = World::new(settings(1, false));

@@ -13,8 +13,8 @@ use crate::support::*;
 
 use super::support::*;
 
-/// S6: after a power failure or a kill at any disk operation, the log has the latest value of each key, and no record that it did not have
-/// before.
+/// Invariant S6: after a power failure or a kill at any disk operation, the log has the latest value of each key, and no record that it did
+/// not have before.
 #[test]
 fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
     // A larger segment size makes the round merge small segments, so that one swap removes several files.
@@ -168,7 +168,7 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
     }
 }
 
-/// S6: the latest value of each key survives any sequence of operations and power failures.
+/// Invariant S6: the latest value of each key survives any sequence of operations and power failures.
 #[test]
 fn random_histories_keep_every_latest_value() {
     let seeds = std::env::var("OTTLA_SEEDS").ok();

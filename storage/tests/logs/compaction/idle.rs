@@ -68,7 +68,7 @@ fn a_truncation_above_the_clean_part_causes_no_round() {
     assert_eq!(run_cleaner(&mut log, &bench), 0);
 }
 
-/// R10: a tombstone stays until every replica has cleaned past it.
+/// Invariant R10: a tombstone stays until every replica has cleaned past it.
 #[test]
 fn a_tombstone_that_another_replica_needs_causes_no_round() {
     let (_disk, bench, mut log) = open(&config());

@@ -1,5 +1,5 @@
-//! The power fails at every call of one workload, and again during the recovery. No acknowledged record is lost (S6), and no removed
-//! record returns (S12).
+//! The power fails at every call of one workload, and again during the recovery. No acknowledged record is lost (invariant S6), and no
+//! removed record returns (invariant S12).
 //!
 //! The workload stops at the power failure: each step returns `None` from then on.
 

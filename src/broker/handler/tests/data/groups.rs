@@ -127,7 +127,7 @@ fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
     });
 }
 
-/// C2: a new coordinator may have acknowledged newer offsets.
+/// Invariant C2: a new coordinator may have acknowledged newer offsets.
 #[test]
 fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
     with_world(&[], async |world| {

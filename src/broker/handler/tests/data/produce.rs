@@ -346,7 +346,7 @@ fn a_batch_with_zero_timeout_still_creates_an_unwritten_log() {
     });
 }
 
-/// W2: `acks=0` has no answer. If its failure did not close the connection, the client would never look for the leader
+/// Invariant W2: `acks=0` has no answer. If its failure did not close the connection, the client would never look for the leader
 /// again.
 #[test]
 fn without_acks_a_failure_closes_the_connection() {
@@ -412,7 +412,7 @@ fn the_log_append_time_is_returned_if_configured() {
     );
 }
 
-/// S7: a write whose flush has failed is never acknowledged.
+/// Invariant S7: a write whose flush has failed is never acknowledged.
 #[test]
 fn a_failed_flush_is_answered_as_a_storage_error() {
     with_world(&[("flush.on.ack", "true")], |world| async move {

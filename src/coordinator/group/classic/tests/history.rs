@@ -245,7 +245,7 @@ impl History {
         self.world.with(ClassicGroup::start);
     }
 
-    /// C4: a request from an unknown, fenced or incompatible member must not change the group.
+    /// Invariant C4: a request from an unknown, fenced or incompatible member must not change the group.
     fn check_that_nothing_changed(&mut self, error: &GroupError, before: &str) {
         let name = match error {
             GroupError::UnknownMemberId => "unknown",
@@ -300,7 +300,7 @@ impl History {
         }
     }
 
-    /// C1: checks that all parts delivered in a generation come from one assignment, and that each part goes to only one member.
+    /// Invariant C1: checks that all parts delivered in a generation come from one assignment, and that each part goes to only one member.
     fn check_delivered_assignment(&mut self, client: usize, part: &Bytes) {
         self.count("synced");
         if part.is_empty() {

@@ -1,4 +1,4 @@
-//! Tests members that act randomly and lose responses. No partition may have two consumers (C1), and the group must converge.
+//! Tests members that act randomly and lose responses. No partition may have two consumers (invariant C1), and the group must converge.
 
 use ottla_config::group::MigrationPolicy;
 use proptest::prelude::*;

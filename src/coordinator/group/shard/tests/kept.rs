@@ -123,7 +123,7 @@ fn purging_a_topic_deletes_its_offsets_and_the_emptied_group() {
     assert_eq!(world.shard.group_count(), 0);
 }
 
-/// C3: a transaction's outcome applies to its offsets even if their topic is deleted before the transaction ends.
+/// Invariant C3: a transaction's outcome applies to its offsets even if their topic is deleted before the transaction ends.
 #[test]
 fn the_offset_of_an_open_transaction_follows_its_outcome() {
     for (is_commit, expected) in [(true, 9), (false, 7)] {

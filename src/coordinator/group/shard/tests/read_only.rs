@@ -15,7 +15,7 @@ fn with_queue() -> World {
     world
 }
 
-/// X7: when a cluster becomes a standby, its groups' remaining members must not keep the mirror from storing offsets.
+/// Invariant X7: when a cluster becomes a standby, its groups' remaining members must not keep the mirror from storing offsets.
 #[test]
 fn a_read_only_cluster_removes_all_members_and_admits_none() {
     for is_failover in [false, true] {

@@ -166,7 +166,7 @@ fn apply_step(world: &mut World, step: Step) {
     }
 }
 
-/// C2: fetches return the right offsets however many of them the background pass has moved. After each step, the test either
+/// Invariant C2: fetches return the right offsets however many of them the background pass has moved. After each step, the test either
 /// finishes the pass or leaves it halfway through the group "a". It tries every combination.
 #[test]
 fn no_answer_depends_on_how_far_the_offsets_have_moved() {
