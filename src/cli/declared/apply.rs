@@ -59,7 +59,9 @@ pub(crate) async fn diff(input: &Input) -> Result<()> {
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let planned = plan(&declared, &cluster.observe(&declared).await?);
     show(&planned, &declared, input)?;
-    cluster.note_hidden().await;
+    if cluster.may_hide_resources().await {
+        say("note: the result covers only the resources that you have permission to describe");
+    }
     refuse("the files cannot be applied", &planned.obstacles)?;
     if planned.steps.is_empty() {
         Ok(())

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use super::observe::{Cluster, is_unsupported};
-use super::owned::Section;
+use super::owned::{Owned, Section};
 use super::render;
-use super::state::{Declared, Observed, State};
+use super::state::{Declared, Observed, REGISTRY, State};
 use crate::output::{Stdout, classify, counted};
 use crate::registry::Location;
 use crate::{Connect, say};
@@ -71,7 +71,12 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             Err(error) => return Err(error),
         }
     }
-    cluster.note_hidden().await;
+    if cluster.may_hide_resources().await {
+        own_only_visible(&mut scope.owned, &mut found.state);
+        say(
+            "note: the result covers only the resources that you have permission to describe, so it owns topics and subjects by name",
+        );
+    }
     if found.state == State::default() {
         say("warning: no resource was found, so the export declares none");
     }
@@ -93,6 +98,17 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         &render::directory(&found.state, &scope.owned, &sections),
         options.force,
     )
+}
+
+/// A prefix would also own the hidden resources, and an administrator's `apply` would plan to delete them.
+fn own_only_visible(owned: &mut Owned, state: &mut State) {
+    if state.subjects.remove(REGISTRY).is_some() {
+        say(
+            "note: [registry] is left out, because only files that own all subjects can declare it",
+        );
+    }
+    owned.replace(Section::Topics, state.topics.keys().cloned().collect());
+    owned.replace(Section::Subjects, state.subjects.keys().cloned().collect());
 }
 
 fn save(directory: &Path, files: &BTreeMap<String, String>, may_replace: bool) -> Result<()> {

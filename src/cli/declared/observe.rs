@@ -20,7 +20,7 @@ use super::state::{Caller, Declared, Id, Observed, Topic};
 use crate::configs::{self, Kind};
 use crate::group::share;
 use crate::registry::{Location, Refusal, Registry};
-use crate::{Connect, access, acl, quota, reassign, say, user};
+use crate::{Connect, access, acl, quota, reassign, user};
 
 /// The connections to a cluster and to its schema registry.
 pub(super) struct Cluster {
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// Brokers leave out the topics and subjects that a user may not describe, without an error.
-    pub(super) async fn note_hidden(&mut self) {
+    pub(super) async fn may_hide_resources(&mut self) -> bool {
         let has_no_acls = acl::all(&mut self.client)
             .await
             .is_err_and(|error| is_unsupported(&error));
@@ -139,9 +139,7 @@ impl Cluster {
                 .principal
                 .is_some_and(|it| caller.rules.super_users.contains(&it))
         };
-        if !has_no_acls && !self.caller().await.is_ok_and(is_super_user) {
-            say("note: the result covers only the resources that you have permission to describe");
-        }
+        !has_no_acls && !self.caller().await.is_ok_and(is_super_user)
     }
 }
 

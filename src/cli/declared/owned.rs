@@ -54,6 +54,10 @@ impl Owned {
         self.0.entry(section).or_default().push(pattern);
     }
 
+    pub(super) fn replace(&mut self, section: Section, patterns: Vec<String>) {
+        self.0.insert(section, patterns);
+    }
+
     pub(super) fn patterns(&self, section: Section) -> &[String] {
         self.0.get(&section).map(Vec::as_slice).unwrap_or_default()
     }

@@ -215,3 +215,17 @@ fn random_edits_converge_although_apply_is_killed() {
         );
     }
 }
+
+#[test]
+fn a_restricted_export_owns_only_what_it_saw() {
+    let lab = secured(&[]);
+    lab.write("pw.txt", "first-secret");
+    lab.admin("topic create orders hidden");
+    lab.admin("user create alice --new-password-file pw.txt");
+    lab.admin("acl add --allow alice --operation describe --topic orders");
+    let as_alice = |line: &str| lab.try_as(("alice", "first-secret"), line, "");
+    let grant = "acl add --allow alice --operation describe-configs --topic orders";
+    lab.admin(grant);
+    as_alice("export files --only topics").succeeded();
+    assert_eq!(lab.admin("diff files"), "no differences\n");
+}
