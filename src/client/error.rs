@@ -157,6 +157,9 @@ impl fmt::Display for Said {
 /// What to do about a refusal that lasted, where something can be done.
 fn next_step(api: ApiKey, code: ErrorCode) -> &'static str {
     match code {
+        ErrorCode::GroupAuthorizationFailed if api == ApiKey::FindCoordinator => {
+            "; you need at least the permission Describe on the group"
+        }
         // Producer ids come from the controller, whose codes producers don't know.
         ErrorCode::CoordinatorLoadInProgress if api == ApiKey::InitProducerId => {
             "; `ottla quorum status` shows whether the quorum has a leader, who gives producers their ids"

@@ -224,6 +224,8 @@ fn a_restricted_export_owns_only_what_it_saw() {
     lab.admin("user create alice --new-password-file pw.txt");
     lab.admin("acl add --allow alice --operation describe --topic orders");
     let as_alice = |line: &str| lab.try_as(("alice", "first-secret"), line, "");
+    as_alice("export --only topics").assert_said(1, &["needs the permission DescribeConfigs"]);
+    as_alice("queue describe jobs").assert_said(1, &["Describe on the group"]);
     let grant = "acl add --allow alice --operation describe-configs --topic orders";
     lab.admin(grant);
     as_alice("export files --only topics").succeeded();

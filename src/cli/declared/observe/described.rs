@@ -1,7 +1,7 @@
 //! Reads the settings that resources have of their own, and the values that their guarded settings would otherwise inherit.
 
 use anyhow::{Context as _, Result};
-use ottla_client::{Client, told};
+use ottla_client::{Client, if_denied, told};
 use ottla_config::topic_keys::RETENTION_MS;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{
@@ -50,8 +50,14 @@ pub(super) async fn read(
                 Kind::Group => (Id::Group(name.clone()), configs::OF_GROUP),
                 _ => (Id::Settings, configs::OF_ALL_BROKERS),
             };
+            let is_denied = !if_denied(result.error_code.name()).is_empty();
+            let need = if is_denied {
+                " needs the permission DescribeConfigs"
+            } else {
+                ""
+            };
             told(result.error_code, result.error_message.as_deref())
-                .with_context(|| id.to_string())?;
+                .with_context(|| format!("{id}{need}"))?;
             all.push((name, values(&id, own_source, &result.configs)));
         }
     }
