@@ -9,9 +9,12 @@ mod summary;
 
 use anyhow::Result;
 use ottla_client::{Client, ClientError, Topics};
+use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_wire::error_code::ErrorCode;
 
+use crate::configs::{self, Kind};
 use crate::group::redrive;
+use crate::say;
 
 const LOCK: &str = "share.record.lock.duration.ms";
 const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
@@ -58,4 +61,21 @@ pub(crate) async fn partitions_of(client: &mut Client, topic: &str) -> Result<Ve
     };
     let indexes = found.partitions.keys();
     Ok(indexes.map(|index| (topic.to_owned(), *index)).collect())
+}
+
+/// Warns if the topic does not seem to accept dead letters. The brokers may have other rules, or create it themselves.
+pub(crate) async fn review_dead_letter_topic(client: &mut Client, topic: &str) {
+    let names = [topic.to_owned()];
+    let found = configs::described(client, Kind::Topic, &names, &[TAKES_DEAD_LETTERS]).await;
+    let is_enabled = found.is_ok_and(|values| values.iter().any(|(_, value)| value == "true"));
+    if !is_enabled || !topic.starts_with("dlq.") {
+        say(&format!(
+            "warning: {topic} may not accept dead letters; by default, the topic must exist, start \
+             with `dlq.` and have {TAKES_DEAD_LETTERS}=true"
+        ));
+    }
+}
+
+pub(crate) fn how_to_remove(queue: &str, topic: &str) -> String {
+    format!("`ottla group delete-offsets {queue} --topic {topic}` removes it from the queue")
 }

@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
-use ottla_client::RETRY_BACKOFF;
+use ottla_client::{Client, RETRY_BACKOFF};
+use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
@@ -19,7 +20,7 @@ use super::{files, settings};
 use crate::output::{Report, counted, joined, print, printable};
 use crate::reassign::Moving;
 use crate::registry::Location;
-use crate::{Reporting, confirm, say};
+use crate::{Reporting, confirm, queue, say};
 
 /// The cluster differs from the files. The differences have been printed.
 #[derive(Debug, thiserror::Error)]
@@ -57,8 +58,10 @@ pub(crate) struct Options {
 pub(crate) async fn diff(input: &Input) -> Result<()> {
     let declared = files::load(&input.paths)?;
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
-    let planned = plan(&declared, &cluster.observe(&declared).await?);
+    let found = cluster.observe(&declared).await?;
+    let planned = plan(&declared, &found);
     show(&planned, &declared, input)?;
+    review_queues(&mut cluster.client, &declared, &found).await;
     if cluster.may_hide_resources().await {
         say("note: the result covers only the resources that you have permission to describe");
     }
@@ -79,6 +82,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     show(&planned, &declared, input)?;
     note_unused_passwords(&declared, &found);
     note_new_queues(&declared, &found);
+    review_queues(&mut cluster.client, &declared, &found).await;
     refuse("nothing was changed", &planned.obstacles)?;
     if planned.steps.is_empty() {
         return Ok(());
@@ -177,6 +181,39 @@ fn note_new_queues(declared: &Declared, found: &Observed) {
         if !values.contains_key("share.auto.offset.reset") {
             say(&format!(
                 "warning: without share.auto.offset.reset = \"earliest\", {name} skips the jobs from before its first worker"
+            ));
+        }
+    }
+}
+
+/// Warns of what no plan corrects: additional topics of a queue, and a dead-letter topic that takes no letters.
+async fn review_queues(client: &mut Client, declared: &Declared, found: &Observed) {
+    for (name, wanted) in &declared.state.queue_topics {
+        let Some(started) = found.state.queue_topics.get(name) else {
+            continue;
+        };
+        for topic in started.difference(wanted) {
+            say(&format!(
+                "warning: queue {name} also has the topic {topic}; {}",
+                queue::how_to_remove(name, topic)
+            ));
+        }
+    }
+    for values in declared.state.groups.values() {
+        let Some(name) = values.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty()) else {
+            continue;
+        };
+        let Some(topic) = declared.state.topics.get(name) else {
+            queue::review_dead_letter_topic(client, name).await;
+            continue;
+        };
+        if topic
+            .settings
+            .get(TAKES_DEAD_LETTERS)
+            .is_none_or(|it| it != "true")
+        {
+            say(&format!(
+                "warning: topic {name} needs {TAKES_DEAD_LETTERS} = true to accept dead letters"
             ));
         }
     }

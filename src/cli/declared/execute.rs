@@ -178,6 +178,14 @@ impl<'a> Executor<'a> {
             } if validate_only => {
                 check_compatibility(&mut cluster.registry, &step.id, version).await?;
             }
+            Action::StartQueue(topic) if validate_only => {
+                let is_known = self.files.state.topics.contains_key(topic)
+                    || !queue::partitions_of(client, topic).await?.is_empty();
+                ensure!(
+                    is_known,
+                    "its topic {topic} does not exist and is not declared"
+                );
+            }
             // The remaining requests cannot be validated.
             _ if validate_only => {}
             Action::SetMode(mode) => {

@@ -233,9 +233,12 @@ impl Parser<'_> {
             values.insert(key, value);
         }
         if let Some(list) = topics {
+            values
+                .entry("share.auto.offset.reset".to_owned())
+                .or_insert_with(|| "earliest".to_owned());
             if !settings::starts_at_oldest_job(&values) {
                 return Err(
-                    list.error("topics needs share.auto.offset.reset = \"earliest\" beside it")
+                    list.error("topics starts the queue at the oldest job: remove either topics or share.auto.offset.reset")
                 );
             }
             let names = self

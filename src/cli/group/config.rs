@@ -4,7 +4,6 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use ottla_client::Client;
-use ottla_config::share::TAKES_DEAD_LETTERS;
 use serde::Serialize;
 
 use super::inspect::inspect;
@@ -13,7 +12,7 @@ use crate::configs::{self, Change, Entry, Kind};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional, print};
 use crate::value::KeyValue;
-use crate::{Reporting, say};
+use crate::{Reporting, queue, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -176,15 +175,7 @@ async fn advise(client: &mut Client, group: &str, settings: &[NewValue<'_>]) {
     else {
         return;
     };
-    let names = [topic.to_owned()];
-    let found = configs::described(client, Kind::Topic, &names, &[TAKES_DEAD_LETTERS]).await;
-    let is_enabled = found.is_ok_and(|values| values.iter().any(|(_, value)| value == "true"));
-    if !is_enabled || !topic.starts_with("dlq.") {
-        say(&format!(
-            "warning: {topic} may not accept dead letters; by default, the topic must exist, start \
-             with `dlq.` and have {TAKES_DEAD_LETTERS}=true"
-        ));
-    }
+    queue::review_dead_letter_topic(client, topic).await;
 }
 
 async fn list(Subject { group, reporting }: &Subject) -> Result<()> {

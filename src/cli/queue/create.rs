@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::summary::Summary;
-use super::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, partitions_of};
+use super::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, how_to_remove, partitions_of};
 use crate::cluster::upgrade::supports;
 use crate::configs::{self, Change, Entry, Kind};
 use crate::group::share::{self, BOOKMARK_SUFFIX, Start};
@@ -146,6 +146,16 @@ impl Plan {
         let mut topics = Vec::new();
         for topic in topic_names {
             topics.push(plan_topic(client, options, topic).await?);
+        }
+        if let Some(queue) = &existing
+            && let Some(topic) = &options.topic
+            && !queue.topics.is_empty()
+            && !queue.topics.contains(topic)
+        {
+            say(&format!(
+                "note: the queue keeps its topics and gets {topic} in addition; {}",
+                how_to_remove(name, topic)
+            ));
         }
         let mut settings = changed_settings(options, &dead_letter_topic.name, &current);
         // Somebody has chosen these on purpose, and no flag asks to change them.

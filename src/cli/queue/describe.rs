@@ -84,6 +84,11 @@ impl Description {
 
 async fn count_new_letters(client: &mut Client, queue: &str, topic: &str) -> Result<i64> {
     let partitions = partitions_of(client, topic).await?;
+    if partitions.is_empty() {
+        bail!(
+            "the dead-letter topic {topic} does not exist, which can stop deliveries; restore it, or run `ottla queue create {queue}`"
+        );
+    }
     let bookmark = share::partitions(client, &share::bookmark_of(queue)).await?;
     let level = Isolation::ReadUncommitted;
     let starts = client.all_offsets(&partitions, At::Earliest, level).await?;

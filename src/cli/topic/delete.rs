@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use ottla_client::{Client, ClientError, Topics};
+use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_config::topic_keys::DELETE_PROTECTION;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
@@ -14,7 +15,7 @@ use super::selection::{Internal, NoMatch, matching};
 use super::{Outcomes, deleted};
 use crate::configs::{self, Kind};
 use crate::dry_run::DryRun;
-use crate::{Reporting, confirm};
+use crate::{Reporting, confirm, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -53,6 +54,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         options.topics
     };
     if options.dry_run.is_on {
+        warn_of_dead_letters(&mut client, &names).await?;
         let planned = plan(&mut client, &names, options.if_exists).await?;
         options.dry_run.note_unvalidated();
         return planned.finish(options.reporting.format(), "deleted");
@@ -60,6 +62,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !options.yes {
         confirm::deletion_of(&format!("{} and all records", names.join(", ")))?;
     }
+    warn_of_dead_letters(&mut client, &names).await?;
     let request = delete_request(&names, client.timeout_ms());
     let answer = client.call_any(&request).await?;
     let responses = answer.decode()?.responses;
@@ -80,6 +83,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     outcomes.finish(options.reporting.format(), "deleted")
+}
+
+async fn warn_of_dead_letters(client: &mut Client, names: &[String]) -> Result<()> {
+    let found = configs::readable(client, Kind::Topic, names, &[TAKES_DEAD_LETTERS]).await?;
+    for (topic, value) in found.values {
+        if value == "true" {
+            say(&format!(
+                "warning: {topic} is a dead-letter topic; without it, the rejected jobs of its queues pile up until deliveries stop"
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn plan(client: &mut Client, names: &[String], if_exists: bool) -> Result<Outcomes> {

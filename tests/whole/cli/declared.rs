@@ -231,3 +231,25 @@ fn a_restricted_export_owns_only_what_it_saw() {
     as_alice("export files --only topics").succeeded();
     assert_eq!(lab.admin("diff files"), "no differences\n");
 }
+
+#[test]
+fn mistakes_in_the_topics_of_a_queue_are_pointed_out() {
+    let lab = Lab::with(super::GROUPS);
+    let file = "owns.groups = 'q'\n[queue.q]\ntopics = ['jobs']\nerrors.deadletterqueue.topic.name = 'dlq.q'";
+    lab.try_run("apply - --dry-run", file)
+        .assert_said(1, &["jobs does not exist and is not declared"]);
+    lab.run("topic create jobs", "");
+    lab.try_run("apply - --yes", file)
+        .assert_said(0, &["dlq.q may not accept dead letters"]);
+    lab.try_run("queue describe q", "")
+        .assert_said(0, &["dead-letter topic dlq.q does not exist"]);
+
+    let cure = "group delete-offsets q --topic typo";
+    lab.try_run("queue create q --topic typo", "")
+        .assert_said(0, &[cure]);
+    assert!(lab.try_run("diff -", file).stderr().contains(cure));
+    lab.run(&format!("{cure} --yes"), "");
+    assert!(!lab.try_run("diff -", file).stderr().contains(cure));
+    lab.try_run("topic delete dlq.q --dry-run", "")
+        .assert_said(0, &["is a dead-letter topic"]);
+}
