@@ -20,6 +20,7 @@ use super::{files, settings};
 use crate::output::{Report, counted, joined, print, printable};
 use crate::reassign::Moving;
 use crate::registry::Location;
+use crate::stops::Stops;
 use crate::{Reporting, confirm, queue, say};
 
 /// The cluster differs from the files. The differences have been printed.
@@ -121,8 +122,15 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             "nothing was changed, because the cluster has changed since the plan was shown: try again"
         );
     }
-    executor.run(&mut cluster).await?;
-    until_equal(&mut cluster, &declared).await?;
+    let mut stops = Stops::listen()?;
+    let converge = Box::pin(async {
+        executor.run(&mut cluster).await?;
+        until_equal(&mut cluster, &declared).await
+    });
+    tokio::select! {
+        outcome = converge => outcome?,
+        () = stops.next() => bail!("interrupted with the plan partly applied; run `ottla apply` again for the rest"),
+    }
     say(&format!(
         "applied {}",
         counted(planned.steps.len(), "change")

@@ -5,9 +5,11 @@ use std::io::{BufRead as _, BufReader};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
+use rustix::process::Signal;
 
 use super::secured::{ADMIN, secured};
 use crate::lab::Lab;
+use crate::lab::run::signal;
 
 const ALL_BUT_TOPICS: &str =
     "--allow delete,shorter-retention,cleanup-policy,more-partitions,remove-deny";
@@ -252,4 +254,25 @@ fn mistakes_in_the_topics_of_a_queue_are_pointed_out() {
     assert!(!lab.try_run("diff -", file).stderr().contains(cure));
     lab.try_run("topic delete dlq.q --dry-run", "")
         .assert_said(0, &["is a dead-letter topic"]);
+}
+
+#[test]
+fn an_interrupted_apply_says_how_to_finish() {
+    let lab = Lab::start();
+    // The progress exceeds what a pipe holds, so the command cannot end before the signal.
+    let quotas: Vec<_> = (0..500)
+        .map(|n| format!("[[quota]]\nuser = 'u{n:0200}'\nrequest_percentage = 5\n"))
+        .collect();
+    lab.write("a.toml", format!("owns.quotas = '*'\n{}", quotas.concat()));
+    let mut child = lab.background("apply a.toml --yes");
+    let mut plan = child.stdout.take().unwrap();
+    let reader = std::thread::spawn(move || std::io::copy(&mut plan, &mut std::io::sink()));
+    let mut lines = BufReader::new(child.stderr.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    assert!(lines.any(|it| it.starts_with("done: ")));
+    signal(child.id(), Signal::INT);
+    assert!(lines.any(|it| it.contains("run `ottla apply` again")));
+    assert_eq!(child.wait().unwrap().code(), Some(1));
+    reader.join().unwrap().unwrap();
 }
