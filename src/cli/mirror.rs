@@ -24,6 +24,7 @@ use ottla_client::{Client, ClientError};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
+pub(crate) use self::delete::unpromoted;
 use crate::Reporting;
 use crate::dry_run::DryRun;
 use crate::output::{Report, counted, print, printable};

@@ -233,13 +233,18 @@ impl Quorum {
     /// Says which voters are missing, if the leader has lost its majority. A node of an older release still answers as the
     /// leader then. Its own entry gives the time on its clock.
     fn lost_majority(&self) -> Option<String> {
+        let silent = self.missing_among(&self.voters())?;
+        Some(majority::describe(self.leader?, &silent))
+    }
+
+    /// Those of `voters` that do not answer the leader, unless a majority of them does.
+    fn missing_among(&self, voters: &[i32]) -> Option<Vec<i32>> {
         let leader = self.members.iter().find(|one| one.role == LEADER)?;
         let now = leader.last_fetch_ms?;
         let since =
             |then: i64| Duration::from_millis(now.saturating_sub(then).try_into().unwrap_or(0));
-        let voters = self.members.iter().filter(|one| one.role != OBSERVER);
-        let silent = majority::missing(voters.map(|one| (one.id, one.last_fetch_ms.map(since))))?;
-        Some(majority::describe(leader.id, &silent))
+        let voters = self.members.iter().filter(|one| voters.contains(&one.id));
+        majority::missing(voters.map(|one| (one.id, one.last_fetch_ms.map(since))))
     }
 
     fn of(quorum: &DescribeQuorumResponse<'_>, partition: &PartitionData<'_>) -> Self {

@@ -8,6 +8,7 @@ use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
 use super::Acls;
 use super::selection::Selection;
 use crate::Reporting;
+use crate::dry_run::DryRun;
 use crate::output::print;
 
 #[derive(Debug, clap::Args)]
@@ -26,6 +27,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !options.dry_run {
         create(&mut options.reporting.connect.client()?, &acls).await?;
     }
+    let is_on = options.dry_run;
+    DryRun { is_on }.note_unvalidated();
     print(&Acls::of(&acls), options.reporting.format())
 }
 

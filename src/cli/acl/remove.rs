@@ -8,6 +8,7 @@ use ottla_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use super::Acls;
 use super::list::Filter;
 use super::selection::Reach;
+use crate::dry_run::DryRun;
 use crate::output::{Report as _, print};
 use crate::{Reporting, confirm};
 
@@ -44,6 +45,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
         remove(&mut client, &acls).await?;
     }
+    let is_on = options.dry_run;
+    DryRun { is_on }.note_unvalidated();
     print(&Acls::of(&acls), options.reporting.format())
 }
 

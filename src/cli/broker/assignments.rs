@@ -39,6 +39,13 @@ pub(crate) async fn leaving(client: &mut Client, cluster: &Cluster) -> Result<BT
         .collect_tree())
 }
 
+/// The brokers that are known to be drained, including those that are being decommissioned.
+pub(crate) async fn drained(client: &mut Client, cluster: &Cluster) -> Result<BTreeSet<i32>> {
+    let mut all = of_all(client, cluster).await?;
+    all.retain(|_, given| matches!(given.as_str(), "replicas" | "none"));
+    Ok(all.into_keys().collect_tree())
+}
+
 /// Also true of a broker that has left.
 pub(super) async fn is_decommissioned(client: &mut Client, id: i32) -> Result<bool> {
     let set = configs::described(client, Kind::Broker, &[id.to_string()], &[ASSIGNMENTS]).await?;

@@ -64,7 +64,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     options.mirror.change(&Order::Delete, "deleted").await
 }
 
-fn unpromoted(mirror: &MirrorStatus) -> Vec<String> {
+pub(crate) fn unpromoted(mirror: &MirrorStatus) -> Vec<String> {
     let topics = mirror
         .topics
         .iter()

@@ -2,7 +2,7 @@
 //!
 //! The request names only the partitions that the command has found, so a confirmation never covers one that failed later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
@@ -13,6 +13,7 @@ use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use serde::Serialize;
 
 use super::elect::Options;
+use crate::broker::assignments;
 use crate::output::{Report, Table, optional, print};
 use crate::{confirm, replica_logs, say};
 
@@ -51,10 +52,13 @@ impl Kind {
     }
 
     /// Why the election cannot succeed, as far as the metadata show.
-    fn obstacle(self, partition: &Partition) -> Option<String> {
+    fn obstacle(self, partition: &Partition, drained: &BTreeSet<i32>) -> Option<String> {
         match self {
             Self::Preferred => {
                 let first = partition.replicas.first()?;
+                if drained.contains(first) {
+                    return Some(format!("its preferred broker {first} is drained"));
+                }
                 let is_ready = partition.isr.contains(first) && !partition.offline.contains(first);
                 (!is_ready)
                     .then(|| format!("its preferred replica on broker {first} is not in sync"))
@@ -74,7 +78,9 @@ pub(super) async fn run(options: &Options, kind: Kind) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
-    let mut partitions = needed(&metadata, kind);
+    let cluster = client.cluster().await?;
+    let drained = assignments::drained(&mut client, &cluster).await?;
+    let mut partitions = needed(&metadata, kind, &drained);
     if partitions.is_empty() {
         say(match kind {
             Kind::Preferred => "there is nothing to elect: each partition has its preferred leader",
@@ -121,7 +127,7 @@ pub(super) async fn run(options: &Options, kind: Kind) -> Result<()> {
 }
 
 /// The partitions that need an election. Each counts as failed until its election has succeeded.
-fn needed(metadata: &Metadata, kind: Kind) -> Vec<Outcome> {
+fn needed(metadata: &Metadata, kind: Kind, drained: &BTreeSet<i32>) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     for (name, topic) in &metadata.topics {
         for (index, partition) in &topic.partitions {
@@ -131,7 +137,7 @@ fn needed(metadata: &Metadata, kind: Kind) -> Vec<Outcome> {
                     partition: *index,
                     leader: partition.leader,
                     status: "failed",
-                    error: kind.obstacle(partition),
+                    error: kind.obstacle(partition, drained),
                 });
             }
         }

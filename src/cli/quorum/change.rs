@@ -104,12 +104,13 @@ pub(super) async fn remove(
         voter_directory_id: directory_of(&described.decode()?, node)?,
     };
     if dry_run.is_on {
-        let voters = quorum.voters();
+        let mut voters = quorum.voters();
         if !voters.contains(&node) {
             bail!(OrderError::NotAVoter(node_id(node)));
         }
-        if voters.len() == 1 {
-            bail!(OrderError::NoSuccessor);
+        voters.retain(|id| *id != node);
+        if voters.is_empty() || quorum.missing_among(&voters).is_some() {
+            bail!(OrderError::CostsMajority);
         }
         return dry_run.would(&format!("make node {node} an observer"), reporting.format());
     }

@@ -1,6 +1,6 @@
 //! `ottla topic delete`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use ottla_client::{Client, ClientError, Topics};
@@ -15,7 +15,7 @@ use super::selection::{Internal, NoMatch, matching};
 use super::{Outcomes, deleted};
 use crate::configs::{self, Kind};
 use crate::dry_run::DryRun;
-use crate::{Reporting, confirm, say};
+use crate::{Reporting, confirm, mirror, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -103,10 +103,30 @@ async fn plan(client: &mut Client, names: &[String], if_exists: bool) -> Result<
         may_create: false,
     };
     let metadata = client.metadata(asked).await?;
-    let protected = protected(client, names).await?;
+    let brokers: Vec<_> = metadata.brokers.keys().map(i32::to_string).collect();
+    let enabled =
+        configs::readable(client, Kind::Broker, &brokers, &["delete.topic.enable"]).await?;
+    let is_disabled = enabled
+        .values
+        .iter()
+        .any(|(_, value)| value.eq_ignore_ascii_case("false"));
+    let mut protected = protected(client, names).await?;
+    // Apache Kafka has no mirrors. If the user may not list them, the protection is taken to apply.
+    if !protected.is_empty()
+        && let Ok(mirrors) = client.mirrors(None).await
+    {
+        // The protection of a standby's copy takes effect only with the promotion.
+        let standbys = mirrors.iter().filter(|it| it.standby);
+        let copies: BTreeSet<String> = standbys.flat_map(mirror::unpromoted).collect_tree();
+        protected.retain(|name| !copies.contains(name));
+    }
     let mut outcomes = Outcomes::default();
     for name in names {
         match metadata.existing(name) {
+            _ if is_disabled => {
+                let reason = "the cluster has delete.topic.enable=false";
+                outcomes.failed(name, ErrorCode::TopicDeletionDisabled, Some(reason));
+            }
             Ok(_) if protected.contains(name) => {
                 let reason = "the topic has delete.protection=true; set it to false first";
                 outcomes.failed(name, ErrorCode::PolicyViolation, Some(reason));

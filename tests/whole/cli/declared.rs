@@ -229,6 +229,7 @@ fn a_restricted_export_owns_only_what_it_saw() {
     as_alice("export --only topics").assert_said(1, &["needs the permission DescribeConfigs"]);
     as_alice("queue describe jobs").assert_said(1, &["Describe on the group"]);
     let grant = "acl add --allow alice --operation describe-configs --topic orders";
+    as_alice(&format!("{grant} --dry-run")).assert_said(0, &["dry run: nothing was changed"]);
     lab.admin(grant);
     as_alice("export files --only topics").succeeded();
     assert_eq!(lab.admin("diff files"), "no differences\n");

@@ -114,3 +114,12 @@ fn a_dry_run_fails_if_the_change_would() {
         assert_eq!(lab.try_run(line, "").code(), 1, "{line}");
     }
 }
+
+#[test]
+fn a_dry_run_sees_that_deletion_is_disabled() {
+    let lab = Lab::with(&["delete.topic.enable=false"]);
+    lab.run("topic create t", "");
+    let planned = lab.try_run("topic delete t --dry-run", "");
+    assert_eq!(planned.code(), 1);
+    assert!(planned.stdout().contains("TOPIC_DELETION_DISABLED"));
+}

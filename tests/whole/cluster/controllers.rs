@@ -167,6 +167,11 @@ fn health_and_doctor_name_a_controller_that_is_down() {
             done.code() == 10 && done.stdout().contains("controller 3")
         });
     }
+    until("the dry run sees that the majority would be lost", || {
+        let done = lab.through(1, "quorum remove 2 --dry-run");
+        done.stderr().contains("would not be a majority")
+    });
+    lab.json_through(1, "quorum remove 3 --dry-run");
     lab.json_through(1, "quorum remove 3");
     lab.json_through(1, "cluster health");
 }

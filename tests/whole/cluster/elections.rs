@@ -144,6 +144,14 @@ fn the_command_line_holds_preferred_and_unclean_elections() {
     lab.until_led_by(preferred);
     assert_eq!(lab.run("partition elect --preferred", ""), "");
 
+    lab.run(&format!("broker drain {preferred}"), "");
+    until_status(&lab, "--preferred --dry-run", "is drained");
+    lab.run(&format!("broker recommission {preferred}"), "");
+    until("the preferred broker can lead again", || {
+        lab.try_run("partition elect t --preferred", "").code() == 0
+    });
+    lab.until_led_by(preferred);
+
     lab.stop(other);
     lab.kill(preferred);
     lab.spawn(other);

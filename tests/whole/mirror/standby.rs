@@ -147,6 +147,7 @@ fn creation_and_conversion_remove_nothing_without_confirmation() {
     let west = guarded();
     run_all(&west, &OWN);
     assert_removes_only_if_confirmed(&west, &create(&east, "--standby"));
+    west.run("topic delete t --dry-run", "");
     west.run("mirror delete m --delete-topics --yes", "");
 
     west.run(&create(&east, ""), "");
