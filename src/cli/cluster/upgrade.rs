@@ -151,7 +151,12 @@ pub(super) async fn set_level(
         .filter(|text| !text.is_empty())
         && updated.error_code.is_error()
     {
-        bail!("{message}");
+        // Kafka's wording puts two general sentences before the reason.
+        let preamble_end = format!(" for feature {FEATURE}. ");
+        let reason = message
+            .split_once(preamble_end.as_str())
+            .map_or(message, |(_, reason)| reason);
+        bail!("{reason}");
     }
     answer.check(updated.error_code)?;
     Ok(())

@@ -115,6 +115,7 @@ fn a_downgrade_deletes_metadata_only_if_that_is_confirmed() {
     let downgrade = |flags: &str| lab.try_run(&format!("cluster downgrade {flags}"), "");
     downgrade("--to 999").assert_failed(&["cluster upgrade"]);
     downgrade("--to 1 --yes").assert_failed(&["1 consumer groups", "--unsafe"]);
+    assert!(!downgrade("--to 1").stderr().contains("Invalid update"));
     assert!(downgrade("--to 1 --unsafe").stderr().contains("add --yes"));
     let planned = downgrade("--to 1 --unsafe --dry-run").succeeded();
     assert!(planned.contains("configs of consumer groups"), "{planned}");
