@@ -20,6 +20,7 @@ pub(super) mod share;
 mod table;
 
 use anyhow::Result;
+use ottla_client::Client;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -60,5 +61,12 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::DeleteOffsets(options) => delete_offsets::run(options).await,
         Command::Redrive(options) => Box::pin(redrive::run_for_group(options)).await,
         Command::Config(command) => config::run(command).await,
+    }
+}
+
+pub(super) async fn check_exists(client: &mut Client, group: &str) -> Result<()> {
+    match inspect::inspect(client, group).await? {
+        Some(_) => Ok(()),
+        None => Err(inspect::no_such_group(group)),
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use self::report::History;
 use crate::output::print;
 use crate::problems::facts_request;
-use crate::{Reporting, message, value};
+use crate::{Reporting, group, message, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -99,10 +99,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     {
         bail!("cannot read the history of broker {id}: {reason}");
     }
-    print(
-        &History::join(&query, options.last, parts),
-        options.reporting.format(),
-    )
+    let history = History::join(&query, options.last, parts);
+    // A deleted group may still have a history.
+    if !history.has_figures()
+        && let Some(name) = &options.group
+    {
+        group::check_exists(&mut client, name).await?;
+    }
+    print(&history, options.reporting.format())
 }
 
 async fn ask(link: &Link, resource: &str) -> Result<Vec<Entry>> {

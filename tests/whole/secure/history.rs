@@ -109,6 +109,7 @@ fn a_user_sees_the_history_only_of_what_the_acls_allow() {
     let lag = |user: &str| values(&history(user, "--group=g")["report"], "lag").pop();
     until_answer(|| lag(&admin), |it| *it == Some(3.0));
     assert_eq!(lag(&bob), Some(1.0));
+    assert_ne!(history(&admin, "--group=typo")["error"], Value::Null);
     assert_eq!(history(&bob, "--topic=open")["error"], Value::Null);
     for flag in ["--last=1h", "--broker=1", "--topic=hidden", "--group=other"] {
         let answer = history(&bob, flag);

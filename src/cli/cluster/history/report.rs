@@ -26,6 +26,10 @@ pub(super) struct History {
 }
 
 impl History {
+    pub(super) fn has_figures(&self) -> bool {
+        self.series.values().flatten().any(Option::is_some)
+    }
+
     /// `parts` has the response of each broker that was asked, or the reason why there is none.
     pub(super) fn join(
         query: &Query,

@@ -26,7 +26,7 @@ const COLUMNS: [(&str, Figure); 12] = [
 
 impl Report for History {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        if self.series.values().flatten().any(Option::is_some) {
+        if self.has_figures() {
             self.points().write(out)?;
         } else {
             writeln!(out, "no figures were recorded in this time")?;
