@@ -171,15 +171,19 @@ impl Monitor {
         }
     }
 
-    /// Measures the groups that have members, have had some, or were requested. The logs that only other groups read stay closed.
+    /// Measures the groups that have members or settings, were seen with members, or were requested.
+    /// The logs that only other groups read stay closed.
     async fn sample_groups(&self, broker: &Arc<Broker>) -> Vec<Reader> {
         let followed = self.recorder.followed_groups();
+        let image = broker.metadata.image();
         let is_wanted = |candidate: &Candidate| {
             let group = candidate.group.as_str();
-            candidate.has_members() || followed.contains(group) || self.samples.history().has(group)
+            candidate.has_members()
+                || image.group_overrides(group).is_some()
+                || followed.contains(group)
+                || self.samples.history().has(group)
         };
         let (groups, _) = lag::of_groups(broker, &self.carriers, is_wanted).await;
-        let image = broker.metadata.image();
         let mut history = self.samples.history();
         let readers = groups
             .iter()

@@ -96,6 +96,12 @@ fn a_user_sees_the_history_only_of_what_the_acls_allow() {
         || post(node, "run", &admin, &reset).1,
         |it| it["error"].is_null(),
     );
+    for (line, input) in [("queue create jobs", ""), ("produce jobs", "1\n")] {
+        lab.run(
+            &format!("{line} --user admin --password-file admin.txt"),
+            input,
+        );
+    }
     let bob = sign_in(node, "bob", PASSWORD).unwrap();
     let history = |user: &str, flag: &str| {
         post(
@@ -109,6 +115,11 @@ fn a_user_sees_the_history_only_of_what_the_acls_allow() {
     let lag = |user: &str| values(&history(user, "--group=g")["report"], "lag").pop();
     until_answer(|| lag(&admin), |it| *it == Some(3.0));
     assert_eq!(lag(&bob), Some(1.0));
+    // The queue has had no worker, and nobody has asked for it.
+    until_answer(
+        || values(&history(&admin, "--topic=jobs")["report"], "lag").pop(),
+        |it| *it == Some(1.0),
+    );
     assert_ne!(history(&admin, "--group=typo")["error"], Value::Null);
     assert_eq!(history(&bob, "--topic=open")["error"], Value::Null);
     for flag in ["--last=1h", "--broker=1", "--topic=hidden", "--group=other"] {
