@@ -18,7 +18,7 @@ use ottla_storage::time::WallMillis;
 
 use super::Replica;
 
-/// A due time that is earlier than any reading of the clock, so that the next round takes the entry.
+/// A due time that is earlier than any reading of the clock. A chore with this due time runs in the next round of housekeeping.
 pub(crate) const NEXT_ROUND: WallMillis = WallMillis::from_millis(i64::MIN);
 /// The due time of a replica that is not scheduled.
 pub(crate) const NEVER: WallMillis = WallMillis::MAX;
@@ -50,7 +50,8 @@ pub(crate) struct Agenda {
 }
 
 impl Agenda {
-    /// Removes and returns the replicas that are due. The caller must visit all of them, or they may never be scheduled again.
+    /// Removes and returns the replicas for which `chore` is due. The caller must run the chore on each returned replica, because a
+    /// skipped replica may never be scheduled again.
     pub(crate) fn take_due(&self, chore: Chore, now: WallMillis) -> Vec<Arc<Replica>> {
         let due = {
             let mut list = self.list(chore);
@@ -71,7 +72,8 @@ pub(crate) struct Entries {
     agenda: Arc<Agenda>,
     replica: Weak<Replica>,
     number: u64,
-    /// The due time of each chore. It remains set after a round has removed the entry, because that round is about to visit the replica.
+    /// The due time of each chore. A due time stays set here after a round of housekeeping has removed the entry from the agenda, because
+    /// that round is about to run the chore.
     moments: [WallMillis; Chore::ALL.len()],
 }
 
@@ -89,14 +91,14 @@ impl Entries {
         self.moments[chore as usize] == NEXT_ROUND
     }
 
-    /// Schedules the chore for the next round. A busy replica takes the agenda's lock only once per round.
+    /// Schedules the chore for the next round of housekeeping. Repeated calls before that round do not take the agenda's lock.
     pub(crate) fn join_next_round(&mut self, chore: Chore) {
         if !self.is_in_next_round(chore) {
             self.set(chore, NEXT_ROUND);
         }
     }
 
-    /// Sets the chore's due time, whether or not a round has already removed the previous entry.
+    /// Schedules the chore for `moment`, replacing any previous entry in the agenda. `NEVER` cancels the chore.
     pub(crate) fn set(&mut self, chore: Chore, moment: WallMillis) {
         let before = std::mem::replace(&mut self.moments[chore as usize], moment);
         let mut list = self.agenda.list(chore);

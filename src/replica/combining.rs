@@ -25,7 +25,7 @@ use loom::sync::{Mutex, MutexGuard};
 #[cfg(not(loom))]
 use std::sync::{Mutex, MutexGuard};
 
-/// The limits on the size of a partition's queue and of one turn.
+/// The size limits of a partition's request queue, and of one turn (a group of events that are processed together).
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The maximum number of queued requests.
@@ -51,11 +51,11 @@ pub trait Writer<E> {
     /// Whether the next call of `turn` may include clients' requests. The result may change only during a call of `turn`.
     fn accepts_requests(&self) -> bool;
 
-    /// Handles one turn's events, in order, and leaves `events` empty.
+    /// Processes `events` in order, and leaves the vector empty. One such call is a *turn*.
     fn turn(&mut self, events: &mut Vec<E>);
 }
 
-/// A bounded queue of events and the state that only the holder of the lock touches.
+/// A bounded queue of events, together with the writer that processes the events. Any thread that takes the lock runs the writer.
 #[derive(Debug)]
 pub struct Combining<E, W> {
     limits: Limits,
@@ -120,7 +120,7 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Self {
             limits,
             queue: Mutex::new(Queue {
-                // Most partitions are idle, and never hold more than one event.
+                // Allocate little, because most partitions are idle and queue only one event at a time.
                 completions: VecDeque::with_capacity(1),
                 requests: VecDeque::new(),
                 bytes: 0,
@@ -168,24 +168,26 @@ impl<E, W: Writer<E>> Combining<E, W> {
         lock(&self.queue).completions.push_back(event);
     }
 
-    /// Processes events until none is left that the writer accepts. Returns at once if another thread holds the lock.
+    /// Processes events until the queue is empty, or holds only requests that the writer does not accept yet. Returns at once if another
+    /// thread holds the lock.
     pub fn run(&self) {
         while self.work(true, usize::MAX) {}
     }
 
-    /// Runs at most `turn_count` turns. Returns `true` if work remains, in which case the caller must arrange for a thread to do it.
+    /// Processes at most `turn_count` groups of events. Returns `true` if the caller must arrange for a thread to process the rest.
     #[must_use]
     pub fn run_for(&self, turn_count: usize) -> bool {
         self.work(true, turn_count)
     }
 
-    /// Processes the queued completions, but no requests. The result has the same meaning as for [`Self::run_for`].
+    /// Processes the queued events other than clients' requests, unless another thread holds the lock. Returns `true` if the caller must
+    /// arrange for a thread to process the remaining events.
     #[must_use]
     pub fn run_completions(&self) -> bool {
         self.work(false, 1)
     }
 
-    /// Like [`Self::run_completions`], but waits for the lock, so that the completions are done when it returns.
+    /// Like [`Self::run_completions`], but waits for the lock. On return, the previously queued completions have been processed.
     #[cfg(not(loom))]
     #[must_use]
     pub(crate) fn finish_completions(&self) -> bool {

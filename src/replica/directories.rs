@@ -55,7 +55,7 @@ pub(crate) enum Opening {
     UnderWay,
 }
 
-/// The directories chosen for logs that have not been created yet. These logs count when the next log is placed.
+/// The directories chosen for logs that have not been created yet. Placement includes these planned logs in a directory's log count.
 #[derive(Debug, Default)]
 struct Planned {
     homes: BTreeMap<ReplicaKey, DirectoryId>,
@@ -183,8 +183,8 @@ impl Directories {
         *self.cordoned.lock() = cordoned;
     }
 
-    /// Returns the directory that has the log, if any. Several directories can have it after a disk was temporarily missing. The directory
-    /// that the metadata name is then preferred, and otherwise the one with the most advanced log.
+    /// Returns the directory that has the log, if any. After a disk was temporarily missing, several directories can have a copy. In that
+    /// case the `assigned` directory is preferred, and otherwise the directory with the most advanced copy.
     fn directory_with_log(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
         let key = log_key(key);
         let holding = self
@@ -203,13 +203,13 @@ impl Directories {
         best.map(|(dir, _)| dir)
     }
 
-    /// Whether the log has more than its active segment, as far as the journal knows.
+    /// Whether the replica's log starts before its active segment, according to the directory's partition journal.
     pub(crate) fn holds_inactive_segments(&self, replica: &Replica) -> bool {
         let state = self.journal_state(replica);
         state.is_some_and(|state| state.active_base > state.log_start)
     }
 
-    /// Whether the log has any record, as far as the journal knows.
+    /// Whether the replica's log end is above its log start, according to the directory's partition journal.
     pub(crate) fn holds_records(&self, replica: &Replica) -> bool {
         let state = self.journal_state(replica);
         state.is_some_and(|state| state.log_end > state.log_start)
@@ -266,8 +266,8 @@ impl Directories {
         home.ok_or(OpenFailure::Unavailable)
     }
 
-    /// Chooses a directory for a new log among those that accept new logs. Prefers the directory that was requested for the replica, and
-    /// otherwise takes the one with the fewest existing and planned logs.
+    /// Chooses a usable directory for a new log. Prefers the directory that `AlterReplicaLogDirs` requested for the replica, and otherwise
+    /// takes the directory with the fewest existing and planned logs.
     fn choose_directory(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let wished = self.requested.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
@@ -298,7 +298,7 @@ impl Directories {
         home
     }
 
-    /// Stops counting the replica towards its chosen directory's number of logs, because its log will now never be created.
+    /// Removes a log that will no longer be created from its directory's count of planned logs.
     pub(crate) fn forget_planned_log(&self, key: ReplicaKey) {
         self.planned.lock().remove(key);
     }
@@ -320,7 +320,7 @@ impl Directories {
         view
     }
 
-    /// Opens the replica's log, if there is one.
+    /// Starts opening the replica's log, or returns `Opening::Unwritten` if the log has not been created yet.
     pub(crate) fn open(
         self: &Arc<Self>,
         replica: Arc<Replica>,
@@ -371,7 +371,7 @@ impl Directories {
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
                 Ok(log) => replica.opened(Ok(directories.on_opened(&home, &replica, log))),
-                // The recovery scan has finished in the meantime, and no further event will announce that, so retry now.
+                // The log's recovery scan has finished since the open failed. No further event would trigger a retry, so retry now.
                 Err(OpenError::Unrecovered)
                     if !matches!(home.status(key), LogStatus::Unrecovered) =>
                 {
@@ -379,8 +379,8 @@ impl Directories {
                 }
                 Err(error) => {
                     let failure = failure_of(&error);
-                    // Do not warn of these two errors. They only mean that the log has to wait, as most logs of a large node do after a
-                    // restart.
+                    // Do not warn of `Unrecovered` or `Busy`. Both only mean that the log cannot be opened yet, which is normal after
+                    // a large node has restarted.
                     if !matches!(error, OpenError::Unrecovered | OpenError::Busy(_)) {
                         let error = &error as &dyn std::error::Error;
                         tracing::warn!(log = %key, error, "could not open a log");
@@ -448,8 +448,8 @@ impl Directories {
         home.repair(log, repair, Box::new(done));
     }
 
-    /// Closes a log without deleting it, because the log has gone offline or its deleted topic is kept. An open log could not be deleted
-    /// later. Does nothing if the whole directory has failed.
+    /// Closes a log that has gone offline, or whose deleted topic can still be restored. The files stay. The log is closed so that it can
+    /// be deleted later. Does nothing if the whole directory has failed.
     pub(crate) fn close_and_keep(&self, replica: &Replica, log: PartitionLog) {
         let home = replica.directory().and_then(|id| self.find(id));
         if home.is_some_and(|dir| dir.failure().is_none()) {
@@ -480,7 +480,8 @@ impl Directories {
         );
     }
 
-    /// Removes the replica's log, and deletes its files after `delay`. If the log is open, the caller must pass it in `log`.
+    /// Removes the replica's log from its directory. Depending on `eviction`, the files are set aside or are deleted after `delay`. If the
+    /// log is open, the caller must pass it in `log`.
     pub(crate) fn evict(
         &self,
         replica: &Replica,

@@ -29,7 +29,7 @@ use mover::Mover;
 /// The pause before retrying a move that cannot proceed.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// A broker's moves between directories, and the throttle of the thread that copies them.
+/// The replicas that are moving between this broker's data directories, and the throttle for copying their logs.
 #[derive(Debug)]
 pub struct DirectoryMoves {
     moves: Mutex<Moves>,
@@ -122,7 +122,7 @@ impl DirectoryMoves {
         self.moves.lock().wanted.clone()
     }
 
-    /// Makes the thread exit after its current step. Unfinished moves keep their files.
+    /// Makes the copying thread exit after its current step. Unfinished moves keep their files.
     pub fn stop(&self) {
         self.moves.lock().is_over = true;
         self.changed.notify_all();
@@ -145,8 +145,8 @@ impl DirectoryMoves {
             return;
         }
         moves.remove(key);
-        // Once a copy has begun to replace the log, that move cannot be cancelled. The replica then needs a new move back to `to`, even
-        // though it is still there now.
+        // A move cannot be cancelled once its copy has begun to replace the log. So even if `to` is still the replica's directory, the
+        // replica is about to leave it, and needs a new move back to `to`.
         if home() != Some(to) || moves.switching.is_some_and(|one| one.key == key) {
             moves.count += 1;
             let future = FutureReplica {
@@ -185,8 +185,8 @@ impl DirectoryMoves {
         self.moves.lock().switching = None;
     }
 
-    /// Removes and returns the moves that have started or ended, except those of the replica `but`. The flag is true for a move that is
-    /// still wanted.
+    /// Removes and returns the moves that have started or ended, skipping the replica `but`. Each tuple holds the replica, the destination
+    /// directory, and whether the move is still wanted.
     fn take_changed(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
         let Moves {
             wanted, changed, ..
@@ -283,8 +283,8 @@ impl Replicas {
         }
     }
 
-    /// Starts the copying thread, which runs until [`DirectoryMoves::stop`]. `has_controller` returns whether the controller has responded
-    /// recently.
+    /// Starts the copying thread, which runs until [`DirectoryMoves::stop`]. The last step of a move needs the controller, so that step
+    /// starts only while `has_controller` returns true.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.

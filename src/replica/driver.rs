@@ -1,4 +1,4 @@
-//! The single writer of a partition. It passes the queued events to the core, and carries out the core's effects.
+//! The single writer of a partition. It passes the queued events to the state machine (the *core*), and carries out the core's effects.
 //!
 //! The driver runs on whichever thread holds the partition's lock, and handles events in groups called *turns*.
 //!
@@ -71,7 +71,7 @@ pub(crate) enum Event {
     Depart(LogSender),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
-    /// Asks the driver to fill a damaged range of offsets with another replica's records, or to skip it.
+    /// Asks the driver to fill a damaged range of offsets with another replica's records, or to give the range up as lost.
     Repair(Box<Order>),
     /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
@@ -79,19 +79,19 @@ pub(crate) enum Event {
     Play(AssignedRole),
     /// A follower has asked for records.
     FollowerFetch(FollowerFetch),
-    /// The leader has answered this follower.
+    /// This follower has received the leader's fetch response.
     FromLeader(Box<FromLeader>),
     /// A mirror changes the log.
     Mirror(Box<super::mirrored::StepRequest>),
     /// A message from tiered storage.
     Tiered(Box<super::tiered::TierMessage>),
-    /// The controller has answered the proposal made at this epoch.
+    /// The controller has answered the ISR change that this leader proposed at the given partition epoch.
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// As of this metadata version, the follower is not allowed in the ISR.
     FollowerGone(BrokerId, ImageVersion),
     /// It is time for periodic work.
     Chore(Chore),
-    /// Settings changed.
+    /// The partition's settings have changed.
     Configure(Arc<PartitionConfig>),
     /// A notification from the storage crate, such as a finished flush.
     Log(LogEvent),
@@ -108,8 +108,8 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// Whether followers must report their positions again after this event, because the same position may now lead to a different
-    /// decision, such as joining the ISR. A fetch session repeats a position only after a new view is published.
+    /// Whether the followers' fetch offsets must be reported again after this event. An unchanged offset may now lead to a different
+    /// decision, such as adding the follower to the ISR. A fetch session reports an unchanged offset only after a new view is published.
     fn outdates_reports(&self) -> bool {
         matches!(
             self,
@@ -138,7 +138,7 @@ impl AssignedRole {
 #[derive(Debug)]
 struct PendingRequest {
     by: AskedBy,
-    /// The request's batch, until the core admits it for appending.
+    /// The request's batch. It is taken from here when the state machine allows the append.
     batch: Option<Batch>,
     /// The result of the append, once the batch is in the log.
     done: Option<Done>,
@@ -166,18 +166,18 @@ pub(crate) struct Driver {
     /// The requests that wait for the log to open, or for the disk to catch up.
     waiting: Waiting,
     turn: Turn,
-    /// The core's state in the last published view.
+    /// The replica's role state in the view that was last published to readers.
     published_state: Option<RoleState>,
     /// The log's start and end offsets in the last view that this replica published as leader.
     published_bounds: (Offset, Offset),
     /// The last stable offset in the last view that this replica published as leader.
     published_stable: Offset,
     damage: repair::Damage,
-    /// When the core asked for the flush that acknowledgements are waiting for.
+    /// When the state machine requested the flush that acknowledgements are waiting for.
     flush_asked: Option<MonoMillis>,
     /// Whether the log's producer state may include producers from a mirror's source cluster.
     may_have_foreign_producers: bool,
-    /// The producer state of the uploaded records. It is passed to the log once this follower's log starts after those records.
+    /// The producer state of the records in tiered storage. A follower adds this state to its log once the log starts after those records.
     earlier_producers: Option<Box<ProducerStates>>,
     producer_holds: ProducerHolds,
     entries: Entries,
@@ -291,7 +291,8 @@ impl Driver {
                 if self.retains_below(now, fetch.log_start) {
                     return;
                 }
-                // The fetch may be a delayed one. Publishing a new view makes the follower's session report its true position again.
+                // A delayed fetch can lower the follower's recorded progress. In that case publish a new view, which makes the follower's
+                // fetch session report the current fetch offset again.
                 self.turn.is_changed |= self.core.is_set_back_by(&fetch);
                 self.run_core(now, effect::Event::FollowerFetch(fetch));
             }
@@ -423,14 +424,14 @@ impl Driver {
         ticket
     }
 
-    /// Passes an event to the core, and carries out the resulting effects.
+    /// Passes an event to the partition's state machine, and carries out the resulting effects.
     fn run_core(&mut self, now: MonoMillis, event: effect::Event) {
         let mut effects = std::mem::take(&mut self.turn.effects);
         self.core.handle(now, event, &mut effects);
         for effect in effects.drain(..) {
             self.execute(now, effect);
         }
-        // An effect may have called `run_core` again. The list that such a call leaves here is empty, so it can be overwritten.
+        // Keep the vector to reuse its allocation. No effect is lost, because a nested `run_core` leaves `self.turn.effects` empty.
         self.turn.effects = effects;
     }
 
@@ -461,7 +462,7 @@ impl Driver {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
                 if let Some(epoch) = self.core.policy().epoch_in_log(leader_epoch) {
-                    // The log rejects this epoch if it already has a later one. `check_invariants` then stops the replica (invariant R5).
+                    // `assign_epoch` fails if the log has a later epoch. `check_invariants` then stops the replica (invariant R5).
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }
@@ -496,7 +497,7 @@ impl Driver {
         }
     }
 
-    /// Reports the log's current bounds to the core.
+    /// Reports the log's current start, end and flushed end to the state machine.
     fn on_bounds_changed(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         if let Log::Open(log) = &self.log {
@@ -532,7 +533,7 @@ impl Driver {
         }
     }
 
-    /// Takes on the pending role, if there is one and the log is ready for it.
+    /// Makes the replica a leader or a follower, if a role change is pending and the log is ready.
     fn apply_pending_role(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;

@@ -33,7 +33,7 @@ pub enum FetchOrder {
     Stop(ReplicaKey),
 }
 
-/// The sending end of the fetchers' queue of orders.
+/// The sending end of the queue that tells the fetchers which partitions to start or stop fetching.
 pub type FetchOrders = mpsc::UnboundedSender<FetchOrder>;
 
 /// Creates the queue of orders for the fetchers.

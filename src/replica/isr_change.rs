@@ -25,7 +25,7 @@ pub struct IsrProposal {
     pub isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
 }
 
-/// The controller's answer to a proposal.
+/// The controller's answer to a proposed ISR change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
     /// The controller has applied the proposal. The fields are the partition's new state.
@@ -43,10 +43,10 @@ pub enum IsrAnswer {
     Ambiguous,
 }
 
-/// The sending end of the queue of proposals. The queue is bounded, because each partition has at most one proposal in flight.
+/// The sending end of the queue of ISR proposals. The channel needs no limit, because each partition has at most one proposal in flight.
 pub type IsrProposals = mpsc::UnboundedSender<IsrProposal>;
 
-/// Creates the queue of proposals.
+/// Creates the queue that carries leaders' ISR proposals to the task that sends them to the controller.
 #[expect(
     clippy::disallowed_methods,
     reason = "bounded by the partitions, each of which has at most one proposal on its way"

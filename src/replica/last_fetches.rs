@@ -1,7 +1,7 @@
 //! Records when each follower last sent this broker a fetch for any partition.
 //!
-//! A fetch session omits idle partitions, but each fetch still confirms that the follower's offsets in them are unchanged. When such a
-//! partition's log grows, its leader looks here to find out until when the follower was caught up.
+//! A fetch session omits idle partitions, but each fetch still confirms that the follower's offsets in those partitions are unchanged.
+//! When an idle partition's log grows, the leader uses the time recorded here as the last time at which the follower was caught up.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -10,7 +10,8 @@ use ottla_metadata::BrokerId;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
-/// The maximum number of tracked followers, needed because broker ids come from the network. Beyond it, the oldest entry is dropped.
+/// The maximum number of tracked followers. A limit is needed because broker ids come from the network. When the limit is exceeded, the
+/// follower that has been silent the longest is dropped.
 const FOLLOWERS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]

@@ -77,7 +77,7 @@ pub struct ReplicaKey {
     pub partition: PartitionIndex,
 }
 
-/// The minimum time between two attempts to open a log. Without it, waiting requests would retry continuously.
+/// The pause after a failed attempt to open or create a log. Without this pause, waiting requests would retry continuously.
 pub const OPEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why a log is not open.
@@ -119,7 +119,7 @@ pub struct Replica {
     is_expiring: AtomicBool,
     /// The earliest time for another attempt to open the log, in monotonic milliseconds.
     no_open_before: AtomicU64,
-    /// The directory that the metadata name.
+    /// The data directory that the metadata assign to this replica.
     assigned_directory: Mutex<DirectoryId>,
     /// The directory that has the log, or in which the log will be created.
     directory: Mutex<Option<DirectoryId>>,
@@ -131,7 +131,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica with a closed log. It refuses all requests until it is given a role.
+    /// Creates a replica whose log is closed, and which is neither a leader nor a follower yet.
     pub(crate) fn new(
         (key, topic, me): (ReplicaKey, Arc<str>, BrokerId),
         config: Arc<PartitionConfig>,
@@ -245,7 +245,7 @@ impl Replica {
         self.is_open_asked.store(false, Ordering::Release);
     }
 
-    /// Queues a `Resume` event, so that the next turn processes the waiting requests.
+    /// Queues a `Resume` event, which makes the driver process the requests that have been waiting for the log.
     fn resume_later(&self) {
         self.lock.complete(Event::Resume);
     }
@@ -301,7 +301,7 @@ impl Replica {
         self.post_event(Event::Play(part));
     }
 
-    /// Reports a follower's fetch position to this leader. Meant for the request threads, because it also processes the queued requests.
+    /// Reports a follower's fetch offset to this leader. Call it from a request thread, because it also processes queued client requests.
     pub fn follower_fetched(&self, fetch: FollowerFetch) {
         self.follower_ends.note(&fetch);
         self.lock.complete(Event::FollowerFetch(fetch));
@@ -316,8 +316,8 @@ impl Replica {
         }
     }
 
-    /// Queues the controller's answer to an ISR proposal. The worker thread processes it, because the caller is the quorum's thread, which
-    /// must not be delayed.
+    /// Queues the controller's answer to an ISR proposal for the worker thread. The answer is not processed here, because the caller runs
+    /// on the Raft quorum's thread, which must not be delayed.
     pub(crate) fn isr_answered(&self, proposed_at: PartitionEpoch, answer: IsrAnswer) {
         self.lock.complete(Event::IsrAnswered(proposed_at, answer));
         self.queue_for_worker();
@@ -343,7 +343,7 @@ impl Replica {
         chore == Chore::ExpireProducers && self.is_expiring.load(Ordering::Acquire)
     }
 
-    /// Looks for followers that lag, if this broker leads the partition.
+    /// Proposes removing lagging followers from the ISR, if this broker leads the partition.
     pub fn check_isr(&self) {
         if matches!(**self.view(), View::Led(_)) {
             self.attend(Chore::CheckIsr);
@@ -366,13 +366,13 @@ impl Replica {
         self.post_event(Event::Log(event));
     }
 
-    /// Times out the requests whose deadlines have passed. Meant for the request threads, because it also processes the queued requests.
+    /// Times out the requests whose deadlines have passed. Call it from a request thread, because it also processes queued client requests.
     pub fn tick(&self) {
         self.lock.complete(Event::Tick);
         self.lock.run();
     }
 
-    /// Runs the retention chore, even if the log is closed or the partition has no leader.
+    /// Runs the periodic retention check now, even if the log is closed. Does nothing if the replica is offline or deleted.
     pub fn retain(&self) {
         let is_over = matches!(
             **self.view(),
@@ -392,7 +392,7 @@ impl Replica {
 
     /// Returns the state of the log's producers, or `None` if the log is closed or not ready.
     pub async fn producers(&self) -> Option<Producers> {
-        /// How many producers are copied before the thread's other tasks get a turn.
+        /// How many producers are copied before this task yields to the thread's other tasks.
         const SLICE_COUNT: usize = 4096;
         let (to, states) = tokio::sync::oneshot::channel();
         self.post_event(Event::Producers(to));
@@ -443,7 +443,7 @@ impl Replica {
         }
     }
 
-    /// Runs at most `turn_count` turns. If work remains, the replica goes to the back of the worker thread's queue.
+    /// Processes at most `turn_count` groups of queued events. If work remains, the replica goes to the back of the worker thread's queue.
     pub fn work_for(&self, turn_count: usize) {
         // Clear the flag before reading the queue, so that any thread that finds leftover work from now on queues the replica again.
         self.is_queued_for_worker.store(false, Ordering::Release);

@@ -18,10 +18,10 @@ pub enum Step {
     SetAside(Offset),
 }
 
-/// The reason why a step failed, wholly or in part.
+/// The reason why a mirror's change to the log failed, wholly or in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotTaken {
-    /// The partition has changed since the mirror read its state, or its files are not ready yet.
+    /// The partition has changed since the mirror read the partition's state, or the log's files are not ready yet.
     Outdated,
     /// The change cannot be written to the disk at the moment.
     Disk(String),
@@ -29,7 +29,7 @@ pub enum NotTaken {
     Invalid(String),
 }
 
-/// A step in the partition's queue, with its preconditions and the channel for its result.
+/// A mirror's queued change to the log, with the expected leader epoch and log end, and the channel for the result.
 #[derive(Debug)]
 pub(crate) struct StepRequest {
     pub(crate) step: Step,

@@ -19,7 +19,7 @@ use loom::sync::{Mutex, MutexGuard};
 #[cfg(not(loom))]
 use std::sync::{Mutex, MutexGuard};
 
-/// The changes that one reader has not taken yet. `K` is the reader's name for a partition.
+/// The list of partitions that have changed since one reader last took the list. `K` is the reader's key for a partition.
 #[derive(Debug)]
 pub struct News<K>(Mutex<State<K>>);
 
@@ -27,18 +27,18 @@ pub struct News<K>(Mutex<State<K>>);
 struct State<K> {
     changed: BTreeSet<K>,
     weight: u64,
-    /// The waker of the waiting reader, and the total weight at which to wake it.
+    /// The waker of the waiting reader, and the value of `weight` at which to wake the reader.
     waiting: Option<(Waker, u64)>,
     /// The number of further changes that the list accepts while the reader is not waiting. `None` once the list is abandoned.
     changes_until_abandoned: Option<usize>,
 }
 
-/// The list was abandoned, so changes may be missing from it. The reader has to start a new one.
+/// The list has stopped recording changes, because its reader was inactive for too long. The reader has to create a new list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Abandoned;
 
 impl<K: Ord> News<K> {
-    /// An empty list that is abandoned after `patience` changes, unless the reader takes them or waits for more.
+    /// Creates an empty list. The list records up to `patience` changes while its reader is inactive, and is abandoned on the next change.
     pub fn new(patience: usize) -> Self {
         Self(Mutex::new(State {
             changed: BTreeSet::new(),
@@ -48,10 +48,11 @@ impl<K: Ord> News<K> {
         }))
     }
 
-    /// Lists a change, and wakes the reader if the total weight has reached its threshold.
+    /// Records that the partition `key` has changed. `weight` is the size of the change, such as the number of new bytes. Wakes the reader
+    /// if the total weight has reached the reader's threshold.
     ///
     /// # Errors
-    /// The list is abandoned, and the writer need not call again.
+    /// Fails if the list was abandoned because its reader is inactive. The writer need not call again.
     pub fn note(&self, key: K, weight: u64) -> Result<(), Abandoned> {
         let mut state = self.state();
         if state.waiting.is_none() {
@@ -71,8 +72,8 @@ impl<K: Ord> News<K> {
         Ok(())
     }
 
-    /// Removes and returns the changed partitions, and cancels the reader's wait. The list is abandoned after `patience` further changes
-    /// that the reader does not wait for.
+    /// Removes and returns the changed partitions, and cancels the reader's wait. The list then records up to `patience` changes while the
+    /// reader is not waiting, and is abandoned on the next such change.
     ///
     /// # Errors
     /// The list has been abandoned, which is permanent.

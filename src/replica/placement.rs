@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::ReplicaKey;
 
-/// The replicas whose actual directory may differ from the one in the metadata. One task takes them and reports them to the controller.
+/// The replicas whose actual data directory may differ from their directory in the metadata. One task reports them to the controller.
 #[derive(Debug, Default)]
 pub struct InDoubt {
     keys: Mutex<BTreeSet<ReplicaKey>>,
@@ -31,7 +31,7 @@ impl InDoubt {
         std::mem::take(&mut *self.keys.lock())
     }
 
-    /// Waits until a replica has been listed since this method last returned.
+    /// Waits until a replica is added to the set. Returns at once if a replica was added since this method last returned.
     pub async fn noted(&self) {
         self.noted.notified().await;
     }

@@ -13,13 +13,13 @@ use std::time::Duration;
 use ottla_storage::time::WallMillis;
 use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Refusal, Size};
 
-/// The memory of one producer in one partition.
+/// The estimated memory use of one producer's state in one partition.
 const PRODUCER_BYTES: u64 = 200;
 /// The number of intervals into which `producer.id.expiration.ms` is divided. A client's new ids are counted per interval.
 const SLICE_COUNT: u32 = 8;
-/// The number of recent shares that `add` searches for a match before it creates a new share.
+/// The number of recent entries in `shares` that `add` searches for the same client and interval, before it creates a new entry.
 const SEARCHED_SHARES_MAX: usize = 64;
-/// The maximum number of shares that one call of `expire` removes.
+/// The maximum number of entries that one call of `expire` removes from `shares`.
 const EXPIRED_SHARES_MAX: usize = 10_000;
 
 /// Checks whether the client `holder` may add another producer id to a partition.
@@ -44,7 +44,7 @@ struct Share {
 
 #[derive(Debug, Default)]
 pub(crate) struct ProducerHolds {
-    /// Oldest first.
+    /// The numbers of new producer ids per client and time interval, oldest first.
     shares: VecDeque<Share>,
     /// The total number of ids in `shares`.
     attributed: u64,
@@ -52,7 +52,7 @@ pub(crate) struct ProducerHolds {
 }
 
 impl ProducerHolds {
-    /// The number of producer ids that this partition has charged to clients, including the unknown client.
+    /// The number of producer ids that this partition has charged in `Holdings`, including ids whose client is unknown.
     pub(crate) fn total(&self) -> u64 {
         self.attributed + self.rest.as_ref().map_or(0, |rest| rest.size().count)
     }
@@ -71,7 +71,8 @@ impl ProducerHolds {
         }
     }
 
-    /// Removes the shares that are older than `expiration`. Call [`Self::set_total`] afterwards, to account for ids that are still in use.
+    /// Stops charging clients for producer ids created more than `expiration` ago. Call [`Self::set_total`] afterwards, to account for
+    /// the ids that are still in use.
     pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) {
         let is_over = |share: &&Share| share.slice_end.saturating_add(expiration) <= now;
         let oldest = self.shares.iter().take(EXPIRED_SHARES_MAX);
@@ -81,7 +82,8 @@ impl ProducerHolds {
         }
     }
 
-    /// Sets the total number of charged ids to `count`. Any excess is taken from the oldest shares, because their ids expire first.
+    /// Sets the total number of charged producer ids to `count`. If known clients are charged for more ids than that, the oldest charges
+    /// are dropped, because the oldest ids expire first.
     pub(crate) fn set_total(&mut self, count: u64, holdings: &Arc<Holdings>) {
         while self.attributed > count
             && let Some(oldest) = self.shares.front_mut()

@@ -15,24 +15,25 @@ use super::view::View;
 use super::{Replica, ReplicaKey, Replicas};
 
 impl Replicas {
-    /// The number of replicas whose damage is not known yet. Their logs wait for a scan, or were salvaged and have not been opened since.
+    /// The number of replicas whose damage is not known yet. Such a replica's log either waits for its recovery scan, or was found damaged
+    /// by the scan and has not been opened since.
     pub fn recovering_count(&self) -> usize {
         let is_pending = |replica: &Arc<Replica>| {
             let is_offline = matches!(**replica.view(), View::Refused(Refusal::Offline));
             !is_offline && !replica.damage_state().is_known
         };
-        // Count the unscanned logs first. A scan marks a damaged log as salvaged before it marks it as recovered, so a scan that finishes
-        // between the two counts is not missed.
+        // Count the unscanned logs first. A scan adds a damaged log to `salvaged` before removing the log from `unrecovered`. In this
+        // order, a log whose scan finishes between the two counts is not missed.
         let unscanned = self.listed_by(LogDir::unrecovered).count();
         unscanned + self.listed_by(LogDir::salvaged).filter(is_pending).count()
     }
 
-    /// The replicas that may lack records at the ends of their logs, and have not been in sync since.
+    /// The replicas that may have lost synced records at the ends of their logs, and have not been in sync since the possible loss.
     pub fn with_logs_in_doubt(&self) -> impl Iterator<Item = Arc<Replica>> {
         self.listed_by(LogDir::logs_in_doubt)
     }
 
-    /// The partitions that may have lost their last records and have no other replica, each with the first such offset.
+    /// The partitions that may have lost their last records and have no other replica, each with the first offset that may be lost.
     pub fn possible_losses(&self, image: &MetadataImage) -> BTreeMap<ReplicaKey, Offset> {
         let ends = self
             .directories()

@@ -1,7 +1,7 @@
 //! The interface through which replicas report their damage and repair each other.
 //!
-//! A replica with a hole describes it as a `Need`. Another replica reads (*lends*) those records, and the first one patches its log with
-//! them.
+//! A damaged replica describes each *hole* (range of missing offsets) as a `Need`. Another replica reads (*lends*) the missing records, and
+//! the damaged replica patches its log with them.
 //!
 //! - Invariant R8: a damaged replica reports its damage to the controller, and stays out of the ISR until it is repaired.
 //! - Records pass only between replicas that are *aligned* in the same leader epoch. The leader is always aligned. A follower is aligned
@@ -43,7 +43,7 @@ pub struct Condition {
     pub log_end: Offset,
     /// The ranges of offsets that the replica lacks because of damage, in ascending order.
     pub holes: Vec<Range<Offset>>,
-    /// Whether a segment has failed a check and is not salvaged yet.
+    /// Whether a segment has failed an integrity check, and its intact batches have not been copied to new segments yet.
     pub is_suspect: bool,
     /// Whether synced records may be missing at the end of the log.
     pub is_in_doubt: bool,
@@ -67,7 +67,7 @@ pub enum Lent {
     Records {
         /// All batches between the start of the requested range and `end`.
         records: Bytes,
-        /// The offset up to which `records` fill the hole.
+        /// The exclusive end offset of the part of the requested range that `records` cover.
         end: Offset,
     },
     /// Retention or a client has deleted the first part of the requested range.
@@ -90,16 +90,16 @@ pub(crate) struct DamageState {
     pub(crate) is_suspect: bool,
     pub(crate) holes: Vec<Range<Offset>>,
     pub(crate) conflict: Option<Offset>,
-    /// The leader epoch in which the leader has confirmed that this follower's log is a prefix of its own.
+    /// The leader epoch in which the leader has confirmed that this follower's log is a prefix of the leader's log.
     pub(crate) aligned: Option<LeaderEpoch>,
     /// The log end offset before a damaged range at the end was truncated.
     pub(crate) former_end: Offset,
-    /// Set from the truncation of a hole at the log's end until its records have been fetched again.
+    /// Set while this follower fetches records again after truncating a damaged range at the end of its log.
     pub(crate) refetch: Option<Refetch>,
 }
 
-/// The state of a follower that has truncated a hole and is fetching those records again. It counts as damaged until it has them, because a
-/// delayed fetch from before the truncation could otherwise make the leader add it to the ISR.
+/// The state of a follower that has truncated a damaged range and is fetching those records again. Meanwhile the follower counts as
+/// damaged. Otherwise a delayed fetch from before the truncation could make the leader add the follower to the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refetch {
     /// The leader epoch of the truncation. A later epoch ends this state, because a leader rejects fetches from earlier epochs.
@@ -170,7 +170,7 @@ impl Replica {
         })
     }
 
-    /// Whether this follower has heard from the leader of `leader_epoch` that its log is a prefix of the leader's.
+    /// Whether the leader of `leader_epoch` has confirmed that this follower's log is a prefix of the leader's log.
     pub fn is_aligned_in(&self, leader_epoch: LeaderEpoch) -> bool {
         self.damage_state().aligned == Some(leader_epoch)
     }
@@ -182,7 +182,7 @@ impl Replica {
             View::Followed(followed)
                 if self.damage_state().aligned == Some(followed.leader_epoch) =>
             {
-                // The view is loaded again, because the first one may be from before the truncation that aligned the log.
+                // Load the view again. `followed` may date from before the truncation that made this log agree with the leader's log.
                 let View::Followed(now) = &**self.view() else {
                     return None;
                 };
@@ -213,8 +213,8 @@ impl Replica {
             .collect()
     }
 
-    /// Reads about `bytes_max` bytes of the records that another replica needs, and may block on the disk. Returns `None` if this replica
-    /// is not aligned in the same epoch, or cannot read its log.
+    /// Reads about `bytes_max` bytes of the records that another replica needs, and may block on the disk. Returns `None` if this log is
+    /// not known to agree with the leader's log in `need.leader_epoch`, or cannot be read.
     pub fn lend(&self, need: &Need, bytes_max: u64) -> Option<Lent> {
         let (_, log) = self
             .aligned_log()
@@ -224,14 +224,15 @@ impl Replica {
         lend_from(&log, &need.offsets, bytes_max)
     }
 
-    /// Fills the start of `need` with the records from another replica. The receiver reports whether the patch succeeded.
+    /// Fills the first part of the missing range `need` with another replica's records. The returned channel reports whether this worked.
     pub fn patch(&self, need: Need, lent: Lent) -> oneshot::Receiver<bool> {
         let (done, answer) = oneshot::channel();
         self.post_event(Event::Repair(Box::new(Order::Patch { need, lent, done })));
         answer
     }
 
-    /// Skips the lost records, if this replica leads and `holes` are exactly its holes. The receiver gets the skipped ranges.
+    /// Gives up the lost offset ranges in `holes`, if this replica leads and lacks exactly those ranges. The returned channel reports the
+    /// ranges that were given up.
     pub fn skip(&self, holes: Vec<Range<Offset>>) -> oneshot::Receiver<Vec<Range<Offset>>> {
         let (done, answer) = oneshot::channel();
         self.post_event(Event::Repair(Box::new(Order::Skip { holes, done })));
@@ -276,8 +277,8 @@ pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Opti
             end,
         });
     }
-    // The read was empty, so the next batch ends beyond the range. The range is truly empty only if that batch starts after the range
-    // (compaction) or has no records (a skip).
+    // The read was empty, so the next batch ends beyond the range. The range has no records only if that batch starts after the range
+    // (because of compaction), or is an empty batch that replaces lost offsets.
     let next = read(0, Offset::MAX).ok()?.read_to_vec().ok()?;
     let next = *BatchView::parse(&next).ok()?.header();
     let is_empty = next.base_offset() >= offsets.end || next.record_count() == 0;
@@ -317,13 +318,13 @@ impl Replicas {
         self.homes().damaged.changed.notified().await;
     }
 
-    /// The offset below which the cleaner has cleaned a replica's log. It does not open the log.
+    /// The offset below which the cleaner has compacted the replica's log. This call does not open the log.
     pub fn cleaned_to(&self, replica: &Replica) -> Offset {
         let home = self.home_of(replica);
         let cleaned_to = home
             .map(|dir| dir.cleaned_to(log_key(replica.key())))
             .unwrap_or_default();
-        // Report no more than the start of the first hole, because after a patch the cleaner processes the log again from there.
+        // Cap the result at the first offset that is missing because of damage. After the repair, compaction restarts from that offset.
         replica
             .damage_state()
             .holes

@@ -42,7 +42,7 @@ use super::{Replica, ReplicaKey};
 /// A copy-on-write map, in which a change copies only the chunks that it touches. It iterates in key order, so that runs are reproducible.
 type Map = CowMap<ReplicaKey, Arc<Replica>>;
 
-/// The replicas by key. The map is created before the log directories, because they send it the events of their logs.
+/// The replicas by key. This map is created before the log directories, because each directory delivers its logs' events to the map.
 #[derive(Debug, Default)]
 pub struct ReplicaMap {
     all: ArcSwap<Map>,
@@ -73,7 +73,7 @@ impl LogEvents for ReplicaMap {
             DirectoryEvent::Offline => {
                 let all = self.all();
                 let lost = all.iter().filter(|r| r.directory() == Some(directory));
-                // Each replica that goes offline is also reported to the controller, which may not know its directory yet.
+                // Each offline replica is also reported individually, because the controller may not know the replica's directory yet.
                 lost.for_each(|replica| replica.offline());
                 self.directory_lost.notify_one();
             }
@@ -87,9 +87,9 @@ impl LogEvents for ReplicaMap {
 /// The queues and services that the rest of the node provides to the replicas.
 #[derive(Clone, Debug)]
 pub struct Outbound {
-    /// Changes of in-sync sets, for the controller to decide.
+    /// The queue of ISR changes that leaders propose to the controller.
     pub isr_proposals: IsrProposals,
-    /// Partitions to fetch from their leaders.
+    /// The queue that tells the fetchers which partitions to start or stop fetching.
     pub fetch_orders: FetchOrders,
     /// The queue of the worker thread, which processes the events that other threads have left unfinished.
     pub work: WorkQueue,
@@ -181,7 +181,7 @@ impl Replicas {
         self.last_fetches.note(follower, self.outbound.clock.mono());
     }
 
-    /// The counters in which the replicas count their repairs, among other things.
+    /// The replicas' shared counters, such as those for traffic, truncations and repairs.
     pub fn counters(&self) -> &Counters {
         &self.outbound.counters
     }
@@ -196,7 +196,7 @@ impl Replicas {
         self.directories.find(replica.directory()?)
     }
 
-    /// Whether a directory has not failed and is not known to hang. Reading the journal of a hanging directory can block on its lock.
+    /// Whether a directory has not failed and is not known to hang. Check this before reading its journal, which can block during a hang.
     pub fn answers(&self, dir: &LogDir) -> bool {
         dir.failure().is_none() && dir.oldest_call_age() < self.storage.stall
     }
@@ -205,7 +205,7 @@ impl Replicas {
         &self.directories
     }
 
-    /// The replicas that move from one log directory to another.
+    /// The moves of replicas between this broker's log directories.
     pub fn directory_moves(&self) -> &DirectoryMoves {
         &self.directory_moves
     }
@@ -265,12 +265,12 @@ impl Replicas {
         changed
     }
 
-    /// Waits until a directory has failed since this method last returned. Used by the task that reports failures to the controller.
+    /// Waits until a directory fails. A failure since the last call counts too. Used by the task that reports failures to the controller.
     pub async fn directory_lost(&self) {
         self.map.directory_lost.notified().await;
     }
 
-    /// The directories that take no new replicas.
+    /// The directories in `cordoned.log.dirs`, which should get no new replicas.
     pub fn cordoned(&self) -> Vec<DirectoryId> {
         self.directories.cordoned()
     }
@@ -301,7 +301,7 @@ impl Replicas {
         self.apply_with_tiers(changes, &MetadataImage::default());
     }
 
-    /// Like [`Self::apply`], for partitions that may have remote logs.
+    /// Like [`Self::apply`], but also gives tiered replicas the state of their remote logs from `image`.
     pub fn apply_with_tiers(&self, changes: Vec<PartitionChange<'_>>, image: &MetadataImage) {
         let new: Vec<_> = {
             let map = self.map.all.load();
@@ -328,7 +328,7 @@ impl Replicas {
         }
     }
 
-    /// Tells a replica whether it leads or follows, and the fetchers whether to fetch for it.
+    /// Makes the replica a leader or a follower as the metadata say, and tells the fetchers to start or stop fetching the partition.
     fn apply_partition_metadata(&self, replica: Arc<Replica>, partition: &PartitionImage) {
         let key = replica.key();
         let assigned = directory_of(partition, self.me);
@@ -338,11 +338,11 @@ impl Replicas {
             self.directories.queue_directory_report(key);
         }
         if assigned == DIRECTORY_DAMAGED || self.directories.was_salvaged(&replica) {
-            // The log must be open to be repaired, or to be found intact.
+            // Open the possibly damaged log now, because only an open log can be repaired or reported as intact.
             replica.ask_open();
         }
         if replica.directory().is_none() && self.holds_up_recovery(partition) {
-            // Opening assigns the replica a new directory, so that it can report an empty log to the controller.
+            // Opening gives the replica a new directory. The replica can then report an empty log, so that the election can proceed.
             replica.ask_open();
         }
         if partition.isr.contains(&self.me)
@@ -377,8 +377,8 @@ impl Replicas {
         });
     }
 
-    /// Whether an unclean recovery may be waiting for this broker's report, and can proceed without this broker's log. This is false if
-    /// only this replica is known to have had every record. The partition then keeps waiting for the missing disk or for an operator.
+    /// Whether the controller may be waiting for this broker's log state in order to elect a leader (unclean recovery). Returns false if
+    /// only this replica is known to have had every record, because the partition must then wait for the missing disk or for an operator.
     fn holds_up_recovery(&self, partition: &PartitionImage) -> bool {
         partition.leader.is_none()
             && partition.replicas.len() > 1
@@ -391,7 +391,7 @@ impl Replicas {
         let _ = self.outbound.fetch_orders.send(order);
     }
 
-    /// Passes the controller's answer to the replica that made the proposal.
+    /// Passes the controller's answer to the replica that proposed the ISR change.
     pub fn isr_answered(&self, proposal: &IsrProposal, answer: IsrAnswer) {
         if let Some(replica) = self.map.find(proposal.key) {
             replica.isr_answered(proposal.partition_epoch, answer);
@@ -460,7 +460,7 @@ impl Replicas {
         }
     }
 
-    /// Removes the logs that were set aside, if their topics are gone for good.
+    /// Deletes the stray logs (logs that were set aside instead of deleted) of the topics for which `is_gone` returns true.
     pub fn purge_strays(&self, is_gone: impl Fn(TopicId) -> bool) {
         for dir in self.directories.all() {
             for (key, _) in dir.strays() {
@@ -471,8 +471,8 @@ impl Replicas {
         }
     }
 
-    /// Deletes or sets aside the logs of purged topics, the logs that `image` does not assign to this broker, and extra copies of logs that
-    /// it assigns to another directory. Call this before any log is opened.
+    /// Deletes or sets aside three kinds of log: logs of purged topics, logs that `image` does not assign to this broker, and extra copies
+    /// of logs that `image` assigns to another directory. Call this before any log is opened.
     pub fn evict_strays(&self, image: &MetadataImage) {
         self.purge_strays(|topic| image.is_purged(topic));
         for dir in self.directories.all() {

@@ -31,7 +31,7 @@ pub trait Asker: fmt::Debug + Send + Sync {
 pub struct AskedBy {
     /// Receives the result exactly once.
     pub asker: Arc<dyn Asker>,
-    /// An index by which the asker tells the partitions of its request apart.
+    /// An index that is passed back to `asker` with the result. It identifies the partition within a request for several partitions.
     pub part: usize,
 }
 
@@ -72,7 +72,7 @@ pub enum Writer {
     /// A transaction coordinator on any broker, which writes a marker.
     Marker(TxnVersion),
     /// A coordinator on this broker, whose batch is valid only in the given leader epoch. The batch may be as large as a segment, because
-    /// the records of one decision are never split.
+    /// the records of one coordinator operation must be written atomically.
     Coordinator(LeaderEpoch, TxnContext),
 }
 
@@ -191,7 +191,7 @@ pub enum RequestError {
         "the producer used these sequence numbers for other records before the topic was deleted and restored: restart the producer"
     )]
     UsedSequence,
-    /// The batch has a new producer id, and its client is not allowed to create any more.
+    /// The batch has a new producer id, and the client is not allowed to create more producer ids.
     #[error(transparent)]
     TooManyProducers(holdings::Refusal),
 }

@@ -13,16 +13,16 @@ use ottla_storage::validate::{Policy, RecordChecks, TimestampPolicy};
 use super::core::effect::Settings;
 use super::core::policy::{LogPolicy, Writers};
 
-/// The largest decompressed batch that the cleaner processes, since it holds the batch in memory. Compacted topics reject larger batches.
+/// The largest decompressed batch that the cleaner will hold in memory. Compacted topics reject larger batches.
 const CLEANED_RECORDS_BYTES_MAX: usize = 256 << 20;
-/// The maximum segment size of a compacted log. File positions have 31 bits, and this leaves a margin because a cleaned batch can grow when
-/// it is compressed again.
+/// The maximum segment size of a compacted log. The size is 128 MiB below the 31-bit limit of file positions, because a compacted batch can
+/// grow when it is compressed again.
 const CLEANED_SEGMENT_SIZE_MAX: u32 = i32::MAX.unsigned_abs() - (128 << 20);
 
 /// A topic's configuration for one partition, grouped by the component that uses it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PartitionConfig {
-    /// The core's settings for commits and the ISR.
+    /// The settings with which the state machine commits records and maintains the ISR.
     pub(crate) settings: Settings,
     /// The log's settings for segments, retention and flushes.
     pub(crate) log: Arc<LogConfig>,
@@ -33,7 +33,7 @@ pub(crate) struct PartitionConfig {
 }
 
 impl PartitionConfig {
-    /// `jitter` is the partition's fixed seed for `segment.jitter.ms`.
+    /// Derives a partition's configuration from its topic's settings. `jitter` is the partition's fixed seed for `segment.jitter.ms`.
     pub(crate) fn new(
         topic: &TopicConfig,
         storage: &StorageConfig,
@@ -142,7 +142,8 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             file_delete_delay: topic.file_delete_delay,
         },
         flush: FlushConfig {
-            // With `flush.on.ack` every record is flushed anyway. These two limits would only add syncs that bypass the write-ahead log.
+            // Ignore `flush.messages` and `flush.ms` with `flush.on.ack`, which flushes every record anyway. The two limits would only add
+            // syncs that bypass the write-ahead log.
             messages: topic
                 .flush_messages
                 .filter(|_| !topic.flush_on_ack)

@@ -10,7 +10,7 @@ use super::request::{FollowerFetch, Refusal};
 use super::view::{Led, View};
 use super::{Replica, Replicas};
 
-/// The last fetch of each follower.
+/// The leader epoch and the offset of each follower's last fetch, from which the follower's lag is computed.
 #[derive(Debug, Default)]
 pub(super) struct FollowerEnds(Mutex<Vec<(BrokerId, LeaderEpoch, Offset)>>);
 
@@ -35,7 +35,7 @@ pub struct Extent {
 }
 
 impl Replica {
-    /// The number of offsets by which a follower lags. If it has not fetched in this leader epoch, the lag counts from the epoch's start.
+    /// The number of offsets by which a follower lags. A follower without a fetch in this leader epoch counts as at the epoch's start.
     pub fn follower_lag(&self, led: &Led, follower: BrokerId) -> u64 {
         let ends = self.follower_ends.lock();
         let last = ends
@@ -47,7 +47,8 @@ impl Replica {
 }
 
 impl Replicas {
-    /// Returns the offsets from the view if the log is open, or else from the journal. `None` if the log is offline or awaits recovery.
+    /// Returns the replica's log start, high watermark and log end. A closed log's offsets come from the partition journal. Returns `None`
+    /// if the offsets are unavailable, for example because the log is offline, awaits recovery, or is closed on a hanging disk.
     pub fn extent(&self, replica: &Replica, image: &MetadataImage) -> Option<Extent> {
         // With only one replica, the whole log is committed, even if a crash has left an older high watermark in the journal.
         let is_only_replica = || {

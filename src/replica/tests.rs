@@ -463,7 +463,7 @@ fn a_follower_that_can_not_cut_its_log_yet_cuts_it_later() {
 /// divergence, so the follower kept those records and their producer state.
 #[test]
 fn a_follower_discards_its_log_if_the_leader_cannot_detect_a_divergence() {
-    // Each case has the leader epoch of the second response, the high watermark of the first, and the log's expected last epoch.
+    // Each case is (leader epoch of the second response, high watermark of the first response, expected last epoch in the log).
     for (epoch, committed, left) in [(4_u16, 0_u32, None), (4, 1, Some(3)), (3, 0, Some(3))] {
         let mut world = World::opened(&[]);
         let mut records = batch(1, 10);
@@ -545,7 +545,7 @@ fn a_follower_makes_its_log_for_the_first_record() {
 fn a_request_waiting_for_its_log_times_out() {
     let world = World::new(&[]);
     let in_time = world.produce(Acks::All, LONG);
-    // This request is submitted last, because submitting another one could already expire it.
+    // Submit the request with the short timeout last, because any later submission could time it out too early.
     let late = world.produce(Acks::All, SHORT);
     world.clock.skip(SHORT * 2);
     assert_eq!(world.result_of(late), None);
@@ -592,7 +592,7 @@ fn requests_waiting_for_a_log_run_in_order() {
     assert_eq!(world.result_of(second), some_text("at 1 from 1"));
 }
 
-/// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a data core fully busy.
+/// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a request thread fully busy.
 #[test]
 fn a_failed_log_creation_is_retried_after_a_pause() {
     let world = World::new(&[]);
@@ -617,8 +617,8 @@ fn a_failed_log_creation_is_retried_after_a_pause() {
     assert_eq!(world.led().log.log_end(), Offset::from(1_u32));
 }
 
-/// Regression: a log whose path was occupied was retried only when another log was opened or deleted. It could therefore wait for ever, and
-/// block the node's shutdown.
+/// Regression: if a log's path was occupied, creating the log was retried only when another log was opened or deleted. The creation could
+/// therefore wait for ever, and block the node's shutdown.
 #[test]
 fn a_log_with_an_occupied_path_is_retried_and_does_not_block_shutdown() {
     let taken = || {
@@ -763,7 +763,7 @@ fn an_invalid_batch_does_not_fail_the_others_in_its_write() {
     let bad = world.produce_bytes(Acks::All, LONG, &damaged);
     let none = world.produce_bytes(Acks::All, LONG, b"");
     let also_good = world.produce(Acks::All, LONG);
-    // All four requests wait for the log, so they are processed in one turn.
+    // All four requests wait for the log to be created, and are then processed together.
     world.run_io();
     assert_eq!(world.result_of(good), some_text("at 0 from 0"));
     assert!(
@@ -854,7 +854,7 @@ fn watchers_hear_how_many_bytes_became_visible() {
     assert_eq!(seen.0.lock().len(), 1);
 }
 
-/// The log must be removed, so that a new topic with the same name starts empty.
+/// A deleted partition's log must be removed, so that a new topic with the same name starts empty.
 #[test]
 fn a_deleted_partition_refuses_and_its_log_is_removed() {
     let world = World::opened(&[]);
@@ -936,7 +936,7 @@ fn a_log_that_waits_for_its_scan_is_opened_after_it() {
     );
 }
 
-/// Retention also applies to a log that has not been opened since a restart, and does not open it.
+/// Retention also applies to a log that has not been opened since a restart. The log stays closed.
 #[test]
 fn retention_applies_to_a_closed_log() {
     let flags = |bytes| {

@@ -82,9 +82,9 @@ impl Throttle {
         let rate = self.rate()?;
         let mut bucket = self.bucket.lock();
         bucket.take_bytes(now, rate, 0);
-        // A copy of the bucket shows how long the next byte would wait.
+        // Take one byte from a clone of the bucket, to learn the waiting time without consuming a token.
         let wait = bucket.clone().take_bytes(now, rate, 1);
-        // The caller asks again within a second, because an operator may raise the rate.
+        // Cap the wait at one second, so that the caller soon notices if an operator raises the rate.
         (!wait.is_zero()).then(|| wait.clamp(Duration::from_millis(1), BURST_WINDOW))
     }
 
@@ -95,7 +95,7 @@ impl Throttle {
         }
     }
 
-    /// Sets whether the throttle applies to every replica that a move is adding, even if its topic does not list it.
+    /// Sets whether the throttle applies to every replica that a reassignment is adding, even without `*.replication.throttled.replicas`.
     pub fn cover_all_moves(&self, covers: bool) {
         self.covers_all_moves.store(covers, Ordering::Relaxed);
     }

@@ -25,7 +25,8 @@ impl Replica {
         self.config.load().settings.policy.is_tiered
     }
 
-    /// Like [`Self::drop_uploaded`], but checks against the remote log from the last call of [`Self::learn_of_tier`].
+    /// Deletes the local records below `offset`, like [`Self::drop_uploaded`]. The remote log's end is taken from the last call of
+    /// [`Self::learn_of_tier`].
     pub fn start_locally_at(&self, leader_epoch: LeaderEpoch, offset: Offset) {
         self.post_tier_message(TierMessage::Remove(Removal::Uploaded {
             leader_epoch,
@@ -34,8 +35,8 @@ impl Replica {
         }));
     }
 
-    /// Deletes the local records below `below`, if the `recorded` remote log reaches that offset and this broker still leads in
-    /// `leader_epoch`.
+    /// Deletes the local records before the offset `below`. Does nothing unless the remote log `recorded` reaches that offset and this
+    /// broker still leads in `leader_epoch`.
     pub fn drop_uploaded(&self, leader_epoch: LeaderEpoch, below: Offset, recorded: &RemoteLog) {
         self.post_tier_message(TierMessage::Remove(Removal::Uploaded {
             leader_epoch,

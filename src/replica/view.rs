@@ -38,17 +38,17 @@ pub enum View {
 pub struct Followed {
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// The leader's epoch, or the last leader's if there is none.
+    /// The partition's leader epoch, which is also set while the partition has no leader.
     pub leader_epoch: LeaderEpoch,
     /// The high watermark that this follower knows.
     pub high_watermark: Offset,
-    /// Whether the follower may fetch from its log end, which acknowledges all its records. The log must be ready for appends and, with
-    /// `flush.on.ack`, flushed.
+    /// Whether the follower may fetch from its log end. Such a fetch acknowledges all records in the log, so with `flush.on.ack` the log
+    /// must be flushed. The log must also be ready for appends.
     pub is_fetchable: bool,
     /// The log's flushed end, if `is_fetchable` is false only because of a pending flush. The log can accept further records meanwhile.
     pub flushing_from: Option<Offset>,
-    /// The log start to report to the leader. It excludes earlier records that are still being copied again, so that the follower does not
-    /// count as in sync without them (invariant R12).
+    /// The log start to report to the leader. While the follower copies back records that it deleted too early, this offset stays above
+    /// those records, so that the follower does not count as in sync yet (invariant R12).
     pub reported_start: Offset,
     /// The log.
     pub log: Arc<LogView>,
@@ -57,7 +57,7 @@ pub struct Followed {
 /// A snapshot of a partition that this broker leads.
 #[derive(Clone, Debug)]
 pub struct Led {
-    /// The leader epoch, where it began, and the high watermark.
+    /// The leader epoch, the epoch's start offset, and the high watermark.
     pub state: EpochState,
     /// The log.
     pub log: Arc<LogView>,
@@ -111,11 +111,11 @@ impl Led {
 /// The difference between two consecutive views, as reported to watchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The number of bytes that have become visible to consumers. `u64::MAX` means that some have, but their number is unknown.
+    /// The number of bytes that have become visible to consumers, or `u64::MAX` if an unknown number of bytes has become visible.
     pub visible_bytes: u64,
     /// The number of appended bytes, which followers can read at once.
     pub appended_bytes: u64,
-    /// Whether something else may have changed, such as the role or the log start. The watcher must then read the view again.
+    /// Whether there may be a change other than new bytes, such as a new role or log start. The watcher must then read the view again.
     pub is_other: bool,
 }
 
@@ -151,7 +151,7 @@ pub trait Watch: fmt::Debug + Send + Sync {
     }
 }
 
-/// Watches one of a reader's partitions, and lists its changes in the reader's [`News`].
+/// Watches one partition for a reader of many partitions, and records the partition's changes in the reader's [`News`].
 #[derive(Debug)]
 pub struct Subscriber<K> {
     news: Arc<News<K>>,
@@ -160,7 +160,7 @@ pub struct Subscriber<K> {
 }
 
 impl<K> Subscriber<K> {
-    /// Creates a subscriber that lists the partition as `key`. `weigh` computes the weight of each change.
+    /// Creates a subscriber that records changes in `news` under `key`. `weigh` returns how much a change counts towards waking the reader.
     pub fn new(news: Arc<News<K>>, key: K, weigh: fn(Change) -> u64) -> Arc<Self> {
         Arc::new(Self { news, key, weigh })
     }

@@ -14,13 +14,13 @@ use std::thread;
 
 use super::Replica;
 
-/// The maximum number of turns that one partition gets before the worker moves on to the next.
+/// The maximum number of event groups (turns) that the worker processes for one partition before it moves on to the next partition.
 const TURN_COUNT: usize = 16;
 
 /// The queue of partitions with unfinished work. It is bounded, because it holds each partition at most once.
 pub type WorkQueue = Sender<Arc<Replica>>;
 
-/// Starts the thread.
+/// Starts the worker thread, and returns the queue through which the thread receives partitions with unfinished work.
 ///
 /// # Errors
 /// Fails if the thread cannot be started.

@@ -68,17 +68,17 @@ pub(crate) struct Following {
     pub(crate) is_replaced: bool,
 }
 
-/// A follower's fetch, as the leader sees it. It shows that the follower has all records below `offset`.
+/// A follower's fetch request, as the leader sees it. By fetching at `offset`, the follower acknowledges the records below `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The broker that fetches.
     pub follower: BrokerId,
     /// The follower's broker epoch, or `None` if the fetch did not include it.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// Whether the metadata allow the follower in the ISR. It must be registered with `broker_epoch`, and be neither fenced nor shutting
-    /// down.
+    /// Whether the metadata allow the follower in the ISR. The follower's broker must be registered with `broker_epoch`, and be neither
+    /// fenced nor shutting down.
     pub is_eligible: bool,
-    /// The version of the metadata by which `is_eligible` was decided.
+    /// The version of the metadata from which `is_eligible` was computed.
     pub judged_by: ImageVersion,
     /// The leader epoch that the follower believes to be current.
     pub leader_epoch: LeaderEpoch,
@@ -101,7 +101,7 @@ pub struct LeaderState {
     pub log_start: Offset,
 }
 
-/// The settings that a partition's decisions depend on.
+/// The topic and broker settings that a partition's state machine uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     /// `min.insync.replicas`. The high watermark does not advance while the ISR is smaller than this.
@@ -113,7 +113,7 @@ pub(crate) struct Settings {
     pub(crate) policy: LogPolicy,
 }
 
-/// The offsets of the partition's log. The driver reports them to the core after every change.
+/// The start, end and flushed end of a partition's log. The driver reports changes of these offsets to the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogBounds {
     pub(crate) start: Offset,
@@ -144,26 +144,26 @@ pub(crate) enum Event {
     FollowerGone(BrokerId, ImageVersion),
     /// It is time to look for followers that lag.
     CheckIsr,
-    /// The controller has answered the proposal that was made at `partition_epoch`.
+    /// The controller has answered the ISR change that this leader proposed at `partition_epoch`.
     IsrAnswered {
         partition_epoch: PartitionEpoch,
         answer: IsrAnswer,
     },
-    /// This follower has received a fetch response, possibly an empty one, and the driver has appended as much of it as it could.
+    /// This follower has received a fetch response. The driver has already appended the response's records, as far as possible.
     Replicated {
         leader_epoch: LeaderEpoch,
         state: LeaderState,
         bounds: LogBounds,
     },
-    /// The leader reports that this log has diverged from its own, in which `epoch` ends at `end`. `own` is this log's largest epoch that
-    /// does not exceed `epoch`, together with that epoch's end offset.
+    /// The leader reports that this follower's log has diverged. In the leader's log, `epoch` ends at the offset `end`. `own` is the
+    /// follower's largest epoch that does not exceed `epoch`, together with its end offset in the follower's log.
     Diverged {
         leader_epoch: LeaderEpoch,
         epoch: LeaderEpoch,
         end: Offset,
         own: Option<(LeaderEpoch, Offset)>,
     },
-    /// This log's end is not in the leader's log, which reaches from `start` to `end`.
+    /// This follower's log end offset is outside the leader's log, which reaches from `start` to `end`.
     OutOfRange {
         leader_epoch: LeaderEpoch,
         start: Offset,
@@ -182,7 +182,7 @@ pub(crate) enum Event {
         acks: Acks,
         deadline: MonoMillis,
     },
-    /// The log holds the ticket's batches, which end (exclusive) at `end`.
+    /// The batches of the request `ticket` are in the log. `end` is the offset after their last record.
     Appended {
         ticket: Ticket,
         acks: Acks,
@@ -247,7 +247,7 @@ pub enum Refusal {
 /// An action for the driver, which carries out the effects in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Append the ticket's batches, stamped with `leader_epoch`. Consecutive appends share one write.
+    /// Append the batches of the request `ticket`, stamped with `leader_epoch`. Consecutive appends share one write.
     Append {
         ticket: Ticket,
         acks: Acks,
@@ -270,5 +270,5 @@ pub(crate) enum Effect {
     Answer { ticket: Ticket, outcome: Outcome },
 }
 
-/// The effects of a turn, in order.
+/// The actions that the state machine asks the driver to carry out, in order.
 pub(crate) type Effects = Vec<Effect>;

@@ -89,8 +89,8 @@ impl Follower {
 
     /// Whether this follower must discard its log before it accepts records from a leader whose log starts at `leader_start`.
     ///
-    /// If the leader's log starts where this one ends, the leader has deleted the epochs that would reveal a divergence. Moving the log
-    /// start would only hide diverged records. Their producer state would remain, and a crash could bring the records back.
+    /// If the leader's log starts where the follower's log ends, the leader has deleted the epochs that would reveal a divergence. Moving
+    /// the follower's log start would only hide diverged records: their producer state would remain, and a crash could bring them back.
     pub(crate) fn must_restart(
         &self,
         leader_start: Offset,
@@ -114,7 +114,8 @@ impl Follower {
         }
         let to = match own {
             Some((own_epoch, own_end)) if own_epoch == epoch => own_end.min(end),
-            // This log lacks `epoch`, so cut it at the end of its own earlier epoch. The next fetch checks that epoch with the leader.
+            // The follower's log lacks `epoch`, so truncate at the end of the preceding local epoch. On the next fetch, the leader
+            // checks whether the logs agree on that preceding epoch.
             Some((_, own_end)) => own_end,
             None => end,
         };

@@ -63,7 +63,7 @@ mod tests {
             }
         }
 
-        /// R1 holds at the start of an epoch, regardless of the stored high watermark.
+        /// Invariant R1: at the start of an epoch the high watermark is within the log, even if the stored high watermark is not.
         #[test]
         fn it_starts_inside_the_log(known in offset(), start in offset(), length in 0_u64..1000) {
             let end = start.saturating_add(length);

@@ -14,7 +14,7 @@ use ottla_metadata::{BrokerId, PartitionEpoch};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Isr {
     committed: BTreeSet<BrokerId>,
-    /// The proposal in flight, if any, with the partition epoch at which it was made.
+    /// The ISR that the leader has proposed to the controller, and the partition epoch of the proposal. `None` if no change is pending.
     pending: Option<(PartitionEpoch, BTreeSet<BrokerId>)>,
     settled_count: usize,
 }
@@ -70,7 +70,7 @@ impl Isr {
         self.committed.contains(&replica) || self.pending.as_ref().is_some_and(is_asked_for)
     }
 
-    /// Whether the committed ISR satisfies `min.insync.replicas`. That minimum is capped at the number of replicas that count towards it.
+    /// Whether the committed ISR satisfies `min.insync.replicas`. The required size is capped at the replica count `settled_count`.
     pub(crate) fn meets_minimum(&self, min_insync_replicas: MinInsyncReplicas) -> bool {
         let wanted = min_insync_replicas.of(self.settled_count);
         self.committed.len() >= wanted.min(self.settled_count)
@@ -87,7 +87,7 @@ mod tests {
             .collect()
     }
 
-    /// Invariant R4: an expansion counts at once, a shrink only once it is committed.
+    /// Invariant R4: commits wait for a new ISR member as soon as it is proposed, and for a leaving member until its removal is committed.
     #[test]
     fn committed_and_proposed_members_both_count() {
         let epoch = PartitionEpoch::ZERO;
@@ -104,7 +104,7 @@ mod tests {
         assert!(!isr.may_contain(third) && !isr.meets_minimum(MinInsyncReplicas::Derived));
     }
 
-    /// Regression: after a topic grew to three replicas, its leader kept using a minimum of one, while the controller assumed two.
+    /// Regression: after a topic grew to three replicas, its leader kept a minimum ISR size of one, while the controller assumed two.
     #[test]
     fn the_minimum_follows_the_replicas_that_count_now() {
         for (settled, is_enough) in [(1, true), (2, true), (3, false), (5, false)] {

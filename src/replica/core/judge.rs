@@ -18,7 +18,7 @@ use super::policy::{Floor, LogPolicy, Writers};
 /// A request to remove some of a log's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Removal {
-    /// Invariant R6: the leader's epochs agree with this log's only below the offset.
+    /// Invariant R6: this follower's log diverges from the leader's log at the given offset, according to their leader epochs.
     Diverged(Offset),
     /// The leader's log ends at the offset.
     LeaderEnds(Offset),
@@ -32,27 +32,27 @@ pub(crate) enum Removal {
     Expired(Offset),
     /// A client asks to delete the records below the offset.
     DeleteRecords(Offset),
-    /// The mirror that writes in this leader epoch has found that its source's log starts at the offset.
+    /// A mirror has found that the log in its source cluster starts at the given offset. The mirror writes in the given leader epoch.
     SourceDeleted(LeaderEpoch, Offset),
-    /// A reversed mirror now copies into this former source cluster, in this leader epoch. The new source lacks the records from the offset
-    /// on.
+    /// A mirror was reversed, so this cluster now copies from its former target, which lacks the records from the given offset on. The
+    /// mirror writes in the given leader epoch.
     Reversal(LeaderEpoch, Offset),
-    /// Local retention has expired the records below `below`. `recorded` is the end offset of the remote log. If it is `None`, the end
-    /// offset in `Facts::floor` applies.
+    /// Local retention has expired the records before the offset `below`. `recorded` is the end offset of the remote log. If `recorded`
+    /// is `None`, the remote log's end is taken from `Facts::floor`.
     Uploaded {
         leader_epoch: LeaderEpoch,
         below: Offset,
         recorded: Option<Offset>,
     },
-    /// The replica is about to lead, and its log may not continue the remote log. `at_floor` is the leader epoch of the local record just
-    /// before the remote log's end. `at_end` is the leader epoch of the last local record.
+    /// The replica is about to lead, and its local log might end before the remote log or diverge from it. `at_floor` is the leader epoch
+    /// of the local record just before the remote log's end. `at_end` is the leader epoch of the last local record.
     MissesRemoteLog {
         at_floor: Option<LeaderEpoch>,
         at_end: Option<LeaderEpoch>,
     },
     /// This range of offsets at the end of the log is missing because of damage. After a truncation, replication fetches it again.
     DamagedEnd(Range<Offset>),
-    /// The replica that was asked to fill the hole has deleted those records. Its log starts at `start`.
+    /// This log lacks the offsets `hole` because of damage. Another replica was asked for them, but has deleted its records below `start`.
     LenderDeleted { hole: Range<Offset>, start: Offset },
     /// An operator gives up the lost offset ranges in `confirmed`. `holes` lists the ranges that the log actually lacks, or is `None` while
     /// a damaged segment has not been salvaged yet.
@@ -99,7 +99,7 @@ pub(crate) enum Fate {
 /// A change of the log that `Facts::judge` has allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Removes the records from the offset on, and the leader epochs that begin there.
+    /// Removes the records and the leader epoch entries from the given offset on.
     Truncate(Offset, Fate),
     /// Removes all records. The log continues at the offset.
     Restart(Offset, Fate),
@@ -140,7 +140,7 @@ pub(crate) enum Breach {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
     pub(crate) standing: RoleState,
-    /// The leader epoch of the role that the replica takes as soon as its log is ready.
+    /// The leader epoch of a pending role change, which takes effect as soon as the replica's log is ready.
     pub(crate) next_epoch: Option<LeaderEpoch>,
     pub(crate) policy: LogPolicy,
     pub(crate) floor: Option<Floor>,
@@ -148,7 +148,7 @@ pub(crate) struct Facts {
     pub(crate) last_epoch: Option<LeaderEpoch>,
     /// Whether the metadata record unclean elections. At older feature levels they do not, so a follower has to trust its leader.
     pub(crate) knows_unclean_elections: bool,
-    /// `flush.on.ack`.
+    /// The setting `flush.on.ack`: whether a replica flushes records before acknowledging them.
     pub(crate) flushes_on_ack: bool,
 }
 
@@ -176,7 +176,7 @@ impl Facts {
         self.check().map_err(Objection::Broken)?;
         let (epoch, committed) = self.standing.position().unzip();
         let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
-        // Invariant R1: the start never passes the high watermark.
+        // Invariant R1: the log start offset never passes the high watermark.
         let advance = |to: Offset| Step::AdvanceStart(to.min(committed));
         let is_mirrored_in = |asked| self.policy.writers == Writers::Mirror && epoch == Some(asked);
         let step = match (removal, self.standing) {
@@ -191,8 +191,8 @@ impl Facts {
             }
             (&Removal::LeaderDeleted(start), Follows { .. })
             | (&Removal::Expired(start), Leads(_)) => Some(advance(start)),
-            // Invariant R12: a follower deletes nothing by its own clock and settings. The second arm also covers closed logs, for which
-            // the driver requests retention only on the leader.
+            // Invariant R12: a follower does not apply retention itself, so its log start stays unchanged. The `Step::Expire` arm
+            // covers leaders and closed logs. For a closed log, the driver requests retention only on the leader.
             (Removal::Retention, Follows { .. }) => Some(Step::AdvanceStart(self.bounds.start)),
             (Removal::Retention, _) => Some(Step::Expire),
 
@@ -219,7 +219,7 @@ impl Facts {
                 },
                 Leads(_),
             ) => {
-                // Invariant T1: the local start never passes the end of the recorded remote log.
+                // Invariant T1: local records may be deleted only below the recorded end of the remote log.
                 let is_uploaded = Some(below) <= recorded.or_else(|| Some(self.floor?.end));
                 (self.policy.is_tiered && epoch == Some(leader_epoch) && is_uploaded)
                     .then_some(advance(below))
@@ -287,15 +287,15 @@ pub(crate) enum Eviction {
     Reassigned,
     /// The metadata do not assign this replica to this broker, and do not record a reason.
     Stray,
-    /// The metadata name another directory, which also has this log. `is_twin` means that both copies were closed cleanly and have the same
-    /// bounds.
+    /// The metadata assign the replica to another directory, which also has a copy of this log. `is_twin` means that both copies were
+    /// closed cleanly and have the same bounds.
     Superseded { is_twin: bool },
     /// The replica has moved to another directory. `has_copy` says whether that directory's journal lists the copy.
     Moved { has_copy: bool },
 }
 
 impl Eviction {
-    /// Returns the fate of the log and a reason for the log message, or `None` if the log must stay.
+    /// Returns whether to delete the partition's log or set it aside, with a reason to show the operator. `None` means that the log stays.
     ///
     /// Invariant S11: a log is never deleted only because the metadata do not mention it, since the metadata may be wrong.
     pub(crate) fn judge(self) -> Option<(Fate, &'static str)> {

@@ -74,8 +74,8 @@ pub(crate) struct Leader {
     flush_in_flight: bool,
     /// Whether the controller, as of `partition_epoch`, asks this leader to hand its leadership over.
     is_handing_over: bool,
-    /// The end offset of the last `acks=1` write whose acknowledgement does not wait for the followers. They must reach this offset before
-    /// the leadership is handed over.
+    /// The end offset of the last `acks=1` write that did not wait for replication. The followers must reach this offset before the
+    /// leadership is handed over.
     leader_only_acked_end: Offset,
     for_high_watermark: Waiting,
     for_flush: Waiting,
@@ -129,8 +129,8 @@ impl Leader {
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.flush_in_flight = self.flush_in_flight;
         next.leader_only_acked_end = self.leader_only_acked_end.min(bounds.end);
-        // The followers' progress is valid only in the very next epoch. If this broker has missed an epoch, a follower may have truncated
-        // its log during it.
+        // Keep the followers' progress only if the new epoch directly follows the old epoch. During an epoch that this broker has
+        // missed, a follower may have truncated its log.
         let is_next = self.epoch.next() == Some(next.epoch);
         for (id, progress) in &mut next.followers {
             if let Some(known) = self.followers.get(id).filter(|_| is_next) {
@@ -157,12 +157,12 @@ impl Leader {
         self.partition_epoch
     }
 
-    /// Applies newer metadata from the same leader epoch, which also resolves any pending ISR proposal. If the partition epoch is not
-    /// newer, the ISR is left unchanged, because the controller's answer to a proposal has already brought it up to date.
+    /// Applies metadata from the same leader epoch. A newer partition epoch replaces the ISR and resolves any pending ISR proposal.
+    /// Otherwise the ISR is left unchanged, because the leader already knows an ISR that is at least as recent.
     pub(crate) fn update(&mut self, now: MonoMillis, leadership: Leadership) {
         if leadership.partition_epoch >= self.partition_epoch {
-            // The controller's answer to an ISR proposal advances the partition epoch but lacks this flag. Metadata with an equal partition
-            // epoch must therefore set the flag too.
+            // The controller's answer to an ISR proposal advances the partition epoch, but does not include `is_handing_over`. The flag
+            // is therefore also taken from metadata with an equal partition epoch.
             self.is_handing_over = leadership.is_handing_over;
         }
         if leadership.partition_epoch <= self.partition_epoch {
@@ -246,7 +246,8 @@ impl Leader {
             || self.isr.committed().iter().any(lags)
     }
 
-    /// Handles a follower that has become ineligible, for example by being fenced. Commits stop waiting for it, unless it is in the ISR.
+    /// Marks a follower as ineligible for the ISR, for example because it was fenced. The high watermark stops waiting for the follower,
+    /// unless the follower is in the committed or the proposed ISR.
     pub(crate) fn follower_gone(
         &mut self,
         now: MonoMillis,
@@ -458,7 +459,8 @@ impl Leader {
         }
     }
 
-    /// Advances the high watermark as far as it may go.
+    /// Advances the high watermark as far as the replicas' progress allows, and answers the requests that are now complete. Also requests
+    /// a flush or grants a leadership handover, if either is due.
     pub(crate) fn advance(&mut self, now: MonoMillis, settings: Settings, effects: &mut Effects) {
         let own_end = if settings.flush_on_ack {
             self.bounds.flushed_end
@@ -467,7 +469,7 @@ impl Leader {
         };
         if self.isr.meets_minimum(settings.min_insync_replicas) {
             let (isr, end) = (&self.isr, self.bounds.end);
-            // Also wait for a caught-up follower outside the ISR, because it is about to join.
+            // The high watermark also waits for an eligible, caught-up follower outside the ISR, because that follower is about to join.
             let counts = |id: &BrokerId, progress: &Progress| {
                 isr.may_contain(*id)
                     || (progress.is_eligible() && progress.is_caught_up(now, end, settings.lag_max))

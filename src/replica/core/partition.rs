@@ -28,7 +28,7 @@ pub struct EpochState {
     /// Where the log ended when the epoch began.
     pub epoch_start: Offset,
     pub high_watermark: Offset,
-    /// The highest log start offset among the in-sync followers. It is `Offset::MAX` until all of them have fetched in this epoch.
+    /// The highest log start offset among the in-sync followers, or `Offset::MAX` while the log start of one such follower is unknown.
     pub common_start: Offset,
 }
 
@@ -114,7 +114,7 @@ impl Partition {
             && matches!(&self.role, Role::Leader(leader) if leader.epoch() == leader_epoch)
     }
 
-    /// The end of the remote log, unless that log has never had a record.
+    /// The end of the partition's remote log in tiered storage. `None` if there is no remote log, or if its end offset is 0.
     pub(crate) fn remote_log_end(&self) -> Option<Floor> {
         self.tier.as_ref()?.floor.filter(|it| it.end > Offset::ZERO)
     }
@@ -131,7 +131,7 @@ impl Partition {
         Some(self.role_state().position()?.1)
     }
 
-    /// Whether the partition needs periodic [`Event::CheckIsr`] events. If not, they have no effect until some other event arrives.
+    /// Whether the partition needs periodic [`Event::CheckIsr`] events. While this is false, such an event would have no effect.
     pub(crate) fn depends_on_time(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.depends_on_time())
     }
@@ -150,8 +150,8 @@ impl Partition {
         self.with_leader(|leader| leader.before_growth(end, last_fetch_of));
     }
 
-    /// Called when this broker is to lead, but its log is not ready. If the controller asks for a handover of that leadership, a replica
-    /// that is not leading yet agrees at once, because it has acknowledged no writes.
+    /// Handles metadata that make this broker the leader while its log is not ready. If the controller asks for a leadership handover and
+    /// the replica is not leading yet, the replica agrees at once, because it has acknowledged no writes.
     pub(crate) fn on_pending_leadership(&self, leadership: &Leadership, effects: &mut Effects) {
         if leadership.is_handing_over && !matches!(self.role, Role::Leader(_)) {
             effects.push(leadership.handover_proposal(self.me));
@@ -378,8 +378,8 @@ impl Partition {
         }
     }
 
-    /// Like [`Self::leader`], but also refuses the request if the log is mirrored and `author` may not write to it, or if the author's
-    /// leader epoch is outdated. Leader epochs up to and including `held` accept no writes either.
+    /// Returns the leader's state for a write, or refuses `ticket` and returns `None`. The write is refused if this replica does not lead,
+    /// mirroring forbids writes by `author`, the author's leader epoch is not current, or the current leader epoch is at most `held`.
     fn leader_for_write(
         &mut self,
         (ticket, author): (Ticket, Author),

@@ -44,8 +44,8 @@ impl LogPolicy {
         }
     }
 
-    /// Whether retention by age and size advances the log start. A mirrored log follows its source's start instead, and a tiered log must
-    /// wait for its uploads.
+    /// Whether retention by age and size advances the log start. This is false for a mirrored log, which copies its source's log start,
+    /// and for a tiered log, whose records must be uploaded first.
     pub(crate) fn has_retention(self) -> bool {
         self.writers != Writers::Mirror && !self.is_tiered
     }
@@ -64,7 +64,7 @@ pub(crate) struct Tier {
     pub(crate) no_writes_until: Option<LeaderEpoch>,
 }
 
-/// The end of a partition's remote log. Invariant T4: a leader's log must continue from there.
+/// The end of a partition's remote log in tiered storage. Invariant T4: a leader's local log must continue the remote log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Floor {
     pub end: Offset,
@@ -101,9 +101,9 @@ impl Floor {
         let differs = at_floor
             .zip(self.last_epoch)
             .is_some_and(|(local, remote)| local != remote);
-        // Each leader checks its log against the remote log before it writes. A log with records from the uploader's epoch or a later one
-        // came from such a leader, so `differs` is ignored for it. This also holds for a mirrored log, because a leader copies only epochs
-        // below its own (invariant X2).
+        // Ignore `differs` if the local log has records from the uploader's leader epoch or a later epoch. The leader that wrote those
+        // records had already checked its log against the remote log. The same reasoning holds for a mirrored log, because a leader
+        // copies only batches with epochs below its own leader epoch (invariant X2).
         log_end < self.end || (differs && at_end < self.uploader_epoch)
     }
 }

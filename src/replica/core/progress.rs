@@ -8,18 +8,20 @@ use ottla_storage::time::MonoMillis;
 
 use super::effect::FollowerFetch;
 
-/// The progress of one follower in one leader epoch. Until the follower's first fetch, the leader assumes that it has no records.
+/// The progress of one follower in one leader epoch. A follower that has not fetched yet is assumed to have no records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     log_end: Option<Offset>,
     log_start: Offset,
     broker_epoch: Option<BrokerEpoch>,
     is_eligible: bool,
-    /// The metadata version that last made the follower ineligible. A fetch that was checked against an older version cannot undo that.
+    /// The metadata version that last made the follower ineligible for the ISR. A fetch that was checked against older metadata cannot
+    /// make the follower eligible again.
     gone_since: ImageVersion,
-    /// When the follower last had the leader's whole log, or `None` if it never has.
+    /// When the follower last counted as having the leader's whole log. `None` if it has not caught up in this leader epoch.
     caught_up_at: Option<MonoMillis>,
-    /// The time of the follower's last fetch, and the leader's log end offset at that time.
+    /// The time of a recent fetch, and the leader's log end offset at that time. A follower that reaches this offset counts as caught up
+    /// as of that time.
     last_fetch: Option<(MonoMillis, Offset)>,
 }
 
@@ -59,7 +61,7 @@ impl Progress {
             // The follower has reached the leader's log end as of its previous fetch, so it counts as caught up at that time.
             self.caught_up_at = self.caught_up_at.max(Some(at));
         }
-        // Keep the earlier time and log end while the records up to that end are still in flight. A later fetch will acknowledge them.
+        // Keep the old `last_fetch` while the records up to its offset are in flight to the follower. A later fetch will acknowledge them.
         let is_on_its_way =
             |(_, end): &(MonoMillis, Offset)| fetch.offset < *end && fetch.sent_end >= Some(*end);
         self.last_fetch = self
@@ -72,7 +74,7 @@ impl Progress {
         self.is_eligible = self.is_eligible_fetch(fetch);
     }
 
-    /// Whether `fetch` reports less progress than is already recorded, as a delayed fetch from an abandoned connection can.
+    /// Whether `fetch` reports less progress than is already recorded. One cause is a delayed fetch from an abandoned connection.
     pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
         Some(fetch.offset) < self.log_end
             || fetch.log_start < self.log_start
@@ -94,7 +96,7 @@ impl Progress {
         self.gone_since = self.gone_since.max(since);
     }
 
-    /// Records that the controller has rejected the follower or removed it from the ISR. Commits do not wait for it until it fetches again.
+    /// Records that the controller has kept the follower out of the ISR or removed it. The follower is ineligible until it fetches again.
     pub(crate) fn mark_rejected(&mut self) {
         self.is_eligible = false;
     }

@@ -21,17 +21,18 @@ use crate::replicas::Replicas;
 use crate::view::View;
 use crate::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
-/// If a round of copying stays within either of these limits, so little is left that writes can wait while the rest is copied.
+/// A copy has nearly caught up when one round of copying stays within `LAST_ROUND_BYTES` or `LAST_ROUND_TIME`. Writes can then be blocked
+/// while the rest is copied.
 const LAST_ROUND_BYTES: u64 = 1 << 20;
 const LAST_ROUND_TIME: Duration = Duration::from_millis(50);
-/// The maximum number of consecutive rounds for one log, so that a log that grows as fast as it is copied does not block other moves.
+/// The maximum number of consecutive rounds of copying for one log. The limit keeps a fast-growing log from blocking other moves.
 const ROUNDS_MAX: usize = 4;
-/// The longest uninterrupted wait. After it, the thread checks for a shutdown or a deleted replica.
+/// The longest time that the copying thread sleeps during a move before it checks for a shutdown or a deleted replica.
 const WAIT_MAX: Duration = Duration::from_millis(100);
-/// How often the last step of a move checks whether the metadata name the new directory. Writes are blocked until they do.
+/// How often the last step of a move checks whether the metadata name the new directory. Writes are blocked during this step.
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The state of a move after the thread has worked on it.
+/// The state of a move after the copying thread has tried to advance the move.
 #[derive(Debug)]
 enum MoveStatus {
     /// The move has finished or failed permanently, or the replica is no longer on this broker.
@@ -44,8 +45,8 @@ enum MoveStatus {
 
 pub(super) struct Mover<C> {
     pub(super) replicas: Arc<Replicas>,
-    /// Returns whether the controller has responded recently. The last step of a move blocks writes until the controller has recorded the
-    /// new directory, so it must not start without a controller.
+    /// Returns whether the controller has recently confirmed that this broker is unfenced. The last step of a move blocks writes until the
+    /// controller has recorded the new directory, so that step must not start without a controller.
     pub(super) has_controller: C,
 }
 
@@ -79,8 +80,8 @@ impl<C: Fn() -> bool> Mover<C> {
         self.replicas.homes().find(id)
     }
 
-    /// Creates the `-future` directory of each new move, and removes that of each ended move. After a restart, these directories determine
-    /// which moves resume. The replica `copying` is skipped until a later call.
+    /// Creates a `-future` directory for each new move, and removes the `-future` directory of each ended move. After a restart, these
+    /// directories determine which moves resume. The replica `copying` is skipped until a later call.
     fn update_future_dirs(&self, copying: Option<ReplicaKey>) {
         for (key, to, is_wanted) in self.moves().take_changed(copying) {
             let (Some(dir), log) = (
@@ -254,12 +255,12 @@ impl<C: Fn() -> bool> Mover<C> {
                 && !replica.is_kept.load(Ordering::Acquire)
         };
         loop {
-            // After either early return, both directories keep the log. At the next start, the metadata determine which copy is used.
+            // If this loop returns early, both directories keep the log. At the next start, the metadata determine which copy is used.
             if to.failure().is_some() {
                 replica.opened(Err(OpenFailure::Offline));
                 return Err(MoveError::Offline);
             }
-            // This check must precede `is_deleted`, because a deleted replica leaves the map before it starts to refuse requests.
+            // Call `is_served` before `is_deleted`, because a deleted replica is removed from `Replicas` before it refuses requests.
             let is_served = self.is_served(replica);
             if replica.assigned_directory() == to.id() || is_deleted() {
                 break;
@@ -308,8 +309,8 @@ impl<C: Fn() -> bool> Mover<C> {
             if !self.is_served(replica) {
                 return Err(failure);
             }
-            // The log could not be closed cleanly, so start its recovery scan now. By itself, the directory would scan only once it has
-            // free space, which may depend on further moves.
+            // The log could not be closed cleanly, so start its recovery scan now. The automatic scan waits for free disk space, and
+            // freeing space may require further moves by this thread.
             if failure == OpenFailure::Unrecovered && !std::mem::replace(&mut is_scanned, true) {
                 let scanned = home.recover(&config);
                 scanned.map_err(|_| OpenFailure::Offline)?;

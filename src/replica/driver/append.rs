@@ -21,7 +21,7 @@ use super::super::producer_holds;
 use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
 use super::{Driver, Log, PendingRequest, Turn};
 
-/// A batch that the core has admitted, and that will be appended as part of a group.
+/// A batch that the state machine has accepted for appending. Consecutive batches are written to the log together.
 #[derive(Debug)]
 pub(super) struct ToAppend {
     pub(super) ticket: Ticket,
@@ -32,14 +32,14 @@ pub(super) struct ToAppend {
     pub(super) result: Option<Result<Prepared, RequestError>>,
 }
 
-/// The new producer ids in one group of appends.
+/// The producer ids that appear in the log for the first time with the batches of one write.
 struct NewProducers<'a> {
     asked: &'a HashMap<Ticket, PendingRequest>,
     admitted: Vec<(ProducerId, &'a Holder)>,
 }
 
 impl NewProducers<'_> {
-    /// If the log does not know the batch's producer id, checks that the client may create another one, and remembers the id.
+    /// If the batch's producer id is new to the log, checks the client's limit on producer ids, and adds the id to `admitted`.
     fn admit(&mut self, log: &mut PartitionLog, append: &ToAppend) -> Result<(), RequestError> {
         let batch = BatchView::parse(&append.batch.bytes).ok();
         let Some(id) = batch.and_then(|batch| batch.header().producer_id()) else {
@@ -61,7 +61,7 @@ impl NewProducers<'_> {
 }
 
 impl Driver {
-    /// Appends the batches collected so far in this turn, in as few writes as their size allows.
+    /// Appends the batches collected in `self.turn.appends`, in as few writes as their size allows.
     pub(super) fn append_group(&mut self, now: MonoMillis) {
         let mut appends = std::mem::take(&mut self.turn.appends);
         let mut start = 0;
@@ -99,7 +99,7 @@ impl Driver {
             }
             start += count;
         }
-        // Fail the batches that are left because the log is no longer open. The replica may have stopped since they were admitted.
+        // Fail the remaining batches, because the log is no longer open. The replica may have stopped after accepting them.
         for append in appends.iter().skip(start) {
             self.turn
                 .answers
@@ -109,7 +109,7 @@ impl Driver {
         self.turn.appends = appends;
     }
 
-    /// Turns batches back into waiting requests. The core must admit them again later, because this broker may no longer lead by then.
+    /// Puts unwritten batches back among the waiting requests. They are checked again later, because this broker may no longer lead then.
     fn requeue_appends(&mut self, now: MonoMillis, appends: Vec<ToAppend>) {
         let requests = appends.into_iter().filter_map(|append| {
             Some(Request::Produce(Produce {
@@ -162,8 +162,8 @@ impl Driver {
     }
 }
 
-/// Whether `batch` is a retry of `first`, which has the same sequence numbers. A producer restarts its sequence at 0 if it believes that a
-/// topic is new. In a topic that was deleted and restored, the timestamps are therefore checked too.
+/// Whether `batch` is a retry of the earlier batch `first`, given that their sequence numbers are equal. If the topic was deleted and
+/// restored, the producer may have restarted its sequence at 0, so the timestamps are checked too.
 fn is_retry(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
     let Some(deleted_at) = batch.topic_deleted_at else {
         return true;
@@ -246,7 +246,7 @@ fn append_one_group(
         Err(error) => {
             drop(group);
             for append in appends.iter_mut().take(count) {
-                // Duplicates fail too, because their original batch may be in this same group.
+                // Duplicate batches fail too, because the original batch may be part of the write that has just failed.
                 if matches!(append.result, Some(Ok(_))) {
                     append.result = Some(Err(RequestError::from(&error)));
                 }

@@ -49,7 +49,7 @@ impl Driver {
                 log.expire_producers(now);
                 self.producer_holds
                     .expire(now, log.config().producers.expiry);
-                // The due time is unknown during a truncation, which may restore other producers.
+                // The next expiry is unknown during a truncation, because the truncation rebuilds the producer state.
                 log.is_ready().then(|| log.producer_expiry_due())
             }
             _ => Some(NEVER),
@@ -90,7 +90,7 @@ impl Driver {
         }
     }
 
-    /// Schedules the chores that this turn has made necessary.
+    /// Schedules the periodic work (ISR check, retention, producer expiry) that the events just handled have made necessary.
     pub(super) fn plan_chores(&mut self) {
         if !self.entries.is_in_next_round(Chore::CheckIsr)
             && (self.core.depends_on_time()

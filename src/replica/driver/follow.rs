@@ -54,7 +54,7 @@ impl Driver {
                 }
 
                 let mut result = Ok(0);
-                // Do not append after a hole at the end of the log. That hole is about to be truncated and fetched again.
+                // Do not append if damage has left a hole at the end of the log. The log is about to be truncated at the hole's start.
                 if !records.is_empty() && !has_hole_at_end {
                     let behind = state.high_watermark.since(log.log_end());
                     let is_catching_up = behind.is_some_and(|it| it > RECENT_RECORDS_MAX);
@@ -103,8 +103,8 @@ impl Driver {
         self.run_core(now, event);
     }
 
-    /// Invariant R12: whether a follower counts as in sync only if its log starts no later than its leader's. This does not apply at older
-    /// feature levels, or to a tiered follower, which can rely on the object store instead.
+    /// Whether invariant R12 applies: a follower is in sync only if its log starts no later than the leader's log. The rule does not
+    /// apply at older feature levels, or to a tiered topic, whose earlier records are in the object store.
     pub(super) fn must_match_leader_start(&self) -> bool {
         Feature::Checkups.exists_at(self.directories.feature_level())
             && !self.core.policy().is_tiered
@@ -118,7 +118,7 @@ impl Driver {
         }
         match from.answer {
             Answer::Records { records, state } if records.is_empty() => {
-                // An empty log is a prefix of every log.
+                // An empty log cannot diverge, so record that this follower's log is a prefix of the leader's log.
                 self.damage.trouble.aligned = Some(from.leader_epoch);
                 self.damage.is_stale = true;
                 let replicated = effect::Event::Replicated {
@@ -134,8 +134,8 @@ impl Driver {
         }
     }
 
-    /// When the same leader begins the next epoch, carries over its confirmation that this follower's log is a prefix of its own. For an
-    /// idle partition, the fetch session would send no response to confirm that again.
+    /// Keeps the confirmation that this follower's log is a prefix of the leader's log, if the same leader begins the very next epoch.
+    /// An idle partition would get no new confirmation, because fetch responses omit idle partitions.
     pub(super) fn carry_alignment(&mut self, next: &Following) {
         let before = self.core.follower().map(Follower::following);
         let goes_on = before.is_some_and(|before| {
@@ -152,7 +152,7 @@ impl Driver {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        // A shortage of descriptors is logged only at debug level here, because the data directory warns of it once for all its logs.
+        // Running out of file descriptors is logged only at debug level here, because the data directory warns once for all its logs.
         let is_told = matches!(
             error,
             FollowerAppendError::Write(WriteError::OutOfResources)

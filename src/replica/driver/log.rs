@@ -31,12 +31,12 @@ pub(super) enum Log {
     Recovering,
     /// The log cannot be opened at the moment. Requests are refused, and a later request triggers another attempt.
     Unavailable,
-    /// The log has never been written to, and has no files. The first write at or after the given time creates them.
+    /// The log has never been written to, and has no files. The first write at or after the given time creates the files.
     Unwritten(MonoMillis),
     /// The I/O thread is creating the log's files.
     Making,
     Open(Box<PartitionLog>),
-    /// The log is closed for a repair or for a move to another directory. Readers use this last view of it.
+    /// The log is closed for a repair or for a move to another directory. Readers keep using the view from before it was closed.
     Moving(Arc<LogView>),
     /// The replica has stopped while its log was being opened. The driver disposes of the log as soon as it is open.
     Doomed(Disposal),
@@ -57,7 +57,7 @@ impl Log {
 /// The action to take on the log of a replica that has stopped.
 #[derive(Debug)]
 pub(super) enum Disposal {
-    /// Keep the files, for example because the log is offline or its deleted topic is kept.
+    /// Keep the files, for example because the log is offline, or because its deleted topic can still be restored.
     Keep,
     Evict(Eviction),
     Close(Closing),
@@ -149,8 +149,8 @@ impl Driver {
 
     fn install_log(&mut self, mut log: PartitionLog) {
         log.set_config(self.config.log.clone());
-        // Make the cleaner keep tombstones and transaction markers. Until this broker has heard from the other replicas, any of them may
-        // still need those.
+        // Make the cleaner keep tombstones and transaction markers for now. This broker does not know yet whether another replica still
+        // needs to copy them.
         log.hold_deletes();
         // A newly created or recovered log does not list an epoch without records, so record the current epoch again.
         if let RoleState::Leads(state) = self.core.role_state()
@@ -175,7 +175,7 @@ impl Driver {
         match result {
             Ok(OpenedLog { log, .. }) => {
                 self.install_log(log);
-                // A repair may have filled a hole, so wake the fetches that are waiting at it.
+                // A repair may have restored missing records. Clearing the published state wakes the fetches that wait for those records.
                 self.published_state = None;
                 self.check_invariants(now);
                 self.on_bounds_changed(now);
@@ -184,7 +184,7 @@ impl Driver {
             Err(OpenFailure::Offline) => {
                 self.stop_replica(now, effect::Event::Offline, Disposal::Keep)
             }
-            // The mover reports these failures only if it has given up because the node is shutting down.
+            // The thread that moves logs between directories retries after these failures, and reports them when the node shuts down.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
                 self.stop_replica(now, effect::Event::Resign, Disposal::Keep);
             }
@@ -229,7 +229,7 @@ impl Driver {
                 self.opened_high_watermark = high_watermark;
                 self.apply_pending_role(now);
             }
-            // The recovery scan has finished in the meantime, and no further event will announce that, so retry now.
+            // The log's recovery scan has finished since the open failed. No further event would trigger a retry, so retry now.
             Err(OpenFailure::Unrecovered) if is_scanned => self.start_opening(now),
             Err(OpenFailure::Unrecovered) => self.log = Log::Recovering,
             // Readers still see a closed log. They are not woken, because they would retry at once in an endless loop.
@@ -266,8 +266,8 @@ impl Driver {
             LogEvent::Recovered { .. } => match &mut self.log {
                 Log::Recovering => self.start_opening(now),
                 Log::Opening { is_scanned } => *is_scanned = true,
-                // If the recovery has found damage, open the log now. Only an open log reports its missing ranges, and it may be a long
-                // time before a reader opens this one.
+                // If the recovery has found damage, open the log now, because only an open log reports its missing ranges. Otherwise the
+                // damage would go unreported until a reader opens the log.
                 Log::Closed => {
                     let replica = self.replica.upgrade();
                     if replica.is_some_and(|it| self.directories.was_salvaged(&it)) {
@@ -276,7 +276,7 @@ impl Driver {
                 }
                 _ => {}
             },
-            // Nothing to do here, because the end of every turn resumes the waiting requests.
+            // Nothing to do here, because the driver tries to resume the waiting requests after each group of events.
             LogEvent::CaughtUp => {}
             LogEvent::CleanerWaits => {
                 if let Log::Open(log) = &mut self.log {
@@ -339,7 +339,7 @@ impl Driver {
     }
 }
 
-/// Chooses between two disposals of a log that is still being opened. The later one wins, unless the earlier one is an eviction.
+/// Chooses what to do with a log whose replica was stopped twice during an open. Returns `later`, unless `earlier` is an eviction.
 fn prevailing_disposal(earlier: Disposal, later: Disposal) -> Disposal {
     match (earlier, later) {
         (earlier @ Disposal::Evict(_), _) => earlier,

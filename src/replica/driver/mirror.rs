@@ -13,8 +13,8 @@ use super::log::Log;
 use super::remove::NotRemoved;
 
 impl Driver {
-    /// Removes the source cluster's producers from a formerly mirrored log before the leader appends to it. Replaying or replicating the
-    /// log restores those producers, so the removal is repeated after either.
+    /// Removes the source cluster's producers from the producer state of a formerly mirrored log, before the leader appends. Replaying or
+    /// replicating the log brings those producers back, so they are removed again afterwards.
     pub(super) fn forget_foreign_producers(&mut self) {
         if let TopicOrigin::Promoted {
             first_epoch,
@@ -32,7 +32,7 @@ impl Driver {
     pub(super) fn mirror(&mut self, now: MonoMillis, asked: StepRequest) {
         let result = self.apply_mirror_step(now, &asked);
         self.publish();
-        // If the mirror has stopped waiting, it learns the result from the view.
+        // The send fails if the mirror has stopped waiting. The mirror then learns the result from the partition's view.
         let _ = asked.done.send(result);
     }
 
@@ -54,7 +54,7 @@ impl Driver {
             Step::Append(records) => {
                 let appended = log.append_history(records, self.clock.wall());
                 let count = log.log_end().since(asked.log_end).unwrap_or(0);
-                // After an error, the earlier batches are still in the log. Count at least one byte for them, so that readers are woken.
+                // A failed append may still have written some batches. In that case count one byte, so that readers are woken.
                 let bytes = appended
                     .as_ref()
                     .map_or_else(|_| count.min(1), |it| it.bytes);

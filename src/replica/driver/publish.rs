@@ -1,4 +1,4 @@
-//! Ends a turn by publishing the new view and then answering requests. In this order, an acknowledged append is always in the view.
+//! Publishes the partition's new view to readers, and then answers requests. This order keeps every acknowledged append in the view.
 
 use super::super::core::effect::{Outcome, Refusal};
 use super::super::core::partition::RoleState;
@@ -97,8 +97,8 @@ impl Driver {
             && before != Some(standing)
             && let Some(replica) = self.replica.upgrade()
         {
-            // Report the offline replica, or the controller would leave the leadership here. The report is built from the view, so the view
-            // must be published first.
+            // Report the offline replica, so that the controller can elect another leader. The report is built from the view, so the
+            // view must be published first.
             self.directories.queue_directory_report(replica.key());
         }
     }
@@ -132,7 +132,7 @@ impl Driver {
         if before.leader_epoch != after.leader_epoch || was.0 != bounds.0 {
             return other;
         }
-        // When a transaction ends, `read_committed` consumers can read its records too, and not only the appended marker.
+        // The end of a transaction can make all its records visible to `read_committed` consumers, which is more than the appended bytes.
         let ends_transaction =
             was_stable < before.high_watermark && was_stable != self.published_stable;
         // If the high watermark is at the log's end in both views, exactly the appended bytes have become visible.
@@ -153,7 +153,7 @@ impl Driver {
         }
     }
 
-    /// Sends the results of this turn's requests. The view must have been published first.
+    /// Sends the results in `self.turn.answers` to the requesters. The partition's new view must have been published first.
     pub(super) fn answer_requests(&mut self) {
         let mut answers = std::mem::take(&mut self.turn.answers);
         for (ticket, answer) in answers.drain(..) {

@@ -51,7 +51,7 @@ impl Driver {
         Some(self.facts(bounds(log), log.view().last_epoch()))
     }
 
-    /// Checks the invariants after the role has changed, or after the log has changed by anything other than an append.
+    /// Takes the replica offline if its open log breaks an invariant. Call this after a role change, a removal of records or a reopen.
     pub(super) fn check_invariants(&mut self, now: MonoMillis) {
         if let Some(Err(breach)) = self.facts_of_open_log().map(|facts| facts.check()) {
             self.stop_for_broken_invariant(now, breach);
@@ -160,7 +160,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Logs and counts a step, unless it has left the bounds as they were.
+    /// Writes the log message for a removal of records, and counts truncations. Does nothing if the log's start and end are unchanged.
     fn report_removal(&self, removal: &Removal, step: Step, before: LogBounds, after: LogBounds) {
         let is_changed = (before.start, before.end) != (after.start, after.end);
         let Some(replica) = self.replica.upgrade().filter(|_| is_changed) else {
@@ -174,7 +174,7 @@ impl Driver {
             Step::AdvanceStart(to) if to > before.start => {
                 return tracing::info!(%topic, partition, from = %before.start, %to, why, "moved the start of the log");
             }
-            // These steps are logged elsewhere. The storage crate logs expired segments, and the broker logs finished skips.
+            // No message is needed here. The storage crate logs expired segments, and the broker logs lost offsets that were skipped.
             Step::AdvanceStart(_) | Step::Expire | Step::SkipHoles => return,
         };
         let (from, to, set_aside) = (before.end, after.end, fate == Fate::SetAside);
@@ -212,8 +212,8 @@ impl Driver {
 
     /// Whether this leader retains records below `start`, which is a follower's log start.
     ///
-    /// Segment boundaries differ between replicas, so the follower may have taken a later start from a previous leader. If this leader's
-    /// own retention has expired those records too, it moves its start to `start` and returns false.
+    /// Segment boundaries differ between replicas, so the follower may have taken a later log start from a previous leader. If the records
+    /// below `start` have expired on this leader too, the leader advances its own log start, and returns false if that succeeds.
     pub(super) fn retains_below(&mut self, now: MonoMillis, start: Offset) -> bool {
         match &self.log {
             Log::Open(log) if start > log.log_start() && self.must_match_leader_start() => {
@@ -247,7 +247,7 @@ impl Driver {
             .facts(bounds, state.last_epoch)
             .judge(&Removal::Retention)
         {
-            // The callback opens the log. It runs only if retention needs the leader's current high watermark.
+            // The directory calls the callback, which opens the log, only if retention needs the leader's current high watermark.
             Ok(_) => dir.retain(key, config.clone(), Box::new(move || replica.ask_open())),
             // The journal is only a summary, so open the log and check the invariants against the log itself.
             Err(Objection::Broken(_)) => self.open(now),

@@ -1,5 +1,5 @@
-//! Handles damage to a replica's log. The driver starts salvages of suspect segments and patches of holes, and publishes the remaining
-//! damage.
+//! Handles damage to a replica's log. The driver *salvages* a damaged segment by copying its intact batches, which leaves *holes* (ranges
+//! of missing offsets). It *patches* the holes with another replica's records, and publishes the remaining damage.
 //!
 //! During a repair the log is closed, as it is for a move between directories. Readers use its last view, and writes wait.
 
@@ -19,13 +19,14 @@ use super::super::repair::{DamageState, Lent, Need, Refetch, merge_adjacent};
 use super::remove::NotRemoved;
 use super::{Driver, Log};
 
-/// How long a leader with a damaged segment waits for the controller to elect another leader. It then closes its log for the repair anyway.
+/// How long a leader with a damaged segment waits for the controller to elect another leader. After this time, the damaged leader closes
+/// its log for the repair anyway.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before retrying a failed rewrite of a damaged segment, for example on a full disk.
 const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
 
-/// If a follower's log starts after its leader's, the follower waits this long for the leader to adopt that start. It then copies the
-/// missing records.
+/// If a follower's log starts after the leader's log, the follower waits this long for the leader to advance its log start too. After
+/// this time, the follower copies the missing records.
 const LATER_START_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request for a repair, with the channel for its result.
@@ -52,7 +53,7 @@ pub(super) struct Damage {
     /// When this follower first found that its log starts after its leader's.
     pub(super) short_since: Option<MonoMillis>,
     no_salvage_before: MonoMillis,
-    /// The log start before `start_earlier` moved it back. The records below this offset are being copied again.
+    /// The log start offset before it was lowered to the leader's log start. The records below this offset are being copied again.
     refills_below: Offset,
     running: Option<Order>,
 }
@@ -69,7 +70,7 @@ impl Damage {
 }
 
 impl Driver {
-    /// Starts any repair that is due, and publishes the damage. Runs at the end of each turn, and returns at once for an intact replica.
+    /// Starts any repair that is due, and publishes the replica's damage state. Runs after each group of events.
     pub(super) fn handle_damage(&mut self, now: MonoMillis) {
         if !self.damage.is_stale && !self.damage.trouble.is_damage() {
             return;
@@ -80,8 +81,8 @@ impl Driver {
         } else if let Some(hole) = self.hole_at_end()
             && let Some(follower) = self.core.follower()
         {
-            // Truncate the hole instead of patching it. Replication then restores the records, under its throttles and without rewriting a
-            // file.
+            // The missing range is at the end of the log, so truncate the log there. Ordinary replication then restores the records,
+            // which respects the replication throttles and rewrites no file.
             let (leader_epoch, former_end) = (follower.following().leader_epoch, hole.end);
             if !matches!(
                 self.remove(now, &Removal::DamagedEnd(hole)),
@@ -160,7 +161,7 @@ impl Driver {
         }
     }
 
-    /// Returns the range of the hole at the end of the log, merged with any adjacent holes.
+    /// Returns the contiguous range of offsets that damage has removed from the end of the log, if there is such a range.
     pub(super) fn hole_at_end(&self) -> Option<Range<Offset>> {
         let Log::Open(log) = &self.log else {
             return None;
@@ -172,7 +173,8 @@ impl Driver {
 
     fn salvage_if_due(&mut self, now: MonoMillis) {
         let since = *self.damage.suspect_since.get_or_insert(now);
-        // If the controller can replace a damaged leader, it does so in the change that records the damage. Waiting longer would not help.
+        // Stop waiting for another leader once the metadata mark this replica as damaged. If the controller could elect another leader,
+        // it would have done so in that same metadata change.
         let is_noted = self
             .replica
             .upgrade()
@@ -185,9 +187,11 @@ impl Driver {
         }
     }
 
-    /// Moves a follower's start back to its leader's. The records in between become a hole, which is repaired like any other.
+    /// Lowers this follower's log start to the leader's log start `start`, after `LATER_START_TIMEOUT`. The offsets in between then count
+    /// as missing, and the repair copies them from another replica.
     pub(super) fn start_earlier(&mut self, now: MonoMillis, start: Offset) {
-        // Forget that the leader has confirmed this log. The fetcher then keeps delivering responses, so this function is called again.
+        // Clear the confirmation that this log matches the leader's log. The fetcher keeps delivering responses to an unconfirmed
+        // follower, so this function will be called again.
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
         let end = self.bounds().start;
         self.damage.refills_below = self.damage.refills_below.max(end);

@@ -47,7 +47,7 @@ impl Driver {
         self.part.is_some() && matches!(self.log, Log::Open(_) | Log::Unwritten(_))
     }
 
-    /// Applies inherited producer state and a pending leadership, once the log is ready for them. Runs at the end of each turn.
+    /// Applies the producer state of the uploaded records and a pending role change, if the log is ready. Runs after each group of events.
     pub(super) fn apply_pending_tier_work(&mut self, now: MonoMillis) {
         if let Log::Open(log) = &mut self.log
             && let Some(earlier) = self

@@ -38,7 +38,7 @@ impl Waiting {
         self.push(now, request);
     }
 
-    /// Returns requests that must wait for the disk to the front of the queue.
+    /// Puts the requests in `earlier` back at the front of the queue, because they must wait for the disk to catch up.
     pub(super) fn put_back(&mut self, now: MonoMillis, earlier: Vec<Request>) {
         self.is_held_back = true;
         let later = std::mem::take(&mut self.requests);
@@ -72,10 +72,10 @@ impl Waiting {
         }
     }
 
-    /// Removes and returns the oldest requests, up to the size limit of one turn.
+    /// Removes and returns the oldest requests, until their total size reaches `turn_bytes`.
     ///
-    /// After a produce request, only further produce requests are taken. The batch may have to be put back, and a request of another kind
-    /// would then overtake it.
+    /// After a produce request, only further produce requests are taken. A slow disk can send a produce request back to this queue, and a
+    /// request of another kind would then overtake the produce request.
     fn take_turn(&mut self, now: MonoMillis) -> Vec<Request> {
         self.expire(now);
         let mut turn = Vec::new();
@@ -86,7 +86,7 @@ impl Waiting {
                 .requests
                 .pop_front_if(|next| is_batch(next) || !turn.last().is_some_and(is_batch))
         {
-            // An empty request counts as one byte, so that the length of a turn is always bounded.
+            // An empty request counts as one byte, so that `turn_bytes` also limits the number of requests.
             bytes += request.size().max(1);
             self.bytes -= request.size();
             turn.push(request);
@@ -109,8 +109,8 @@ impl Driver {
         }
     }
 
-    /// Queues a `Resume` event if the waiting requests can now proceed. They run in a later turn, because the thread that opened the log
-    /// has other partitions to serve.
+    /// Queues a `Resume` event if the waiting requests can now proceed. The requests do not run at once, because the current thread may be
+    /// the I/O thread that opened the log, which has other partitions to serve.
     pub(super) fn resume_later(&mut self) {
         let is_due = !self.waiting.requests.is_empty() && !self.is_blocked();
         if is_due

@@ -10,7 +10,7 @@ const HOUR: i64 = 3_600_000;
 const LAG_MAX: u64 = 600_000;
 
 impl World {
-    /// Runs one round of a chore, and returns how many replicas it visited.
+    /// Runs the periodic work `chore` on the replicas for which it is due, and returns the number of those replicas.
     fn run_chore(&self, chore: Chore) -> usize {
         let due = self.replicas.take_due(chore);
         for replica in &due {
@@ -20,7 +20,7 @@ impl World {
         due.len()
     }
 
-    /// Runs rounds of each chore until a round visits no replica.
+    /// Repeats each kind of periodic work until it is no longer due for any replica.
     fn run_chores_until_idle(&self) {
         for chore in Chore::ALL {
             assert!((0..4).any(|_| self.run_chore(chore) == 0), "{chore:?}");
@@ -35,7 +35,7 @@ impl World {
         self.clock.skip(Duration::from_millis(millis));
     }
 
-    /// Appends a batch, with a timeout long enough for the shifted clocks.
+    /// Appends a batch. The timeout is long, so that the request does not expire when a test has advanced the clocks.
     fn append(&self, batch: &[u8]) {
         let part = self.produce_bytes(Acks::Leader, Duration::from_hours(9), batch);
         self.run_io();
@@ -89,7 +89,7 @@ fn an_idle_partition_is_not_visited_and_has_no_news() {
     let world = World::replicated(&[ME, OTHER], &[]);
     world.append(&batch(1, 10));
     world.follower_catches_up();
-    // The record is flushed in the meantime.
+    // Advance the clock and run the I/O, so that the record is flushed before the test starts watching for changes.
     world.advance_clock(LAG_MAX);
     world.run_io();
     let seen = Arc::new(RecordedChanges::default());
@@ -146,7 +146,7 @@ fn a_follower_of_an_idle_partition_lags_from_its_last_fetch_of_any() {
     world.advance_clock(LAG_MAX / 2);
     world.append(&batch(1, 10));
     assert!(!world.drops_the_follower());
-    // Fetches of other partitions do not help a follower that is behind.
+    // A follower that is behind in this partition does not stay in sync by fetching other partitions.
     world.advance_clock(LAG_MAX / 2 + 1);
     world.replicas.heard_from(OTHER);
     world.append(&batch(1, 10));

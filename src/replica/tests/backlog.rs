@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// More than the number of unfinished rolls that a log allows.
+/// The number of batches to produce. Each batch rolls a segment, and this count exceeds a log's limit on unfinished rolls.
 const BATCH_COUNT: usize = 100;
 
 /// Produces batches that each roll a segment, by advancing the clock past `segment.ms`. No I/O runs in the meantime.

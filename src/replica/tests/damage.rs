@@ -115,6 +115,7 @@ fn empty_fetch_response() -> Answer {
     }
 }
 
+/// Invariant R8: a damaged follower is repaired only after the leader has confirmed that their logs have not diverged.
 #[test]
 fn r8_a_follower_is_patched_only_once_its_leader_agrees_with_its_log() {
     let world = World::with_three_records();
@@ -171,6 +172,7 @@ fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
     assert_eq!(world.replicas.lies_in(key()), Some(world.dir.id()));
 }
 
+/// Invariant R9: a follower truncates committed records only after an authorized unclean election.
 #[test]
 fn r9_committed_records_are_cut_off_only_after_a_chosen_unclean_election() {
     let world = World::with_three_records();
@@ -217,7 +219,7 @@ fn breaches(world: &World) -> Vec<String> {
     broken.into_iter().map(|(_, text)| text).collect()
 }
 
-/// A node restarts with metadata in leader epoch 0, although its log has a record of epoch 7.
+/// Returns a restarted node whose metadata are at leader epoch 0, although its log has a record of epoch 7.
 fn with_log_ahead_of_metadata() -> World {
     let mut world = World::opened(&[]);
     world.leader_epoch = 7;
@@ -231,6 +233,7 @@ fn with_log_ahead_of_metadata() -> World {
     world
 }
 
+/// Invariant R5: a replica stops if its log has a later leader epoch than the metadata.
 #[test]
 fn r5_a_log_that_is_ahead_of_the_metadata_stops_its_replica_until_it_is_moved_away() {
     let world = with_log_ahead_of_metadata();
@@ -270,6 +273,7 @@ fn retention_spares_a_closed_log_that_breaks_an_invariant() {
 #[expect(
     clippy::disallowed_methods,
     reason = "the test shortens the log behind the judge's back"
+/// Invariant R1: a replica stops if its reopened log ends below the high watermark.
 )]
 fn r1_a_log_that_returns_without_committed_records_stops_its_replica() {
     let world = World::with_three_records();
@@ -288,6 +292,7 @@ fn r1_a_log_that_returns_without_committed_records_stops_its_replica() {
     assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_LOST));
 }
 
+/// Invariant W1: extreme offsets from the network neither cause a panic nor stop the replica.
 #[test]
 fn w1_extreme_offsets_from_a_client_or_a_leader_stop_no_replica() {
     let offsets = [Offset::ZERO, 2.into(), 4.into(), Offset::MAX];

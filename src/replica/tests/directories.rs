@@ -106,7 +106,7 @@ impl TwoDiskBroker {
         }
     }
 
-    /// Sends the replica a record, as a client or as its leader, so that it creates its log.
+    /// Makes the replica create its log by sending it a record: a produce request to a leader, or a fetch response to a follower.
     fn write(&self, replica: &Arc<Replica>) {
         self.open(replica);
         let batch = batch(1, 10);
@@ -222,7 +222,7 @@ fn a_restart_reports_the_directories_from_the_journals() {
     }
 }
 
-/// A new, empty log would be mistaken for the log in the failed directory.
+/// If a replica's log may be in a failed directory, no new log is created. The empty log would be mistaken for the real log.
 #[test]
 fn no_log_is_made_for_a_replica_that_may_lie_in_a_failed_directory() {
     let pair = TwoDiskBroker::new();
@@ -325,7 +325,8 @@ fn a_directory_that_hangs_has_lost_its_replicas_until_it_answers() {
     assert_eq!(pair.take_reports(), all(pair.id(0)));
 }
 
-/// Regression: while a disk was missing, its replicas continued in another directory. When it returned, the outdated copies were opened.
+/// Regression: while a disk was missing, its replicas continued in another directory. When the disk returned, the broker opened the
+/// outdated copies on that disk.
 #[test]
 fn the_metadata_choose_between_two_copies_of_a_log() {
     let pair = TwoDiskBroker::new();

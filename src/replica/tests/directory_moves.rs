@@ -187,7 +187,7 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
         let to = (turn + 1) % 2;
         pair.replicas.move_to_directory(key(), pair.id(to)).unwrap();
         while replica.directory() != Some(pair.id(to)) {
-            // Send several requests at once, so that some of them wait during the switch.
+            // Send several requests at once, so that some requests have to wait while the copy replaces the log.
             let told: Vec<_> = (0..5).map(|_| produce(&replica, 500)).collect();
             for told in told {
                 let mut at = None;
@@ -272,8 +272,8 @@ fn empty_and_future_replicas_get_the_requested_directory() {
     pair.stop();
 }
 
-/// If the old log were removed earlier, a crash that loses the new disk would leave the metadata naming a directory without the log. An
-/// empty replica would then lead.
+/// The old log must stay until the metadata name the new directory. Otherwise a crash that loses the new disk would leave the metadata
+/// naming a directory without the log, and an empty replica would lead.
 #[test]
 fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_directory() {
     let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);

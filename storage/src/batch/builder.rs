@@ -22,7 +22,7 @@ pub enum BuildError {
     /// An offset delta is not greater than the previous delta.
     #[error("offset delta {delta} does not follow {last}")]
     OffsetDelta {
-        /// The last delta in the batch.
+        /// The offset delta of the last record in the batch.
         last: i32,
         /// The rejected delta.
         delta: i32,
@@ -195,7 +195,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes the batch idempotent.
+    /// Sets the batch's producer id, producer epoch and base sequence.
     #[must_use]
     pub const fn producer(mut self, producer: ProducerStamp) -> Self {
         self.header.producer_id = producer.id.get();
@@ -204,7 +204,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes the batch part of its producer's transaction.
+    /// Sets whether the batch is part of its producer's transaction.
     #[must_use]
     pub const fn transactional(mut self, on: bool) -> Self {
         self.header.attributes = self.header.attributes.with_transactional(on);
@@ -311,8 +311,8 @@ pub(super) fn assemble_batch(
     finish_batch(header, out, codec)
 }
 
-/// Completes a batch by writing `header` into `out`, which must hold room for a header followed by the records, already compressed with
-/// `codec`.
+/// Completes a batch by writing `header` to the start of `out`. `out` must consist of `HEADER_SIZE` placeholder bytes, followed by the
+/// records. The records must already be compressed with `codec`.
 pub(crate) fn finish_batch(
     mut header: BatchHeader,
     mut out: Vec<u8>,

@@ -6,7 +6,7 @@
 use super::view::BatchView;
 use crate::ids::{LeaderEpoch, Offset};
 
-/// Why a batch cannot follow the ones before it.
+/// Why a batch is corrupt, or cannot follow the earlier batches of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
     /// The batch's contents do not match its CRC.
@@ -28,9 +28,9 @@ pub enum CheckError {
     Header {
         /// The batch's base offset.
         base: Offset,
-        /// The claimed number of records.
+        /// The record count in the batch's header.
         count: i32,
-        /// The claimed distance from first to last offset.
+        /// The batch's last offset minus its base offset, according to the header.
         last_offset_delta: i32,
     },
     /// The batch begins before the end of the previous batch.
@@ -41,7 +41,7 @@ pub enum CheckError {
         /// The batch's base offset.
         found: Offset,
     },
-    /// The batch's leader epoch is lower than that of the previous batch.
+    /// The batch's leader epoch is missing or lower than the previous batch's leader epoch.
     #[error(
         "the batch at offset {base} has leader epoch {found:?}, which cannot follow epoch {last}"
     )]
@@ -76,7 +76,7 @@ impl LogOrder {
         self.next_offset
     }
 
-    /// The epoch of the last batch, if any had one.
+    /// The latest leader epoch in the log so far, or `None` if no batch has had a leader epoch.
     pub const fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.last_epoch
     }

@@ -41,11 +41,11 @@ pub struct UnknownCompression {
 /// The compression level of each codec: `compression.{gzip,lz4,zstd}.level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompressionLevels {
-    /// 1 to 9, or -1 for the library's default.
+    /// The gzip level: 1 to 9, or -1 for the library's default.
     pub gzip: i32,
     /// Accepted for compatibility but ignored, because the encoder has only one level.
     pub lz4: i32,
-    /// -131072 to 22.
+    /// The zstd level: -131072 to 22.
     pub zstd: i32,
 }
 
@@ -92,7 +92,7 @@ impl Compression {
     /// Every codec, in the order of their numbers.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec's number in the attributes.
+    /// The codec's number in the attributes field of a batch header.
     pub const fn id(self) -> i16 {
         match self {
             Self::None => 0,

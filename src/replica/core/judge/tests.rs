@@ -1,4 +1,4 @@
-//! Tests of the judge's verdicts. The log has the offsets 10 to 30, a high watermark of 20, and leader epoch 5.
+//! Tests of which removals of records `Facts::judge` allows. The log has the offsets 10 to 30, a high watermark of 20, and leader epoch 5.
 
 use ottla_metadata::PartitionEpoch;
 use ottla_metadata::remote::RemoteLog;
@@ -49,6 +49,7 @@ fn follower(unclean_epoch: Option<LeaderEpoch>) -> Facts {
     }
 }
 
+/// Invariant R11: no records are removed from a log whose offsets (S1), high watermark (R1) or leader epochs (R5) are inconsistent.
 #[test]
 fn s1_r1_r5_r11_a_log_that_breaks_an_invariant_loses_nothing() {
     let with = |change: fn(&mut Facts)| {
@@ -71,6 +72,7 @@ fn s1_r1_r5_r11_a_log_that_breaks_an_invariant_loses_nothing() {
     }
 }
 
+/// Invariant R9: a follower truncates committed records only after an authorized unclean election.
 #[test]
 fn r9_a_follower_keeps_committed_records_unless_an_election_overruled_them() {
     let cut = |facts: Facts, to: u32| facts.judge(&Removal::Diverged(to.into()));
@@ -112,6 +114,7 @@ fn r9_synced_records_are_set_aside_if_an_election_may_have_passed_over_them() {
     }
 }
 
+/// Invariant X1: only the mirror of the current leader epoch may remove records from a mirrored leader's log.
 #[test]
 fn x1_only_the_current_mirror_removes_mirrored_records() {
     let mirrored = leader(Writers::Mirror, false);
@@ -129,6 +132,7 @@ fn x1_only_the_current_mirror_removes_mirrored_records() {
     assert_eq!(leader(Writers::Clients, false).judge(&reversal), DECLINED);
 }
 
+/// Invariant T4: reversing a mirror must not truncate records that were uploaded to tiered storage.
 #[test]
 fn t4_a_reversal_cuts_no_uploaded_record() {
     let facts = Facts {
@@ -140,6 +144,7 @@ fn t4_a_reversal_cuts_no_uploaded_record() {
     assert_eq!(cut(14), DECLINED);
 }
 
+/// Invariant T1: a tiered partition deletes local records only below the recorded end of its remote log.
 #[test]
 fn t1_the_local_start_stays_within_the_recorded_remote_log() {
     let ask = |is_tiered, epoch: u16, recorded: Option<u32>| {
@@ -156,6 +161,7 @@ fn t1_the_local_start_stays_within_the_recorded_remote_log() {
     assert_eq!(ask(false, 5, Some(15)), DECLINED);
 }
 
+/// Invariant T4: a replica leads only with a local log that continues the remote log.
 #[test]
 fn t4_a_new_leader_sets_aside_a_log_that_does_not_continue_the_remote_log() {
     let ask = |next_epoch: u16, end, last_epoch| {

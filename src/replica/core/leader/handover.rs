@@ -1,4 +1,4 @@
-//! The leader's part of a handover (decision 0051).
+//! The leader's part of a handover, which is a planned transfer of a partition's leadership to another replica (decision 0051).
 //!
 //! When the controller requests a handover, the leader starts to treat `acks=1` like `acks=all`. This lets the followers catch up with the
 //! writes that it has already acknowledged. The leader then proposes an ISR without itself, and the controller elects the successor.
@@ -12,8 +12,8 @@ use super::Leader;
 use crate::core::effect::Effects;
 use crate::core::progress::Progress;
 
-/// A follower that has not fetched for this long will not catch up soon, so `acks=1` writes do not wait for it while the leader prepares a
-/// handover.
+/// While a leader prepares to hand its leadership over, `acks=1` writes wait for replication only if every in-sync follower has fetched
+/// within this time. A follower that has been silent for longer is unlikely to catch up soon.
 const FETCHING_WITHIN: Duration = Duration::from_secs(2);
 
 impl Leader {
@@ -40,7 +40,7 @@ impl Leader {
         if !self.is_handing_over || self.isr.is_changing() {
             return;
         }
-        // If no follower is in sync, the successor comes from the ELR, whose members are only known to have the committed records.
+        // If no follower is in sync, the next leader is one of the eligible leader replicas (ELR), which may lack uncommitted records.
         let is_committed = self.leader_only_acked_end <= self.high_watermark();
         let is_copied = self.successors().next().is_some()
             && self.all_successors(|it| it.log_end() >= Some(self.leader_only_acked_end));

@@ -1,5 +1,5 @@
-//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep R1, R2, R3, R5 and R7. Each request must
-//! be answered exactly once, and may succeed only if its records are in the log.
+//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep the invariants R1, R2, R3, R5 and R7.
+//! Each request must be answered exactly once, and a write may succeed only if its records are in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    /// Checks that `CheckIsr` has no effect while `depends_on_time` is false, because the driver does not send it then.
+    /// Checks that `CheckIsr` has no effect while `depends_on_time` is false. The driver relies on this to skip the ISR check.
     fn check_that_time_changes_nothing(&self) {
         if self.partition.depends_on_time() {
             return;
@@ -479,7 +479,7 @@ fn apply_step(world: &mut World, step: &Step) {
     }
 }
 
-/// Simulates the controller's answer to the last proposal, if there is one.
+/// Simulates the controller's answer to the last ISR proposal. Does nothing if the leader has made no proposal.
 fn answer_isr(world: &mut World, kind: u8) {
     let Some((at, members)) = world.proposals.last().cloned() else {
         return;
@@ -498,7 +498,7 @@ fn answer_isr(world: &mut World, kind: u8) {
     });
 }
 
-/// Makes the partition lead, runs the steps, and stops it. `World` checks the invariants after each event.
+/// Makes the replica the leader, runs the steps, and stops the replica. `World` checks the invariants after each event.
 fn run_steps(settings: Settings, steps: &[Step]) {
     let mut world = World::new(settings);
     world.lead(leadership(0, 0, &[]));
@@ -510,7 +510,7 @@ fn run_steps(settings: Settings, steps: &[Step]) {
 }
 
 proptest! {
-    /// Every sequence of events keeps R1, R2, R4 and R5, and answers each request once. No request is pending after `Stop`.
+    /// Every sequence of events keeps the invariants R1, R2, R4 and R5. Each request is answered once, at the latest on `Stop`.
     #[test]
     fn any_history_keeps_the_invariants(
         min in 1_u32..4,
@@ -549,7 +549,7 @@ fn alone_in_the_isr_an_append_is_committed_at_once() {
     assert_eq!(world.high_watermark(), offset(10));
 }
 
-/// Invariant R7: under `flush.on.ack` nothing is visible or acknowledged before its flush.
+/// Invariant R7: with `flush.on.ack`, a record is neither visible nor acknowledged until it has been flushed.
 #[test]
 fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     let mut world = World::new(settings(1, true));
@@ -569,7 +569,7 @@ fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     assert_eq!(world.flushing_to, None);
 }
 
-/// R3, KIP-966: while the ISR is below its minimum, writes with `acks=all` are refused and no records are committed.
+/// Invariant R3 (KIP-966): while the ISR is below its minimum size, writes with `acks=all` are refused and no records are committed.
 #[test]
 fn the_high_watermark_stands_still_below_the_minimum() {
     let mut world = World::new(settings(2, false));
@@ -688,7 +688,7 @@ fn joining_the_isr_requires_the_high_watermark_and_the_epoch_start() {
     assert_eq!(world.proposals, [expected]);
     world.fetch(3, offset(10), true);
     assert_eq!(world.proposals.len(), 1, "one change at a time");
-    // Commits wait for broker 2 from the moment it is proposed.
+    // The high watermark waits for broker 2 as soon as the leader proposes adding broker 2 to the ISR.
     let ticket = world.produce(Acks::All, 100);
     world.fetch(3, offset(20), true);
     assert_eq!(world.answers[&ticket], None);
@@ -696,7 +696,7 @@ fn joining_the_isr_requires_the_high_watermark_and_the_epoch_start() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// KIP-497: commits keep waiting for a member until its removal from the ISR is confirmed.
+/// KIP-497: the high watermark keeps waiting for a follower until the controller confirms the follower's removal from the ISR.
 #[test]
 fn a_shrink_counts_only_once_it_is_committed() {
     let mut world = World::new(settings(1, false));
@@ -717,7 +717,7 @@ fn a_shrink_counts_only_once_it_is_committed() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// Newer metadata resolve a pending proposal, and an answer that arrives afterwards is ignored.
+/// Newer metadata resolve a pending ISR proposal. If the controller's answer to the proposal arrives afterwards, it is ignored.
 #[test]
 fn the_metadata_decides_a_pending_change() {
     let mut world = World::new(settings(1, false));
@@ -806,7 +806,7 @@ fn restarting_a_log_resets_its_high_watermark() {
     assert_eq!(world.high_watermark(), offset(50), "R1");
 }
 
-/// The leader's part of KIP-841: it never proposes a follower that is fenced or shutting down, even one that has caught up.
+/// KIP-841: the leader does not propose a fenced or shutting-down follower for the ISR, even if the follower has caught up.
 #[test]
 fn an_ineligible_follower_is_not_proposed_for_the_isr() {
     let mut world = World::new(settings(1, false));
@@ -836,8 +836,8 @@ fn an_unclear_answer_leaves_a_change_pending() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// KAFKA-13790: the controller's answer can reach the leader before older metadata do. Those metadata must not undo the answer. The leader
-/// must still apply later metadata, or its ISR would never change again.
+/// KAFKA-13790: the controller's answer to an ISR proposal can reach the leader before older metadata do. The older metadata must not undo
+/// the ISR change. The leader must still apply newer metadata, or its ISR would never change again.
 #[test]
 fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
     let mut world = World::new(settings(1, false));
@@ -851,7 +851,7 @@ fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
         });
     };
     accept(&mut world, 2);
-    // After this much time, commits no longer wait for a follower outside the ISR.
+    // Once `LAG_MAX` has passed, the high watermark no longer waits for a follower outside the ISR.
     world.now = 41;
     world.lead(leadership(1, 1, &[]));
     let ticket = world.produce(Acks::All, 1_000);
@@ -961,7 +961,7 @@ fn with_flush_on_ack_a_follower_flushes_what_it_got() {
     assert_eq!(world.flushing_to, None);
 }
 
-/// Commits wait for a caught-up follower outside the ISR, so that it can join under load. They do not wait for a fenced follower.
+/// The high watermark waits for a caught-up follower outside the ISR, so that the follower can join under load. Fencing ends that wait.
 #[test]
 fn a_fenced_follower_does_not_delay_commits() {
     let mut world = World::new(settings(1, false));
@@ -979,7 +979,8 @@ fn a_fenced_follower_does_not_delay_commits() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// A fetch is found eligible before its follower is fenced, but reaches the partition only afterwards.
+/// A fetch passes the eligibility check before its follower is fenced, but reaches the partition after the fencing. This outdated fetch
+/// must not make the follower eligible for the ISR again.
 #[test]
 fn a_follower_that_was_fenced_does_not_come_back_by_an_older_fetch() {
     let mut world = World::new(settings(1, false));
@@ -1021,7 +1022,7 @@ fn a_rejected_isr_expansion_does_not_delay_commits() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// Regression: an idle partition kept timed-out requests until its next event. The periodic ISR check must expire them.
+/// Regression: an idle partition kept timed-out requests until its next event. The periodic ISR check must fail such requests.
 #[test]
 fn an_isr_check_times_out_expired_requests() {
     let mut world = World::new(settings(1, false));
@@ -1035,7 +1036,8 @@ fn an_isr_check_times_out_expired_requests() {
     assert_eq!(world.answers[&late], Some(timed_out));
 }
 
-/// If this broker has missed an epoch, another broker may have led in it, and the follower may have truncated its log.
+/// If this broker has missed a leader epoch, a follower may have truncated its log under another leader. The follower's recorded progress
+/// must then be discarded.
 #[test]
 fn follower_progress_carries_over_only_to_the_next_epoch() {
     for (next, committed) in [(2, 10), (3, 0)] {
@@ -1072,7 +1074,7 @@ fn delete_records_waits_for_every_isr_member() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Deleted { log_start }));
 }
 
-/// A follower that was down during a deletion would serve the deleted records once it leads.
+/// A follower that missed a `DeleteRecords` must delete the records before it joins the ISR. Otherwise it could serve them as leader.
 #[test]
 fn joining_the_isr_requires_the_leaders_log_start() {
     let mut world = World::new(settings(1, false));
@@ -1110,6 +1112,7 @@ fn an_appended_batch_never_gets_not_enough_replicas() {
     assert_eq!(world.answers[&ticket], Some(undecided));
 }
 
+/// Invariants X1 and T4: clients cannot write to a mirrored log, or to offsets at which tiered storage may already have other records.
 #[test]
 fn x1_t4_the_policy_decides_who_writes() {
     let (mirrored, not_leader) = (

@@ -1,4 +1,4 @@
-//! Tests of R14: when a leader grants a handover, and which writes it acknowledges until then.
+//! Tests of invariant R14: when a leader agrees to hand its leadership over, and which writes it acknowledges until then.
 
 use super::*;
 
@@ -96,8 +96,8 @@ fn a_withdrawn_handover_delays_no_writes() {
     assert!(world.proposals.is_empty());
 }
 
-/// The change that adds a move's last replica to the ISR also requests the handover. The leader learns of that request only from the
-/// metadata, which arrive after the controller's answer.
+/// During a reassignment, the metadata change that adds the last new replica to the ISR also requests the handover. The leader sees the
+/// handover request only in the metadata, which arrive after the controller's answer to the ISR proposal.
 #[test]
 fn a_handover_request_applies_after_the_isr_answer_of_the_same_epoch() {
     let mut world = World::new(settings(1, false));
