@@ -63,21 +63,21 @@ pub struct Driver<Q, P> {
     watch: FailureDetector<P>,
     /// The requests that were taken from the queues but are not yet in a group, in processing order.
     waiting: VecDeque<Request>,
-    /// An urgent command with steps remaining, which runs before all others. A broker can be elected until the last step of its fencing, so
-    /// two interleaved fencings could move the same partitions back and forth forever.
+    /// An urgent command that has steps remaining. Its next step runs before any other command. A broker can be elected until the last step
+    /// of its fencing, so two interleaved fencings could move the same leaderships back and forth forever.
     unfinished: Option<Request>,
     /// The term in which this node has confirmed its leadership and applied all earlier commits. It is cleared after an error that may mean
     /// a lost leadership.
     active_term: Option<u64>,
     /// The term in which the brokers' sessions were last initialised.
     sessions_term: Option<u64>,
-    /// No session expires before this time. Heartbeats only extend sessions, so they do not need to recompute it.
+    /// When to check next for expired broker sessions. A heartbeat can only extend a session, so heartbeats need not update this time.
     expire_at: MonoMillis,
     /// The version of the image with which the sessions were last updated.
     observed: Option<ImageVersion>,
     /// The time of the next balancing check.
     balance_at: MonoMillis,
-    /// The image version and log sizes of the last balancing. The driver skips balancing until one of them changes.
+    /// The image version and log sizes that the last balancing used. The driver skips balancing while both are unchanged.
     balanced: Option<(ImageVersion, Option<LogSizes>)>,
     /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
     decommission_error: Option<String>,
@@ -252,7 +252,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.put_back(requests.collect());
     }
 
-    /// Decides requests from the front of the queue until the group is full. Returns the group and the unchanged queue.
+    /// Decides commands from the front of `requests` until the group for one Raft entry is full. Returns the group, and `requests` intact.
     async fn decide(
         &self,
         image: &Arc<MetadataImage>,
@@ -337,7 +337,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 .await;
             match applied {
                 Ok(Applied::Done(version)) => reached = version,
-                // No earlier entry of this operation was applied, so this result holds for the whole operation.
+                // No earlier entry of this operation was applied, so the failure of this entry is the result of the whole operation.
                 applied if reached == image.version() => return applied,
                 _ => return Err(ControllerError::OutcomeUnknown),
             }

@@ -1,6 +1,6 @@
 //! Schedules the delayed commands that move leaderships back to preferred replicas and remove the throttles of finished moves. Pure.
 //!
-//! The timers exist only in the controller's memory, so a new controller starts them again.
+//! The timers exist only in the controller's memory, so they restart after a controller failover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use ottla_storage::time::MonoMillis;
 use crate::decide::throttles::is_marked;
 use crate::{Command, Settings};
 
-/// The delay of a check for unneeded throttles. A client sets a throttle before it starts the moves, and has this long to start them.
+/// How long the controller waits before it removes unneeded throttles. A client that has set a throttle has this long to start its moves.
 const THROTTLE_DELAY: Duration = Duration::from_secs(5);
 
 /// The times at which the `ReturnLeaders` and `EndThrottles` commands are due.
@@ -65,7 +65,7 @@ impl FollowUps {
         deadlines.min().unwrap_or(MonoMillis::MAX)
     }
 
-    /// Returns the commands that are due. If one has no effect, the next change of the metadata starts its timer again.
+    /// Returns the commands that are due, and clears their timers. If a command is still needed later, `observe` restarts its timer.
     pub(crate) fn take_due(&mut self, now: MonoMillis) -> Vec<Command> {
         let brokers = self.return_at.extract_if(.., |_, at| *at <= now);
         let mut due: Vec<_> = brokers.map(|(id, _)| Command::ReturnLeaders(id)).collect();
@@ -76,7 +76,7 @@ impl FollowUps {
     }
 }
 
-/// Whether the broker is healthy and in sync, but does not lead some of the partitions whose preferred replica it holds.
+/// Whether leaderships should move back to the broker: it is healthy, in sync, and the preferred leader of partitions that it doesn't lead.
 fn awaits_leaderships(image: &MetadataImage, broker: &BrokerImage) -> bool {
     let load = image.topics().load(broker.id);
     load.displaced > 0

@@ -21,7 +21,7 @@ use crate::{Command, Outcome};
 /// The capacity of each of the controller's queues. A full command queue applies backpressure to the connections that send commands.
 pub(super) const QUEUE_MAX: usize = 1_024;
 
-/// Why a command has no outcome.
+/// Why the controller could not return an outcome for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
     /// This node isn't the controller, and the command was not carried out.
@@ -42,13 +42,13 @@ pub enum ControllerError {
     TooLarge {
         /// The entry's size in bytes.
         size: usize,
-        /// The limit.
+        /// The maximum size of an entry in bytes.
         max: usize,
     },
     /// The disk of the quorum's log is full; nothing was carried out.
     #[error("the disk of the metadata log is full")]
     DiskFull,
-    /// The command's records could not be applied to the image, which indicates a bug. Nothing was changed.
+    /// The controller has hit a bug. For example, the command's records could not be encoded or applied to the image.
     #[error(
         "the controller made a decision that does not apply to the metadata: please report this as a bug"
     )]
@@ -110,7 +110,7 @@ pub struct ControllerHandle {
     bulk: mpsc::Sender<Request>,
 }
 
-/// The two ends of a controller's queues.
+/// Creates the controller's queues. Returns the handle that sends commands, and the receivers for the driver.
 pub fn queues() -> (ControllerHandle, Requests) {
     let (urgent, urgent_requests) = mpsc::channel(QUEUE_MAX);
     let (bulk, bulk_requests) = mpsc::channel(QUEUE_MAX);
@@ -135,7 +135,7 @@ impl ControllerHandle {
         let _ = self.suspects.try_send(Suspect { broker, epoch });
     }
 
-    /// Submits a command and waits for its outcome. When this returns, the node's image already reflects the command.
+    /// Submits a command and waits for its outcome. When this returns `Ok`, the node's metadata image already reflects the command.
     ///
     /// # Errors
     /// Fails if the command has no outcome. The error's variant tells whether the command may still take effect.
@@ -198,7 +198,7 @@ typed! {
     delete_topics, DeleteTopics(DeleteTopics) -> Vec<Result<DeletedTopic, DeleteTopicError>>
 }
 typed! {
-    /// Restores or purges deleted topics that are still kept, or records the outcome of a transaction that wrote to one.
+    /// Restores or purges deleted topics whose data is still kept, or records the outcome of a transaction that wrote to such a topic.
     alter_kept_topics, AlterKeptTopics(AlterKeptTopics) -> Result<(), KeptTopicError>
 }
 typed! {
@@ -215,7 +215,7 @@ typed! {
     elect_leaders, ElectLeaders(ElectLeaders) -> Vec<TopicElections>
 }
 typed! {
-    /// Elects the replica that an operator names.
+    /// Makes the replica that an operator has chosen the leader of its partition.
     elect_replica, ElectReplica(ElectReplica) -> Result<LeaderEpoch, ElectReplicaError>
 }
 typed! {
@@ -231,7 +231,7 @@ typed! {
     create_acls, CreateAcls(Vec<Acl>) -> Result<(), SecurityError>
 }
 typed! {
-    /// Removes the ACLs that match, and returns them by filter.
+    /// Removes the ACLs that match the filters. Returns one list of removed ACLs for each filter.
     delete_acls, DeleteAcls(Vec<AclFilter>) -> Vec<Vec<Acl>>
 }
 typed! {

@@ -1,4 +1,4 @@
-//! Tracks the partitions that have no leader, and collects their replicas' reports for an unclean recovery. Pure.
+//! Tracks leaderless partitions and collects reports on their replicas' logs, so that the most complete replica can be elected. Pure.
 //!
 //! The caller sends the requests to the brokers, passes in their reports, and submits the resulting command. Only the first image is
 //! scanned in full. After that, the cost depends only on the changes and on the number of leaderless partitions.
@@ -27,8 +27,8 @@ const PARTITIONS_MAX: usize = STEP_RECORDS_MAX / 2;
 #[derive(Debug, Default)]
 pub struct Inquiry {
     image: Option<Arc<MetadataImage>>,
-    /// The partitions for which an operator has requested an unclean election. With `None`, the inquiry covers all partitions and follows
-    /// their topics' settings.
+    /// The partitions for which an operator has requested an unclean election. `None` means automatic recovery, which covers all
+    /// partitions and obeys each topic's recovery settings.
     chosen: Option<BTreeSet<PartitionKey>>,
     leaderless: BTreeMap<PartitionKey, Leaderless>,
 }
@@ -38,12 +38,12 @@ struct Leaderless {
     partition: Arc<PartitionImage>,
     policy: Policy,
     reports: Vec<LogReport>,
-    /// When the oldest of the reports arrived.
+    /// When a report last arrived while `reports` held no current report. The wait for the other replicas counts from this time.
     since: MonoMillis,
 }
 
 impl Inquiry {
-    /// An inquiry for an operator who has asked for unclean elections of these partitions.
+    /// Creates an inquiry that covers only `partitions`, for which an operator has requested unclean elections.
     pub fn chosen(partitions: BTreeSet<PartitionKey>) -> Self {
         Self {
             chosen: Some(partitions),
@@ -118,8 +118,8 @@ impl Inquiry {
         self.leaderless.insert(key, entry);
     }
 
-    /// The partitions for which each broker's report is still missing. The caller increments `round` with each call, which rotates through
-    /// the partitions if they do not all fit into one request.
+    /// Returns, for each broker, the partitions whose logs the broker should be asked about. The caller increments `round` with each call,
+    /// so that the partitions take turns if they do not all fit into one request.
     pub fn questions(&self, round: usize) -> BTreeMap<BrokerId, Vec<PartitionKey>> {
         let mut questions: BTreeMap<BrokerId, Vec<PartitionKey>> = BTreeMap::new();
         let Some(image) = &self.image else {

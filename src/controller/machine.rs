@@ -1,8 +1,8 @@
 //! The quorum's state machine, which runs on every node. It applies committed entries and publishes the resulting images.
 //!
-//! - Invariant M1: the images depend only on the entries.
-//! - An entry that has an unknown format, or is corrupt despite passing the log's checks, stops the node. Skipping it would make this
-//!   node's metadata diverge (decision 0021).
+//! - Invariant M1: the metadata image depends only on the applied entries, so every node computes the same image.
+//! - The node stops at an entry that has an unknown format or is corrupt. Skipping the entry would make this node's metadata diverge
+//!   from the rest of the cluster (decision 0021).
 
 use std::error::Error;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Applied {
         }
     }
 
-    /// Reads the state machine's answer.
+    /// Decodes the bytes that the state machine's `apply` returned. Returns `None` if they are malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0, version @ ..] => Some(Self::Done(ImageVersion(u64::from_le_bytes(
@@ -76,7 +76,7 @@ impl Applied {
 /// The callback for a fatal error. It is called once and must terminate the process.
 pub type OnFatal = Box<dyn Fn(&MachineError) + Send>;
 
-/// The state machine.
+/// The Raft state machine, which applies committed entries to the metadata image.
 pub struct MetadataMachine {
     image: Arc<MetadataImage>,
     publisher: Publisher,
@@ -114,7 +114,7 @@ impl MetadataMachine {
         self.lowered.subscribe()
     }
 
-    /// Notifies after each restored snapshot, and after each entry that stores or removes a mirror, even if the entry was rejected.
+    /// Returns a receiver that is notified after each restored snapshot, and after each entry with a `Mirror` record, even if rejected.
     pub fn mirror_writes(&self) -> watch::Receiver<()> {
         self.mirror_writes.subscribe()
     }
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(first.snapshot(), second.snapshot());
     }
 
-    /// Regression: a node that was down during a downgrade never reported that an older release could open its data.
+    /// Regression: a node that learned of a feature downgrade from a snapshot never reported that it was ready for the older release.
     #[test]
     fn a_snapshot_can_lower_the_level() {
         let at_level = |level| {

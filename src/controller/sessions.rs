@@ -2,13 +2,14 @@
 //!
 //! Each heartbeat renews its broker's session. When a session expires, the controller fences the broker.
 //!
-//! - A new controller starts a full session for every registered broker, so a controller failover alone fences no broker.
-//! - If the checkups report a broker as silent, its timeout counts from the start of the silence instead of from its last heartbeat.
+//! - A new controller gives every registered broker a full session timeout, so a controller failover alone fences no broker.
+//! - If the nodes' health checks report that a broker has stopped responding, its session timeout counts from the start of that silence
+//!   instead of from its earlier last heartbeat.
 //! - A session belongs to one registration. Commands with an older broker epoch do not renew it.
 //! - Only the sessions of unfenced brokers expire. They expire one at a time, oldest first, so that each fencing sees the result of the
 //!   previous one.
-//! - If a broker sends a heartbeat after a probe has fenced it, probes cannot fence it again for one session timeout. The broker is
-//!   evidently alive, and something else in the network is refusing the connections.
+//! - A broker is also fenced if its address refuses a test connection (a probe). If the broker then sends a heartbeat, it is alive and
+//!   something else is refusing the connections. Failed probes of that broker are then ignored for one session timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,18 +44,18 @@ struct Session {
     /// shutdown, because leaderships move in several steps.
     stopping_since: Option<ImageVersion>,
     probe: ProbeFence,
-    /// Whether the checkups have reported the broker as silent since its last command.
+    /// Whether the nodes' health checks have reported the broker as unresponsive since the session was last renewed.
     is_silent: bool,
 }
 
 /// Whether the controller may fence a broker because its address refuses a test connection (a probe).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ProbeFence {
-    /// No probe has fenced the broker yet.
+    /// A refused probe will fence the broker. This is the initial state.
     Possible,
     /// A probe has triggered the fencing, and the broker has sent no heartbeat since.
     Done,
-    /// The broker sent a heartbeat after a probe had fenced it, so probes may not fence it until this time.
+    /// The broker sent a heartbeat after it was fenced for a refused probe, so refused probes are ignored until this time.
     BarredUntil(MonoMillis),
 }
 
@@ -85,13 +86,13 @@ impl Sessions {
         }
     }
 
-    /// Discards all sessions and starts a full one for every registered broker.
+    /// Discards all sessions, and gives every registered broker a new session that starts at `now`.
     pub fn activate(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.by_broker.clear();
         self.observe(now, image);
     }
 
-    /// Starts a full session for each new registration in the image, and drops the sessions of registrations that no longer exist.
+    /// Starts a session for each new broker registration in the image, and drops the sessions of registrations that no longer exist.
     pub fn observe(&mut self, now: MonoMillis, image: &MetadataImage) {
         let brokers = image.brokers();
         self.by_broker.retain(|id, session| {
@@ -143,8 +144,8 @@ impl Sessions {
         }
     }
 
-    /// Ensures that the sender of a command has at least half a session left. A broker sends no heartbeat while it waits for a response, so
-    /// a slow controller could otherwise cause its session to expire.
+    /// Ensures that the broker that sent `command` has at least half the session timeout left. A broker sends no heartbeat while it waits
+    /// for a response, so a slow controller could otherwise cause the broker's session to expire.
     pub(crate) fn extend_for_delay(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
@@ -226,7 +227,8 @@ impl Sessions {
         !broker.is_fenced && session.is_some_and(|session| session.deadline > now)
     }
 
-    /// Returns the live registration that conflicts with `command`, if any. It must be probed before the new process may replace it.
+    /// Returns the broker's existing registration if it belongs to another process that may still be running. The controller must probe
+    /// that process before it accepts `command`.
     pub fn rival<'a>(
         &self,
         now: MonoMillis,
@@ -269,8 +271,8 @@ impl Sessions {
         }
     }
 
-    /// Records that the broker is being fenced because it refused a probe. Its session then expires after `RETRY_PAUSE`, which retries the
-    /// fencing if it did not take effect.
+    /// Records that the broker is being fenced because its address refused a test connection. The session is set to expire shortly, so
+    /// that the controller fences the broker again if the first attempt fails.
     pub fn fenced_by_probe(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.find_mut(broker, epoch) {
             session.probe = ProbeFence::Done;
@@ -278,13 +280,13 @@ impl Sessions {
         }
     }
 
-    /// Whether the broker was fenced, or is about to be, because its address refused a probe.
+    /// Whether a refused test connection has triggered the broker's fencing, and the broker has sent no heartbeat since.
     pub fn is_gone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
         let session = self.find(broker, epoch);
         session.is_some_and(|session| session.probe == ProbeFence::Done)
     }
 
-    /// Whether every active broker has applied an image in which `broker` is shutting down and leads no partition. It can then exit safely.
+    /// Whether `broker` can exit safely: every active broker has applied an image in which `broker` is shutting down and leads nothing.
     pub fn is_departure_known(&self, image: &MetadataImage, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         let Some(since) = session.and_then(|session| session.stopping_since) else {

@@ -36,7 +36,7 @@ pub struct Fake {
     pub leader: watch::Sender<Leader>,
     pub entries: RefCell<Vec<Entry>>,
     pub fail_next: Cell<Option<QuorumError>>,
-    /// Whether the entry that `fail_next` fails is applied nevertheless.
+    /// If set, a proposal that returns the error in `fail_next` still applies its entry.
     pub is_applied_anyway: Cell<bool>,
     /// An entry to apply just before the next proposal, which makes that proposal stale.
     pub intruder: RefCell<Option<Vec<u8>>>,
@@ -45,7 +45,7 @@ pub struct Fake {
     pub is_isolated: Cell<bool>,
     /// The delay of the next proposal.
     pub delay_next: Cell<Duration>,
-    /// How many barriers the driver has asked for.
+    /// How many times the driver has called `Quorum::barrier`.
     pub barriers: Cell<usize>,
     pub counters: Arc<Counters>,
 }
@@ -140,7 +140,7 @@ pub fn spawn(
     publisher: Publisher,
     settings: Settings,
 ) -> (ControllerHandle, Rc<Fake>, JoinHandle<()>) {
-    // These tests send no heartbeats, so sessions must not expire.
+    // The tests that use `spawn` send no regular heartbeats, so broker sessions must not expire.
     let session_timeout = SESSION_TIMEOUT;
     let settings = Settings {
         session_timeout,

@@ -11,7 +11,7 @@ use ottla_wire::reader::DecodeError;
 use ottla_wire::versioned::VersionedError;
 use ottla_wire::writer::EncodeError;
 
-/// The limit on the size of a batch's records. A coordinator's batches are uncompressed and no larger than a segment.
+/// The size limit for a batch's records when reading the log. A coordinator's batches are uncompressed and no larger than a segment.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
 /// Why a log record cannot be decoded as a coordinator's record.
@@ -73,7 +73,7 @@ pub fn encode(records: &[impl LogRecord], now: WallMillis) -> Result<Vec<u8>, Un
     encode_into(BatchBuilder::new(), records, now)
 }
 
-/// Like `encode`, but uses the given builder, on which the caller may have set a producer.
+/// Encodes the records as one batch, using the builder `batch`. The caller may have set a producer id and epoch on the builder.
 pub(super) fn encode_into(
     mut batch: BatchBuilder,
     records: &[impl LogRecord],
@@ -104,7 +104,7 @@ pub fn encode_marker(end: &MarkerAppend, now: WallMillis) -> Result<Vec<u8>, Unw
     Ok(BatchBuilder::end_txn(producer, end.marker, now)?.build()?)
 }
 
-/// Returns the transaction marker in a control batch, or `None` if compaction has emptied the batch or it has another control type.
+/// Returns the transaction marker in a control batch. Returns `None` if the batch has no valid marker, for example after compaction.
 pub(super) fn marker(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, UnreadableError> {
     let records = batch.records(BATCH_BYTES_MAX)?;
     let first = records.iter().next().transpose()?;
@@ -142,9 +142,10 @@ mod tests {
     use super::*;
     use crate::group::record::{ConsumerCurrentValue, Fact, Record};
 
-    /// Until a member has revoked a partition, it may commit for it with the epoch in which it got that partition (KIP-1251).
+    /// Invariant C2: until a member has revoked a partition, the member may commit the partition's offsets with the epoch in which the
+    /// partition was assigned (KIP-1251).
     ///
-    /// Regression: the log stored this epoch only for the partitions that the member kept, so a failover made such a commit fail.
+    /// Regression: the log did not store that epoch for partitions being revoked, so such a commit failed after a coordinator failover.
     #[test]
     fn c2_the_assignment_epoch_of_a_revoking_partition_is_stored() {
         let topic = TopicId::from_wire([1; 16]).unwrap();

@@ -10,15 +10,15 @@ use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-/// Identifies a request until it is answered. A shard never gets the same id twice.
+/// Identifies a request until it is answered. Ids are unique within a shard (the state machine of one coordinator partition).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub u64);
 
-/// Identifies a batch that a shard writes. Later batches have higher ids.
+/// Identifies a batch that a coordinator writes to one partition of its topic. Later batches have higher ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(u64);
 
-/// A partition, identified by its topic's name.
+/// A partition, identified by its topic's name and its index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic's name.
@@ -41,7 +41,7 @@ pub fn by_topic<'a>(
     topics
 }
 
-/// The context of a decision: the clocks, the metadata and the settings.
+/// The context in which a coordinator handles an event: the clocks, the cluster's metadata and the settings.
 #[derive(Debug)]
 pub struct Cx<'a, Settings> {
     /// The monotonic time, for sessions and deadlines.
@@ -64,10 +64,10 @@ pub enum Event<Request> {
     Ask(AskId, Request),
     /// Time has passed, so timers may be due.
     Tick,
-    /// The cluster's metadata have changed. Contains the names of the deleted topics. If a deleted topic has been restored or purged,
-    /// it also contains the placeholder name under which that topic's offsets were stored.
+    /// The cluster's metadata have changed. The list names the deleted topics. While a deleted topic is restorable, its offsets are stored
+    /// under a placeholder name. The list contains that placeholder when the topic is restored or purged.
     Metadata(Vec<Arc<str>>),
-    /// The batch has been appended to this leader's log. The offset is the one after its last record.
+    /// The batch has been appended to this leader's log. The offset is the batch's last offset plus one.
     Appended(BatchId, Offset),
     /// The log has rejected a transactional batch because of its producer's state. Later batches are still appended.
     Refused(BatchId, ProducerError),
@@ -75,10 +75,10 @@ pub enum Event<Request> {
     Committed(Offset),
 }
 
-/// Why no shard could answer a request.
+/// Why this broker's coordinator could not serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unserved {
-    /// Another broker leads the partition.
+    /// This broker does not lead the responsible partition of the coordinator's topic.
     NotCoordinator,
     /// The coordinator is still loading the partition's log.
     LoadInProgress,

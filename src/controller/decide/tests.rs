@@ -1,4 +1,4 @@
-//! The shared harness for tests of decisions. It also checks that the records of every decision apply to the image.
+//! The shared harness for tests of `decide`. The harness also checks that the image accepts the records that it applies.
 
 use ottla_config::{GroupConfig, NodeConfig, Sources, StaticConfig};
 use ottla_storage::ids::DirectoryId;
@@ -60,7 +60,7 @@ struct World {
     image: MetadataImage,
     draw: Draw,
     sessions: Sessions,
-    /// Whether the leaders grant each handover at once.
+    /// Whether `run` simulates partition leaders that agree at once when the controller asks them to hand over their leadership.
     grants_handovers: bool,
 }
 
@@ -282,7 +282,7 @@ fn ids(raw: &[i32]) -> Vec<BrokerId> {
     raw.iter().map(|id| broker(*id)).collect()
 }
 
-/// Kafka also makes the static `min.insync.replicas` a cluster-wide config when eligible leader replicas are enabled.
+/// This matches Kafka, which copies the static `min.insync.replicas` to a cluster-wide config when eligible leader replicas are enabled.
 #[test]
 fn the_first_controllers_min_isr_becomes_the_cluster_default() {
     let flags = [("min.insync.replicas".to_owned(), "3".to_owned())];

@@ -1,10 +1,11 @@
-//! Removes the throttles that moves have set, once those moves are over.
+//! Removes the replication throttles that were set for replica moves, once the moves are over.
 //!
-//! - Only a config request that contains the key [`MARKER`] sets such a throttle. The controller never removes any other throttle.
+//! - A throttle is removed automatically only if the config request that set the throttle also contained the key [`MARKER`].
 //! - A topic's lists of throttled replicas are removed when none of its partitions is moving or has a replica on a broker that is being
 //!   decommissioned.
 //! - A broker's throttle rates apply to all topics, so they are removed only when no throttled topic is moving.
-//! - The metadata do not show moves between directories, so their rate is removed when the broker asks for that or leaves the cluster.
+//! - The controller cannot see moves between a broker's data directories. The rate limit for such moves is therefore removed at the
+//!   broker's request, or when the broker leaves the cluster.
 
 use ottla_config::move_throttle::{DIRECTORY_RATE, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
@@ -55,7 +56,8 @@ pub(super) fn begin(
     records
 }
 
-/// Returns the records for a request that asks to end the throttles of `resource`.
+/// Returns the records that remove move throttles on request. For the cluster, they remove the throttles of all finished moves.
+/// For a broker, they remove the rate limit for moves between data directories.
 pub(super) fn end(image: &MetadataImage, resource: &ConfigResource) -> Vec<Record> {
     if *resource == ConfigResource::Cluster {
         end_finished(image)
@@ -113,7 +115,7 @@ fn remove_throttle(image: &MetadataImage, resource: &ConfigResource, key: &str) 
     records
 }
 
-/// The value that a setting would have if no move had changed it.
+/// The value that the config `key` of `resource` would have without the throttle that was set for replica moves.
 fn value_without_moves(
     image: &MetadataImage,
     resource: &ConfigResource,

@@ -51,7 +51,7 @@ pub(super) fn create(
         is_too_large |= matches!(outcome.last(), Some(Err(CreateTopicError::TooLarge(_))));
     }
     if is_too_large {
-        // A request that exceeds the limit fails as a whole.
+        // If the request needs more than `operation_records_max` metadata records, none of its topics is created.
         let error = OperationTooLarge {
             max: settings.operation_records_max,
         };
@@ -332,8 +332,8 @@ pub(super) fn only_directory(image: &MetadataImage, broker: BrokerId) -> Option<
     }
 }
 
-/// The record for a new partition. The ISR consists of the active replicas, and its first member leads. Replicas on full disks are left out
-/// of the ISR, unless all are full.
+/// Builds the record for a new partition. The ISR consists of the replicas on active brokers, and the first ISR member is the leader.
+/// Brokers with full disks are left out of the ISR, unless the ISR would then be empty.
 fn new_partition(
     image: &MetadataImage,
     topic: TopicId,
@@ -426,7 +426,7 @@ fn find_deletable_topic(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    // A standby ignores `delete.protection` until its promotion, because the value comes from the source and an operator cannot change it.
+    // A standby cluster ignores `delete.protection` on mirrored topics: the value is copied from the source, and cannot be changed here.
     let writer = image.mirrors().writer_of(found.id());
     let is_copy_of_standby = writer.is_some_and(|it| image.mirrors().is_standby(it));
     if !is_copy_of_standby && settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {
@@ -504,7 +504,8 @@ pub(super) fn add_to_one(
             total,
         });
     }
-    // The topic must stay restorable after a deletion. That takes one operation with a record for the topic and one for each partition.
+    // Limit the partition count so that the topic can be restored after a deletion. A restore must fit in one operation, and writes one
+    // record for the topic and one record for each partition.
     if total >= too_large.max {
         let max = too_large.max.saturating_sub(1);
         return Err(CreatePartitionsError::TooMany { max });

@@ -23,22 +23,22 @@ use crate::command::Checkup;
 use crate::command::{BrokerState, ChangeBroker, Heartbeat};
 use crate::{Command, PartitionKey};
 
-/// The effects of one decision.
+/// The effects of one controller command on partitions, brokers and topics, collected for log lines and counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consequences {
     shrunk: Listing,
-    /// Whether a replica has left an ISR for any reason other than a sidelined broker.
+    /// Whether a replica has left an ISR for a reason other than its broker being sidelined (marked as slow or unreachable).
     has_other_departure: bool,
     grown: Listing,
     clean: Listing,
     from_elr: Listing,
     unclean: Listing,
     leaderless: Listing,
-    /// The partitions whose leaders are asked for a handover.
+    /// The partitions whose leaders are asked to hand the leadership over to another replica.
     asked: Listing,
-    /// Whether a pending handover has ended.
+    /// Whether a pending leadership handover has ended for at least one partition.
     has_handed_over: bool,
-    /// The reassignments that started or got a new target, each as a description and a purpose.
+    /// The reassignments that started or got new target replicas. Each item is a log message and, if known, the reason for the move.
     moves: Vec<(String, Option<String>)>,
     /// The reassignments that completed or were cancelled.
     moved: Listing,
@@ -159,8 +159,8 @@ impl Consequences {
         found
     }
 
-    /// Detects a broker that started from an older copy of its data. This needs its own warning, because the elections of its
-    /// single-replica partitions look like ordinary ones after a crash.
+    /// Sets `restored` if `command` registers a broker that started from an older copy of its data. Such a start needs its own warning,
+    /// because the elections in the broker's single-replica partitions look like harmless elections after a crash.
     pub(super) fn note_restored(
         &mut self,
         before: &MetadataImage,
@@ -357,7 +357,8 @@ impl Consequences {
             Cause::Leader if self.shrunk.count() == 0 => "a follower has caught up",
             Cause::Leader => "one follower is lagging, and another has caught up",
             Cause::Unfenced => "a broker is ready and was unfenced",
-            // Any change to a partition removes sidelined replicas from its ISR, even a change that only records a replica's directory.
+            // Any change to a partition, even a directory assignment, also removes sidelined (slow or unreachable) brokers from the ISR.
+            // If no other replica has left, report the sidelining as the cause.
             Cause::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
                 self.describe_cause(Cause::Sidelined)
             }
@@ -672,7 +673,7 @@ mod tests {
         })
     }
 
-    /// One partition whose ISR still contains the sidelined broker 2.
+    /// An image with one partition. Broker 2 is sidelined as slow, but is still in the ISR.
     fn with_sidelined_broker() -> MetadataImage {
         let mut before = image(1, &[1, 2, 3], &[]);
         let records = [

@@ -1,10 +1,10 @@
 //! Splits records into entries of the quorum's log (pure).
 //!
-//! An operation on many topics or brokers need not be atomic, because Kafka's protocol allows it to succeed for only some of them. It can
-//! therefore span several entries, provided that each entry leaves a consistent image. For example, these records stay together:
+//! An operation on many topics or brokers need not be atomic, because Kafka's protocol allows partial success. Such an operation can
+//! therefore span several entries, provided that each entry leaves a consistent image. For example, these records stay in one entry:
 //!
 //! - a new topic with its configs and partitions;
-//! - the changed configs of one resource, with the records that attribute its throttles to moves;
+//! - the changed configs of one resource, with the records that mark its throttles for removal after the replica moves;
 //! - the new phase of a mirrored topic and its new leader epochs;
 //! - a mirror with its ACLs and quotas.
 
@@ -41,7 +41,7 @@ pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<Part> {
     parts
 }
 
-/// Adds the atomic unit `whole` to the open entry, or starts a new entry if it does not fit.
+/// Appends `whole`, a run of records that must stay together, to the entry `open`. Starts a new entry first if `open` has no room left.
 fn add_atomic_unit(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
     if !open.records.is_empty() && open.size + whole.size > GROUP_SIZE_MAX {
         parts.push(std::mem::take(open));
@@ -66,8 +66,8 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
             Record::Topic { id, .. } | Record::TopicDeletion { id, .. },
             Record::Config { resource, .. },
         ) => *resource == Resource::Topic(*id),
-        // These changes clear the leaders that a restored topic had at its deletion. The elections that follow may go into a later entry:
-        // if that entry is lost, the next heartbeats trigger them again.
+        // A topic's restore is atomic with the changes that clear its former leaders. The elections of new leaders may go into a later
+        // entry: if the later entry is lost, the brokers' next heartbeats trigger the elections again.
         (Record::TopicRestoration { id, .. }, Record::PartitionChange(change)) => {
             *id == change.topic && change.leader == Some(BrokerId::to_wire(None))
         }
@@ -78,8 +78,8 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         (Record::Config { resource, .. }, Record::Config { resource: next, .. }) => {
             resource == next
         }
-        // A follower that saw the new leader without the record of its unclean election would refuse to follow it. Similarly, a leader must
-        // see a handover request together with the partition epoch to which it belongs.
+        // A partition change is atomic with its `UncleanElection` record, without which a follower would refuse to follow the new leader.
+        // It is also atomic with its `Handover` record, because a handover request belongs to one partition epoch.
         (Record::PartitionChange(_), Record::UncleanElection { .. } | Record::Handover { .. })
         | (
             Record::Mirror { .. },
@@ -239,7 +239,7 @@ mod tests {
         }
     }
 
-    /// A full step of partition changes should fit into one entry, even under the size limit of older releases.
+    /// `STEP_RECORDS_MAX` partition changes should fit into one Raft entry, even under the entry size limit of older releases.
     #[test]
     fn a_step_of_partition_changes_fits_an_entry() {
         let change = PartitionChange {

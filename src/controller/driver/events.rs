@@ -32,14 +32,14 @@ enum Event {
     Suspect(Suspect),
     Probed(ProbeResult),
     Leadership,
-    /// A session may have expired, or a balancing check or a follow-up is due.
+    /// A timer has fired: a broker session may have expired, or a balancing check or a delayed command is due.
     Deadline,
     /// All handles were dropped, or the quorum has stopped.
     End,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
-    /// Waits until there is a command to decide or a new leadership to activate. Returns false when the driver should exit.
+    /// Waits until there is a command to decide, or until this node leads and needs `activate`. Returns false when the driver should exit.
     pub(super) async fn wait_for_work(&mut self) -> bool {
         loop {
             // Read the queued heartbeats before expiring any session.
@@ -109,7 +109,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// If a balancing check is due, queues a `Balance` command and unregisters the brokers whose decommissioning is complete.
+    /// Runs the balancing check if it is due. The check queues a `Balance` command if the image or the log sizes have changed, and queues
+    /// the unregistration of each broker whose decommissioning is complete.
     fn queue_balance_if_due(&mut self) {
         let now = clock::mono();
         if !self.is_active() || self.balance_at > now {
@@ -174,7 +175,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             command,
             Command::RegisterBroker(_) | Command::CreateTopics(_)
         ) {
-            // The controller may now be able to add replicas to an internal topic.
+            // An internal topic with too few replicas may now be able to get more, which shortens the interval between checks.
             let next = clock::mono().saturating_add(self.balance_interval(&self.publisher.image()));
             self.balance_at = self.balance_at.min(next);
         }
@@ -209,7 +210,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.waiting.push_front(change);
     }
 
-    /// Handles pending reports of suspected brokers and probe results. This runs before each group, so that commands cannot starve them.
+    /// Starts probes of the brokers that were reported as possibly dead, and handles finished probes. This runs before each group of
+    /// commands, so that a steady stream of commands cannot delay failure detection.
     fn poll_suspects_and_probes(&mut self) {
         while let Ok(suspect) = self.requests.suspects.try_recv() {
             self.probe_suspect(suspect);
@@ -237,7 +239,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Holds back registrations that conflict with a live session, until a probe shows whether the previous process is gone.
+    /// Holds back the registration of a broker whose previous process still has a session, until a probe shows whether that process died.
     pub(super) fn hold_conflicting_registrations(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let waiting = std::mem::take(&mut self.waiting);

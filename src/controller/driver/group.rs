@@ -31,7 +31,7 @@ pub enum Decided {
     Step,
 }
 
-/// A group that takes no more commands.
+/// The records and results of a group of commands, ready to be committed.
 #[derive(Debug)]
 pub struct DecidedGroup {
     /// The records of all commands.
@@ -56,7 +56,7 @@ pub struct Group<'a> {
     settings: &'a Settings,
     draw: &'a mut Draw,
     sessions: &'a Sessions,
-    /// The applied image plus the records so far.
+    /// The applied image plus the records of the commands that are already in this group.
     so_far: MetadataImage,
     /// The feature level of the applied image.
     feature_level: u16,
@@ -98,7 +98,7 @@ impl<'a> Group<'a> {
         if self.so_far.feature_level() != self.feature_level {
             return false;
         }
-        // Two registrations of one broker in the same group would get the same `registered_at`.
+        // A second registration of a broker waits for the next group. Otherwise both would get the same image version as `registered_at`.
         if let Command::RegisterBroker(register) = command
             && !self.registered.insert(register.broker)
         {

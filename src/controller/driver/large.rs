@@ -1,4 +1,4 @@
-//! Moves large decisions off the quorum's thread, which also has to send and answer the quorum's heartbeats.
+//! Decides commands that affect many partitions on a separate thread, so that the quorum's thread stays free for Raft heartbeats.
 
 use ottla_metadata::MetadataImage;
 
@@ -9,7 +9,7 @@ use crate::decide::Settings;
 /// Work on more partitions than this can take longer than the interval of the quorum's heartbeats.
 const INLINE_PARTITIONS_MAX: usize = 2_000;
 
-/// Whether deciding a command may involve very many partitions.
+/// Whether deciding `command` may involve more than `INLINE_PARTITIONS_MAX` partitions, by a rough estimate.
 pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Command) -> bool {
     let count = |given: i32| usize::try_from(given).unwrap_or(0);
     let partitions = match command {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 /// Why a quorum operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// This node is not the leader, and nothing was written.
+    /// This node is not the leader, or could not confirm its leadership with a majority. Nothing was written.
     #[error("this node does not lead the quorum")]
     NotLeader {
         /// The current leader, if known.
@@ -24,7 +24,7 @@ pub enum QuorumError {
     TooLarge {
         /// The entry's size in bytes.
         size: usize,
-        /// The limit.
+        /// The maximum size of an entry in bytes.
         max: usize,
     },
     /// The disk is full; nothing was done.
@@ -38,13 +38,13 @@ pub enum QuorumError {
 /// The quorum's current term and leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leader {
-    /// The term.
+    /// The current Raft term.
     pub term: u64,
     /// The leader, if known.
     pub node: Option<BrokerId>,
 }
 
-/// The quorum, as the controller sees it.
+/// The operations of the Raft quorum that the controller uses.
 #[allow(
     async_fn_in_trait,
     reason = "the driver is its only user and stays on one thread"
@@ -69,7 +69,7 @@ pub trait Quorum {
     async fn leadership_changed(&mut self) -> bool;
 }
 
-/// The quorum of a running node.
+/// Implements `Quorum` with a real Raft node.
 #[derive(Clone, Debug)]
 pub struct RaftQuorum {
     raft: Raft,
@@ -141,7 +141,7 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
     /// A snapshot of the quorum's current state.
     fn metrics(&self) -> ottla_raft::Metrics;
 
-    /// The current leader, if known. On a running node, the cost does not depend on the number of members.
+    /// The current leader, if known. This default builds the full metrics, so `RaftView` overrides it with a cheaper lookup.
     fn leader(&self) -> Option<BrokerId> {
         self.metrics().leader.and_then(broker)
     }
@@ -152,7 +152,7 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
     }
 }
 
-/// The quorum that a running node belongs to.
+/// Implements `QuorumView` with a real Raft node.
 pub struct RaftView(pub Raft);
 
 impl std::fmt::Debug for RaftView {

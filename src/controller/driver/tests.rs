@@ -280,7 +280,7 @@ fn a_large_topic_is_created_in_one_entry_and_can_be_restored() {
             .controller
             .alter_kept_topics(AlterKeptTopics::Restore { id, name });
         restored.await.unwrap().unwrap();
-        // No entry shows a restored partition with its old leader.
+        // The entry that restores the topic also clears all 10 000 old leaders, so no image shows a partition with a stale leader.
         assert_eq!(world.fake.entries.borrow()[before].records.len(), 10_001);
         let image = world.publisher.image();
         let led = image.topics().loads().map(|(_, load)| load.led);
@@ -311,7 +311,7 @@ fn a_change_of_many_partitions_takes_several_entries_and_one_answer() {
         };
         let before = world.fake.entries.borrow().len();
         let fenced = world.controller.change_broker(change(BrokerState::Fenced));
-        // A command that comes in between must not see a fenced broker that leads.
+        // Submit another command during the fencing. That command must not see a broker that is fenced but still leads partitions.
         let (fenced, other) = tokio::join!(
             fenced,
             world
@@ -369,8 +369,8 @@ fn every_command_is_answered_when_the_quorum_stops() {
     });
 }
 
-/// KAFKA-15489: a leader notices only after a delay that it has lost its majority. Another controller may have changed the metadata by
-/// then, so the old leader must not answer even a command that changes nothing.
+/// KAFKA-15489: the quorum's leader notices only after a delay that it has lost its majority. Another controller may have changed the
+/// metadata by then, so the old leader must reject even a command that changes nothing.
 #[test]
 fn a_leader_without_a_majority_answers_nothing() {
     with_driver(|world| async move {

@@ -1,6 +1,6 @@
 //! Detects dead brokers by probing their addresses, and holds back the registrations that depend on a probe's result.
 //!
-//! - Each probe runs in its own task. Only a conflicting registration of the probed broker waits for it.
+//! - A probe is a test connection, and runs in its own task. Only a conflicting registration of the probed broker waits for the result.
 //! - A suspected broker that does not refuse the connection is probed again until it sends a heartbeat or its session expires. A process
 //!   takes a while to exit, and a probe that timed out proves nothing.
 //! - The resulting fence command carries the broker epoch that was probed, so it cannot affect a process that has registered since.
@@ -33,7 +33,7 @@ pub(super) struct FailureDetector<P> {
     listener: String,
     pub(super) sessions: Sessions,
     running: BTreeSet<Suspect>,
-    /// Suspected brokers, and when the session of each ends if no more heartbeats come.
+    /// The brokers that may have died, each with its session deadline when it was suspected. Probing stops once the deadline changes.
     suspected: BTreeMap<Suspect, MonoMillis>,
     /// Registrations that conflict with an earlier process of the same broker, and are waiting for the probe of that process.
     parked: BTreeMap<BrokerId, Vec<Request>>,
@@ -64,8 +64,8 @@ impl<P: Prober> FailureDetector<P> {
         }
     }
 
-    /// Starts a full session for every broker when this node becomes the controller. It also probes each unfenced broker on another node
-    /// until that broker sends a heartbeat.
+    /// Starts a new session for every broker when this node becomes the controller. Also starts to probe the unfenced brokers on other
+    /// nodes, each until its first heartbeat arrives.
     pub(super) fn activate(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.sessions.activate(now, image);
         self.suspected.clear();
@@ -87,8 +87,8 @@ impl<P: Prober> FailureDetector<P> {
         }
     }
 
-    /// Returns the request if it can be decided now. A registration that conflicts with a live session is held until a probe finishes, or
-    /// is rejected if there is no address to probe.
+    /// Returns the request unless it registers a broker whose previous process may still be running. Such a registration is held until
+    /// the previous process has been probed, or is rejected if that process has no address to probe.
     pub(super) fn admit(
         &mut self,
         now: MonoMillis,

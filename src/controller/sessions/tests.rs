@@ -64,7 +64,7 @@ fn take_expired_broker(sessions: &mut Sessions, now: u64, image: &MetadataImage)
     taken.map(|(id, _)| id.get())
 }
 
-/// Under load, heartbeats wait in the controller's queue. Each one starts a full session when it is dequeued.
+/// Under load, heartbeats wait in the controller's queue. The session timeout restarts when a heartbeat is dequeued, not when it is sent.
 #[test]
 fn a_heartbeat_renews_the_session_when_it_is_heard() {
     let image = image(1);
@@ -74,7 +74,7 @@ fn a_heartbeat_renews_the_session_when_it_is_heard() {
     assert_eq!(take_expired_broker(&mut sessions, 251, &image), Some(1));
 }
 
-/// Regression: a network outage of 7 s expired a session of 9 s if it began just before a heartbeat was due.
+/// Regression: with a session timeout of 9 s, a 7 s network outage fenced a broker if the outage began just before a heartbeat was due.
 #[test]
 fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
     let image = image(1);
@@ -183,7 +183,7 @@ fn a_registration_from_another_disk_conflicts_only_with_a_live_session() {
     assert!(!rival(0, &image, &other_disk));
 }
 
-/// The network may refuse probes although the broker is alive. Fencing it repeatedly would be worse than relying on the session timeout.
+/// The network may refuse connections to a live broker. The controller must then rely on the session timeout, and not fence it repeatedly.
 #[test]
 fn a_heartbeat_after_a_fence_by_probe_suspends_probing_for_a_session() {
     let mut image = image(1);
@@ -194,7 +194,7 @@ fn a_heartbeat_after_a_fence_by_probe_suspends_probing_for_a_session() {
     };
     assert!(is_suspect(&sessions, 0, &image));
     sessions.fenced_by_probe(at(0), broker(1), epoch);
-    // The fencing is retried until the image shows it.
+    // While the image shows the broker as unfenced, its session expires again, which retries the fencing.
     assert_eq!(
         take_expired_broker(&mut sessions.clone(), 500, &image),
         Some(1)

@@ -172,7 +172,7 @@ async fn acknowledged_changes_survive_restarts() {
     assert!(image.version() > before.version());
     let digest = node.stop().await.digest();
 
-    // Replaying the log after the snapshot gives the very same image, before anything is added.
+    // Restart only the quorum, so that no controller adds records. Loading the snapshot and replaying the log must give the same image.
     let publisher = Publisher::default();
     let machine = MetadataMachine::new(publisher.clone(), Box::new(|error| panic!("{error}")));
     let config = RaftConfig::new(ClusterId([1; 16]), NodeId(1), DirectoryId([7; 16]));

@@ -1,4 +1,4 @@
-//! Tracks a shard's uncommitted batches and the requests that wait for them.
+//! Tracks the uncommitted batches of one coordinator partition, and the requests that wait for the batches to be committed.
 //!
 //! Batches are committed in the order of their ids, so waiting for one batch also means waiting for all earlier batches.
 
@@ -12,7 +12,7 @@ use super::BatchId;
 #[derive(Clone, Debug)]
 struct Batch<Contents> {
     id: BatchId,
-    /// `None` if the log has rejected the batch.
+    /// The changes that take effect when the batch is committed. `None` if the log has rejected the batch.
     contents: Option<Contents>,
     record_count: usize,
     /// The offset after the batch's last record. `None` until the batch is appended, and 0 if the log has rejected it.
@@ -22,11 +22,11 @@ struct Batch<Contents> {
 /// The batches that became committed when the high watermark advanced.
 #[derive(Debug)]
 pub struct Reached<Contents, Waiter> {
-    /// The last of the batches.
+    /// The id of the newest committed batch.
     pub last: BatchId,
     /// The contents of the batches, in order.
     pub contents: Vec<Contents>,
-    /// The waiters of the batches, in order.
+    /// The requests that were waiting for these batches, in batch order.
     pub waiters: Vec<Waiter>,
 }
 
@@ -69,7 +69,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         self.record_count
     }
 
-    /// Adds the next batch.
+    /// Adds a batch to the end of the queue, and returns its id.
     pub fn push(&mut self, contents: Contents, record_count: usize) -> BatchId {
         let id = self.next;
         self.next = BatchId(id.0 + 1);
@@ -111,7 +111,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         batch.contents.take()
     }
 
-    /// The waiters of a batch.
+    /// The requests that are waiting for the batch `id` to be committed.
     pub fn waiters_mut(&mut self, id: BatchId) -> impl Iterator<Item = &mut Waiter> {
         self.waiters.get_mut(&id).into_iter().flatten()
     }

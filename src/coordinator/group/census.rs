@@ -1,7 +1,7 @@
 //! Decides which groups get their lag measured when a node has too many to measure them all. Pure.
 //!
-//! Each class of groups has its own limits, so abandoned groups never displace a group that has members. Within a class, the most
-//! recently active groups come first, because lag alerts matter most for a consumer that has just died.
+//! Groups with members, empty groups and empty share groups have separate limits, so abandoned groups never displace a group with members.
+//! Within each class, the most recently active groups come first, because lag alerts matter most for a consumer that has just died.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use ottla_storage::time::WallMillis;
 use super::groups::footprint::Footprint;
 use super::names::GroupId;
 
-/// The classes of groups, the most important first.
+/// A group's priority class for measuring lag. The variants are listed from the highest priority to the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
     WithMembers,
@@ -23,7 +23,7 @@ enum Class {
 impl Class {
     const ALL: [Self; 3] = [Self::WithMembers, Self::Empty, Self::EmptyShare];
 
-    /// The maximum numbers of groups and of offsets that one node measures in this class.
+    /// The maximum numbers of groups and of committed offsets in this class for which one node measures the lag.
     const fn limits(self) -> (usize, usize) {
         match self {
             Self::WithMembers => (10_000, 200_000),
@@ -54,19 +54,21 @@ impl Candidate {
 pub struct Census {
     /// The number of groups in each state.
     pub states: BTreeMap<&'static str, usize>,
-    /// This coordinator's most important groups, up to the node's limits on measuring lag. `select` makes the final choice.
+    /// The groups that this coordinator proposes for measuring lag. To bound the cost, a node measures only a limited number of groups
+    /// and offsets. `select` applies these limits to the candidates of all the node's coordinators.
     pub candidates: Vec<Candidate>,
 }
 
-/// Asks for a [`Census`].
+/// A request for a coordinator's [`Census`].
 #[derive(Clone, Debug)]
 pub struct TakeCensus;
 
-/// Asks for these groups with their offsets. The answer keeps their order, and omits the groups that no longer exist.
+/// A request for the listed groups and their offsets. The response is in the order of the list, and omits groups that no longer exist.
 #[derive(Clone, Debug)]
 pub struct SurveyGroups(pub Vec<GroupId>);
 
-/// Applies the limits to the combined candidates of a node's coordinators. Returns the selected groups, the most important first.
+/// Chooses the groups whose lag this node measures, from the candidates of all its coordinators. Each priority class is cut off at its
+/// maximum number of groups or offsets. The result lists the most important groups first.
 pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_unstable();
     let classes = candidates.chunk_by(|one, next| one.class == next.class);
@@ -74,8 +76,8 @@ pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     selected.cloned().collect()
 }
 
-/// Takes groups from one sorted class until a limit is reached. The last group may exceed the limit on offsets, so that even a very
-/// large group can be measured.
+/// Takes the sorted groups of one priority class until the class's maximum number of groups or offsets is reached. The last group taken
+/// may exceed the maximum of offsets, so that the lag of even a very large group can be measured.
 fn within_limits<'a>(
     class: impl Iterator<Item = &'a Candidate>,
 ) -> impl Iterator<Item = &'a Candidate> {
@@ -90,7 +92,7 @@ fn within_limits<'a>(
     })
 }
 
-/// Keeps a coordinator's groups sorted by importance, so that a census need not visit the groups beyond the limits.
+/// Keeps a coordinator's groups sorted by their priority for measuring lag, so that `census` need not visit every group.
 #[derive(Debug, Default)]
 pub(crate) struct Ranking {
     by_id: BTreeMap<GroupId, (Candidate, &'static str)>,

@@ -58,9 +58,9 @@ enum Timer {
     Join,
     /// Ends the wait for the members' `SyncGroup` requests.
     Sync,
-    /// Ends the pause during which the joins of returning static members are held back.
+    /// Ends the delay during which the `JoinGroup` requests of restarted static members are collected, to be stored in one record.
     Returns,
-    /// Ends the session of a member or a pending member.
+    /// Ends the session of a member, or of a client that has received a member id but has not joined with it yet.
     Session(MemberId),
 }
 
@@ -69,10 +69,10 @@ enum Timer {
 pub struct ClassicGroup {
     id: GroupId,
     state: State,
-    /// When the group entered its current state. `None` if the log does not record that.
+    /// When the group entered its current state. `None` for a new group, or if the group's record in the log has no such timestamp.
     state_since: Option<WallMillis>,
     generation: i32,
-    /// Empty if the group has never had members.
+    /// The members' protocol type, such as `consumer`. Empty if the group has never had members.
     protocol_type: Arc<str>,
     /// The protocol chosen for this generation. `None` if the generation has no members.
     protocol: Option<Arc<str>>,
@@ -100,7 +100,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Rebuilds a group from its record. The caller must [start](Self::start) it once the whole log is replayed.
+    /// Rebuilds a group from its record. The caller must [start](Self::start) the group once the whole log is replayed.
     pub fn restored(id: GroupId, value: ClassicValue) -> Self {
         let mut group = Self::new(id);
         group.is_written = true;
@@ -123,10 +123,10 @@ impl ClassicGroup {
         group
     }
 
-    /// Starts a full session for every member, after a load or a conversion from a consumer group.
+    /// Starts every member's session timeout, after the group was loaded from the log or converted from a consumer group.
     ///
-    /// The group rebalances if no member has an assignment, because the leader may never have sent one. It also rebalances if it
-    /// exceeds `group.max.size`, and then rejects the members that rejoin last.
+    /// The group rebalances if all its members lack an assignment, because the leader's `SyncGroup` may never have arrived. A group that
+    /// exceeds `group.max.size` also rebalances, and rejects the members that rejoin last.
     pub fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for id in self.members.ids_matching(|_| true) {
             self.refresh_session(cx, &id);

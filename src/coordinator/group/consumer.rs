@@ -44,9 +44,9 @@ use facts::Facts;
 use reconcile::MemberState;
 use subscription::PatternRefresh;
 
-/// The epoch with which a member joins.
+/// The member epoch that a client sends in a heartbeat to join the group.
 const JOIN: i32 = 0;
-/// The epoch with which a member leaves.
+/// The member epoch that a client sends in a heartbeat to leave the group.
 const LEAVE: i32 = -1;
 /// The epoch with which a static member leaves temporarily. The member keeps this epoch until it returns.
 const LEAVE_TEMPORARILY: i32 = -2;
@@ -60,18 +60,18 @@ pub struct ConsumerGroup {
     id: GroupId,
     facts: Facts,
     timers: Deadlines<(MemberId, Timer)>,
-    /// Whether topics may have been created, deleted or expanded since the group last checked their hash.
+    /// Whether topics may have been created, deleted or expanded since the group last checked the hash of its subscribed topics.
     are_topics_stale: bool,
     /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the metadata change.
     known_hash: Option<i64>,
     resolving: PatternRefresh,
-    /// The earliest time for computing the next target assignment. The pause depends on the size of the previous assignment.
+    /// The earliest time at which the next target assignment may be computed. A larger assignment is followed by a longer pause.
     next_target: MonoMillis,
     /// The earliest time at which more timed-out members are removed.
     next_removals: MonoMillis,
 }
 
-/// A member's deadlines. A member that misses one is fenced.
+/// The kinds of deadline that a member can have. A member that misses a deadline is removed from the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     /// The member must send a heartbeat.
@@ -111,7 +111,7 @@ impl ConsumerGroup {
         group
     }
 
-    /// Applies a fact from the log. Facts about other kinds of groups are ignored.
+    /// Applies the contents of one log record to the group. Records for other kinds of groups are ignored.
     pub fn replay(&mut self, fact: Fact) {
         if self.facts.apply(fact) {
             self.known_hash = None;
@@ -123,7 +123,7 @@ impl ConsumerGroup {
         self.facts.is_nothing()
     }
 
-    /// Starts the members' timers after a load. Each member gets its full timeouts again.
+    /// Starts the members' timers after the group was loaded from the log. Each timeout counts from now.
     pub fn start(&mut self, cx: &Cx<'_>) {
         let ids: Vec<MemberId> = self.facts.members().keys().cloned().collect();
         for id in ids {
@@ -139,7 +139,7 @@ impl ConsumerGroup {
         self.resolving.is_due = true;
     }
 
-    /// When [`ConsumerGroup::tick`] has something to do.
+    /// The time at which [`ConsumerGroup::tick`] must be called next.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         self.timers.next().map(|at| at.max(self.next_removals))
     }
@@ -185,7 +185,7 @@ impl ConsumerGroup {
             || instance.is_some_and(|it| self.facts.of_instance(it).is_some())
     }
 
-    /// Whether the group may be deleted.
+    /// Checks that the group is empty, so that it may be deleted.
     ///
     /// # Errors
     /// [`GroupError::NonEmptyGroup`] if the group has members.
@@ -224,8 +224,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Restarts the member's rebalance timeout if it has partitions to revoke, and otherwise cancels that timeout. A classic member
-    /// gets a deadline for rejoining instead.
+    /// Restarts the member's rebalance timeout if the member has partitions to revoke, and otherwise cancels the timeout. Members that use
+    /// the classic protocol never get this timeout, because `Timer::Join` serves the same purpose for them.
     fn restart_revocation_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
         let state = MemberState::of(self.facts.current(id));
         let member = self

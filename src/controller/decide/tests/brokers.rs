@@ -175,8 +175,8 @@ fn a_clean_restart_of_a_single_node_is_a_clean_election() {
     assert!(after.leader_epoch > before.leader_epoch);
 }
 
-/// After an unclean restart, a single node leads again, but its partitions are marked as recovering. The epoch from an earlier clean
-/// shutdown does not prove that the last shutdown was clean.
+/// After an unclean restart, a single node leads again, but its partitions are marked as recovering. The node registers with the broker
+/// epoch of an older clean shutdown, which does not prove that its most recent shutdown was clean.
 #[test]
 fn an_unclean_restart_of_a_single_node_is_an_unclean_election() {
     let mut world = World::with_brokers(settings(), 1);
@@ -227,7 +227,7 @@ fn a_fence_moves_leaderships_and_keeps_eligibility() {
     assert_eq!(all_gone.leader, None);
     assert_eq!(all_gone.elr, ids(&[3, 2]));
     assert_eq!(all_gone.last_known_elr, ids(&[2]));
-    // Broker 1 left the ISR while the others could still commit, so it cannot lead. Broker 3 is in the ELR and can.
+    // Broker 1 cannot lead, because brokers 2 and 3 may have committed records without it. Broker 3 can lead, because it is in the ELR.
     world.change(1, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None);
     world.change(3, BrokerState::Unfenced);

@@ -1,4 +1,4 @@
-//! Sidelining, silent brokers, and the growth of internal topics.
+//! Tests how the controller handles slow and unresponsive brokers, and how it adds replicas to internal topics.
 
 use ottla_metadata::GROUP_TOPIC;
 use ottla_metadata::image::Ailment;
@@ -17,7 +17,7 @@ fn report_health(world: &mut World, id: i32, ailment: Option<Ailment>) {
     )));
 }
 
-/// Invariant N3: sidelining never shrinks an ISR below two members or below `min.insync.replicas`.
+/// Invariant N3: a slow broker is removed from an ISR only if at least two members, and at least `min.insync.replicas`, remain.
 #[test]
 fn sidelining_moves_the_leader_but_keeps_min_isr_and_at_least_two_members() {
     for (replicas, minimum, isr) in [
@@ -103,7 +103,7 @@ fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
     );
 }
 
-/// Invariant N2: nodes that disagree on retention use the safest value, which they would no longer do after the downgrade.
+/// Invariant N2: nodes with different retention settings all use the safest value. After the downgrade, each would use its own value.
 #[test]
 fn a_downgrade_is_unsafe_while_the_nodes_differ_in_retention() {
     let mut world = world(&[1], "1");

@@ -330,7 +330,7 @@ fn a_new_minimum_re_evaluates_the_eligible_replicas() {
     assert!(world.partition("t", 0).elr.is_empty());
 }
 
-/// A lower minimum must not let a leader commit alone while another replica is still in the ELR.
+/// Lowering `min.insync.replicas` must not let a leader commit alone while another replica is still in the ELR.
 #[test]
 fn a_lower_minimum_takes_effect_only_after_the_elrs_are_cleared() {
     let mut world = World::with_brokers(settings(), 3);

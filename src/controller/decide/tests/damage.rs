@@ -1,4 +1,4 @@
-//! Replicas that their brokers report as damaged.
+//! Tests how a replica that is reported as damaged affects elections, the ISR and reassignments.
 
 use ottla_metadata::RecoveryState;
 use ottla_metadata::ids::DIRECTORY_DAMAGED;
@@ -27,7 +27,7 @@ impl World {
         (leader, raw(&partition.isr), raw(&partition.elr))
     }
 
-    /// The leader proposes an ISR.
+    /// Sends an `AlterPartition` request in which the leader of "t" proposes `isr`, and returns the result.
     pub(super) fn propose_isr(
         &mut self,
         isr: &[i32],
@@ -141,7 +141,7 @@ fn a_damaged_only_replica_leads_again_after_any_restart() {
     }
 }
 
-/// Broker 2 is down, and may hold the only copy of the range that broker 1 has lost.
+/// The reassignment must not remove broker 2, which is down: it may hold the only copy of the records that are damaged on broker 1.
 #[test]
 fn a_move_to_a_damaged_replica_waits_for_its_repair() {
     let mut world = world(&[1, 2]);

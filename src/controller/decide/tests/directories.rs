@@ -124,7 +124,7 @@ fn each_invalid_assignment_fails_independently() {
     assert!(matches!(stale, Outcome::AssignReplicas(Err(_))));
 }
 
-/// Regression: a broker that could not open a log in a healthy directory kept the leadership, but served no requests for it.
+/// Regression: a broker that could not open a log in a healthy directory stayed the partition's leader, but served no requests.
 #[test]
 fn a_replica_that_is_lost_leads_no_more_and_is_back_once_it_is_found() {
     let mut world = world(&[3, 1]);
@@ -159,7 +159,7 @@ fn a_replica_in_an_unregistered_directory_leaves_the_isr() {
     );
 }
 
-/// An unassigned replica may have been in the failed directory. Unless it is marked as lost, an empty log could replace it.
+/// A replica whose directory is unknown may have been in the failed directory. It must be marked as lost, or an empty log could replace it.
 #[test]
 fn an_unassigned_replica_counts_as_lost_until_its_directory_is_reported() {
     for is_left in [true, false] {
@@ -174,8 +174,9 @@ fn an_unassigned_replica_counts_as_lost_until_its_directory_is_reported() {
         let home = both_dirs()[usize::from(is_left)];
         world.report_directory(3, home, "t").unwrap();
         world.change(1, BrokerState::Fenced);
-        // Broker 3 is not in the ELR, because the ISR kept its minimum of one. The next case makes it the only replica.
+        // Broker 3 cannot lead: it did not join the ELR, because the ISR still had its minimum size of one when broker 3 left.
         assert_eq!(world.partition("t", 0).leader, None);
+        // If broker 3 has the only replica, it leads again once it reports that the replica is in the healthy directory.
         let mut world = self::world(&[3]);
         fail_directories(&mut world, &both_dirs()[..1]);
         assert_eq!(world.partition("t", 0).leader, None);
@@ -254,7 +255,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
     }
 }
 
-/// Only the copy on the missing disk was eligible to lead. Its replacement in another directory lacks records.
+/// A replica that is recreated after a disk failure lacks the records of the lost copy, so it must not be eligible to lead.
 #[test]
 fn a_new_copy_does_not_inherit_elr_membership() {
     let mut world = world(&[1, 2, 3]);

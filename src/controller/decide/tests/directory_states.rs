@@ -1,4 +1,4 @@
-//! Full and cordoned directories.
+//! Tests how full and cordoned data directories affect leaders, ISRs and the placement of replicas.
 
 use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_metadata::image::{DirectoryStates, Vacancy};
@@ -79,7 +79,7 @@ fn full_disks_never_take_the_isr_below_its_minimum() {
     set_vacancy(&mut world, 1, Vacancy::Full);
     world.run(Command::Balance(None));
     assert_eq!(world.leader_isr_elr(), (3, vec![1, 3], vec![]));
-    // A full leader is better than none, and a full follower lets its high watermark advance.
+    // Only brokers with full disks remain. Broker 1 leads anyway, and broker 2 may join the ISR so that the high watermark can advance.
     world.change(3, BrokerState::Fenced);
     assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![3]));
     world.propose_isr(&[1, 2]).unwrap();

@@ -1,4 +1,4 @@
-//! Tests the conditions that block a downgrade, with one case for each `Usage`.
+//! Tests that features which are in use block a downgrade of the feature level. There is one case for each variant of `Usage`.
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::TRANSACTION_TOPIC;
@@ -21,12 +21,12 @@ struct Case {
     usage: Usage,
     /// The lowest feature level that supports the usage.
     level: u16,
-    /// Whether an unsafe downgrade is allowed despite the usage.
+    /// Whether an unsafe downgrade is allowed while the feature is in use, at the cost of the feature's state.
     is_loss: bool,
     refusal: FeatureErrorKind,
 }
 
-/// All cases, in the order in which the controller reports them.
+/// One case for each `Usage`. If several usages block a downgrade, the controller reports the usage that comes first in this list.
 fn cases() -> Vec<Case> {
     let obstacle = |usage, level, refusal| Case {
         usage,
@@ -69,7 +69,7 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-/// Three brokers at the highest level, with the topic "t" and these usages.
+/// A cluster of three brokers at the highest feature level, which has the topic "t" and uses the features listed in `usages`.
 fn world_with(usages: &[Usage]) -> World {
     let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2]);
     world.grants_handovers = false;

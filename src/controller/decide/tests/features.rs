@@ -56,7 +56,8 @@ fn configure_group(world: &mut World) -> Result<(), AlterConfigsError> {
     }
 }
 
-/// Regression: the first controller wrote its own highest level, so initial nodes with an older release could not read the first entry.
+/// Regression: the first controller set the highest feature level that it supported, so initial nodes with an older release could not
+/// read the first metadata entry.
 #[test]
 fn a_new_cluster_starts_at_the_highest_level_common_to_its_initial_nodes() {
     let mut world = World::new(settings_with_initial_nodes(3));

@@ -1,11 +1,11 @@
-//! Invariant R14: a leader that still runs is replaced only with its consent.
+//! Tests invariant R14: in a planned change of a partition's leader (a handover), the controller waits for the old leader's consent.
 
 use ottla_metadata::image::Ailment;
 use ottla_metadata::snapshot;
 
 use super::*;
 
-/// A cluster in which broker 1 leads "t" and does not grant handovers automatically.
+/// A cluster in which broker 1 leads "t". When asked to hand over its leadership, the leader agrees only if the test makes it.
 fn world(replicas: &[i32]) -> World {
     let mut world = World::with_brokers(settings(), 4).with_replicas(replicas);
     world.grants_handovers = false;
@@ -109,8 +109,8 @@ fn a_leader_that_stops_can_drop_a_follower_that_holds_up_its_handover() {
     assert_eq!(world.leader_isr_elr().0, 3);
 }
 
-/// Regression: the handover request removed the sidelined replica, because the ISR seemed large enough without it. The reassignment then
-/// never completed.
+/// Regression: when the controller asked the leader to hand over, it also removed the slow broker 2 from the ISR. The reassignment needed
+/// broker 2 to be in sync, so it never completed.
 #[test]
 fn a_handover_keeps_the_members_that_its_move_needs() {
     let mut world = world(&[1, 2]);

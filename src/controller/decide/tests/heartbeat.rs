@@ -133,7 +133,7 @@ fn a_broker_that_is_fenced_or_leads_nothing_may_shut_down_at_once() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
     let again = shutdown_heartbeat(&world, 3);
     assert_eq!(process_heartbeat(&mut world, again), answer(true, true));
-    // A broker that can no longer serve requests does not wait for a handover.
+    // A leader that also asks to be fenced can no longer serve requests, so it may shut down without a leadership handover.
     let sick = Heartbeat {
         wants_fence: true,
         ..shutdown_heartbeat(&world, 1)

@@ -10,7 +10,7 @@ fn world() -> World {
     World::with_brokers(settings(), 4).with_replicas(&[1, 2, 3])
 }
 
-/// A request for this ISR in which all epochs are current.
+/// A request to change the ISR of "t" to `isr`, with the current leader, partition and broker epochs.
 fn isr_change(world: &World, isr: &[i32]) -> AlterPartitionOne {
     let partition = world.partition("t", 0);
     AlterPartitionOne {
@@ -90,7 +90,8 @@ fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
     );
 }
 
-/// KIP-966: replicas join the ELR when the ISR falls below its minimum, and the ELR is cleared when the ISR reaches it again.
+/// KIP-966: replicas that leave the ISR join the ELR if the ISR falls below `min.insync.replicas`. The ELR is cleared once the ISR is
+/// large enough again.
 #[test]
 fn the_elr_holds_former_members_until_the_isr_regains_its_minimum() {
     let mut world = world();
@@ -159,7 +160,7 @@ fn an_unknown_topic_does_not_fail_the_other_topics() {
 fn the_first_check_that_fails_is_the_answer() {
     use AlterPartitionError as Error;
     let mut world = world();
-    // Raise the epochs above zero, so that the cases can use lower ones.
+    // Raise the leader epoch and the partition epoch above zero, so that the cases can send stale epochs.
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
     let one = isr_change(&world, &[2, 3, 1]);
@@ -292,7 +293,7 @@ fn the_first_check_that_fails_is_the_answer() {
     alter_one(&mut world, 2, good).unwrap();
 }
 
-/// KAFKA-14154: a leader can have newer metadata than an outdated controller. It must not get a fencing error, or it would stop retrying.
+/// KAFKA-14154: a leader with newer metadata than the controller must get `NotController`. After a fencing error it would stop retrying.
 #[test]
 fn a_leader_that_is_ahead_is_sent_to_another_controller() {
     let mut world = world();
@@ -313,7 +314,7 @@ fn a_leader_that_is_ahead_is_sent_to_another_controller() {
     }
 }
 
-/// KIP-903: a follower that has restarted since the leader saw it may have a shorter log, so it must not join the ISR.
+/// KIP-903: a follower that has restarted since its last fetch from the leader may have a shorter log, so it must not join the ISR.
 #[test]
 fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     let mut world = world();

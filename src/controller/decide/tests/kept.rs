@@ -1,4 +1,4 @@
-//! Deleted topics that are kept, restored and purged.
+//! Tests how deleted topics are kept for a while, and are then either restored or purged.
 
 use ottla_config::DELETED_TOPIC_RETENTION;
 use ottla_metadata::mirror::{
@@ -90,7 +90,7 @@ fn a_kept_topic_leaves_its_name_free_and_returns_with_its_settings() {
     assert!(delta.topics_deleted.contains_key(&id) && delta.topics_created.contains_key(&id));
 }
 
-/// Invariant R4: a broker that has restarted since the deletion may have lost records, although it is still in the kept topic's ISR.
+/// Invariant R4: a broker that has restarted since the deletion may have lost records, although the deleted topic's ISR still lists it.
 #[test]
 fn only_a_broker_that_has_not_restarted_leads_without_a_log_comparison() {
     for (restarted, leader, compared) in [
@@ -207,8 +207,8 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
     assert!(world.image.is_purged(oldest[1]));
 }
 
-/// Invariant C3: only a producer's first outcome applies to the deleted topic. Its later transactions belong to a new topic with the same
-/// name.
+/// Invariant C3: only the first transaction that a producer ends after the deletion gets a marker in the deleted topic. The producer's
+/// later transactions can only have written to a new topic with the same name.
 #[test]
 fn the_first_outcome_of_a_producer_is_kept_until_it_is_written() {
     let (mut world, id) = world();
@@ -279,7 +279,7 @@ fn a_protected_topic_is_not_deleted() {
     assert_eq!(world.image.topics().count(), 1);
 }
 
-/// A cluster in which the mirror "m" copies the protected topic "t".
+/// A cluster in which the mirror "m" writes the topic "t", which has `delete.protection` set.
 fn world_with_protected_copy(is_standby: bool) -> World {
     let protected = [("delete.protection", "true")];
     let mut world = World::with_brokers(settings(), 1).with_settings(&[1], &protected);

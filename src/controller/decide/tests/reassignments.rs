@@ -99,7 +99,7 @@ fn a_move_that_needs_no_copy_is_over_at_once() {
     assert_eq!(state(&world), settled(&[1, 2]));
 }
 
-/// A partition that grows from one replica to three accepts writes throughout. It requires two copies only once the move completes.
+/// A partition that grows from one replica to three accepts writes throughout. Its minimum ISR size rises only when the move completes.
 #[test]
 fn replicas_that_are_added_count_for_the_minimum_at_the_end() {
     let mut world = with_replicas(&[1]);
@@ -123,7 +123,7 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
     assert_eq!(move_back(&mut world), Err(ReassignError::NotReassigning));
     move_to(&mut world, &[3, 4]);
     set_isr(&mut world, &[1, 2, 3]);
-    // Change the target. The replica that only the first target added is now being removed too.
+    // Change the target. Broker 3, which only the first target contained, is now listed as both adding and removing.
     move_to(&mut world, &[4, 5]);
     let [replicas, adding, removing, _] = state(&world);
     assert_eq!(replicas, [4, 5, 3, 1, 2]);
@@ -145,7 +145,7 @@ fn cancelling_fails_if_the_original_replicas_lack_records() {
     assert_eq!(state(&world), before);
 }
 
-/// Broker 1 may have lost power, and then only broker 3 has the latest records.
+/// A cancellation must not remove broker 3 while it is in the ELR: if broker 1 has lost power, only broker 3 has the latest records.
 #[test]
 fn a_partition_without_a_leader_keeps_the_new_replicas_that_are_eligible() {
     for (in_sync, is_allowed) in [([1, 3], false), ([1, 2], true)] {

@@ -19,16 +19,16 @@ const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
 const NOW: Duration = Duration::ZERO;
 const MUCH_LATER: Duration = Duration::from_hours(1);
 
-/// A replica's answer: its broker, last epoch, log end, and whether it is intact.
+/// A replica's report on its log: the broker id, the last leader epoch, the log end offset, and whether the log is undamaged.
 type Log = (i32, i32, i64, bool);
 
-/// The partition "t" on brokers 1 to 3, of which two must be in sync.
+/// A cluster with the topic "t" on brokers 1 to 3. The topic has `min.insync.replicas=2` and the configs in `more`.
 fn world(more: &[(&str, &str)]) -> World {
     let all = [&[("min.insync.replicas", "2")], more].concat();
     World::with_brokers(settings(), 3).with_settings(&[1, 2, 3], &all)
 }
 
-/// Node 1 recovers the quorum, and node 3 is lost.
+/// The parameters for rebuilding the quorum from node 1, with node 3 declared as permanently lost.
 fn quorum_recovery(logs: Vec<SurvivingLog>) -> QuorumRecovery {
     QuorumRecovery {
         node: broker(1),
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// An inquiry with one report, which describes an undamaged log that may have lost records at its end.
+    /// Starts an unclean recovery and gives it one report: `log`, marked as possibly lacking records at its end.
     fn inquiry_with_log_in_doubt(&self, log: Log) -> Inquiry {
         let mut inquiry = Inquiry::default();
         self.brokers_to_query(&mut inquiry);
@@ -192,7 +192,7 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
     }
 }
 
-/// Broker 1 has a later epoch and a longer log, but it never had the record of epoch 1 that the members have committed.
+/// Broker 1 has a later leader epoch and a longer log than broker 2, but lacks the record that broker 2, a last ISR member, has in epoch 1.
 #[test]
 fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() {
     let mut world = after_power_cut(&[]);
@@ -318,7 +318,7 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     }
 }
 
-/// After a power failure, many logs may have lost their last records. They must still outrank a log whose last epoch was never committed.
+/// A last ISR member may have lost its final records in a power failure. It must still win over a log whose last epoch was never committed.
 #[test]
 fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
     let mut world = after_power_cut(&[]);
@@ -493,7 +493,7 @@ fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
     assert!(world.is_election_chosen());
 }
 
-/// Broker 2 led in an epoch that the recovered metadata never saw.
+/// Broker 2 has records from a leader epoch that is newer than the recovered metadata, so the election must wait for its report.
 #[test]
 fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
     for settings in [&[][..], &[FLUSHED], &[UNCLEAN]] {

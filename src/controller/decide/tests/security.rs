@@ -1,4 +1,4 @@
-//! Users, ACLs and quotas, and the level that they need.
+//! Tests changes to users, ACLs and quotas, and the feature level that these changes require.
 
 use ottla_metadata::acl::{AclFilter, PatternFilter};
 use ottla_metadata::credential::{Credential, ScramHash};

@@ -9,7 +9,7 @@ use crate::follow_ups::FollowUps;
 
 const RATE: &str = RATES[0];
 
-/// A command that sets `key`: on the topic "t" if it is the list of throttled leaders, and otherwise on broker 1.
+/// A command that sets the config `key`. The list of throttled leaders is set on the topic "t", and any other key is set on broker 1.
 fn set_config_command(key: &str, value: &str, is_for_move: bool) -> Command {
     let resource = if key == LEADERS {
         NamedResource::Topic("t".to_owned())
@@ -26,7 +26,7 @@ fn set_config_command(key: &str, value: &str, is_for_move: bool) -> Command {
     })
 }
 
-/// Sets `key` to each space-separated value in `steps`. A value with a leading `+` is set for a move, and any other as by an operator.
+/// Sets `key` to each space-separated value in `steps`, in order. A leading `+` marks the value as a temporary throttle for a replica move.
 fn set(world: &mut World, key: &str, steps: &str) {
     for step in steps.split(' ') {
         let command = set_config_command(key, step.trim_start_matches('+'), step.starts_with('+'));

@@ -114,7 +114,7 @@ fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
     });
 }
 
-/// Regression: two clients that sent commands back to back kept the driver from handling reports of suspected brokers.
+/// Regression: two clients that sent commands back to back kept the driver from probing a broker that was reported as possibly dead.
 #[test]
 fn a_dead_broker_is_fenced_under_continuous_load() {
     with_driver(|world| async move {
@@ -136,7 +136,7 @@ fn a_dead_broker_is_fenced_under_continuous_load() {
             }
             false
         };
-        // Stagger the clients, so that one sends a command while the other's group is in flight.
+        // Stagger the clients, so that each client sends its command while the other client's command is being committed.
         let later = async {
             tokio::task::yield_now().await;
             client("b").await
@@ -472,7 +472,7 @@ fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         world.controller.suspect(broker(3), epochs[1]);
-        // The probe of broker 3 ends during the second step.
+        // Delay the second step of fencing broker 2, so that the probe of broker 3 finishes during that step.
         world.fake.delay_next.set(SHORT);
         world.until_fenced(2).await;
         world.until_fenced(3).await;
@@ -497,7 +497,7 @@ fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
     with_settings(short, |world| async move {
         let epoch = world.register_and_unfence(2).await;
         world.fake.delay_next.set(session_timeout + SHORT);
-        // The slow command and the heartbeat are in the same group.
+        // Submit the slow command and the heartbeat together, so that the heartbeat's response also waits for the delayed commit.
         let slow = world.controller.allocate_producer_ids(broker(2), epoch);
         let (slow, _) = tokio::join!(slow, world.send_heartbeat(epoch));
         slow.unwrap().unwrap();
@@ -520,7 +520,7 @@ fn a_balance_is_not_repeated_over_the_same_metadata() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         tokio::time::sleep(SHORT).await;
-        // Allow one barrier for the activation, and one for each of the three images.
+        // Allow one `barrier` call for the driver's activation, and one for balancing each image: empty, registered and unfenced.
         assert!(world.fake.barriers.get() <= 4);
     });
 }

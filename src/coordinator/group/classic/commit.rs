@@ -24,7 +24,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Checks that `by` is a member of the current generation. A transactional commit needs only this check (KIP-447).
+    /// Checks that `by` is a member of the current generation, or commits to an empty group without a generation. A transactional offset
+    /// commit needs only this check (KIP-447).
     ///
     /// # Errors
     /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`.
@@ -44,7 +45,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether the group may be deleted.
+    /// Checks that the group is empty, so that it may be deleted.
     ///
     /// # Errors
     /// `NonEmptyGroup`.
@@ -71,7 +72,7 @@ impl ClassicGroup {
         }
         match self.state {
             State::Empty => Expiry::SinceEmpty(self.state_since),
-            // Nothing expires during a rebalance, because a joining member may still subscribe to any topic.
+            // Offsets do not expire during a rebalance, because a joining member may still subscribe to any topic.
             State::Stable if self.is_of_consumers() => Expiry::SinceCommit,
             State::Stable | State::Preparing(_) | State::Completing => Expiry::Never,
         }

@@ -13,8 +13,8 @@ use crate::group::error::GroupError;
 use crate::group::names::{GroupId, MemberId};
 
 impl ClassicGroup {
-    /// Returns the members for the consumer group that replaces this group and continues from its [generation](Self::generation).
-    /// Waiting requests fail with `RebalanceInProgress`, so their members rejoin with the new group.
+    /// Returns the members, for an upgrade to a consumer group whose epoch continues from this group's [generation](Self::generation).
+    /// Waiting `JoinGroup` and `SyncGroup` requests fail with `RebalanceInProgress`, so that their clients join the new group.
     pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
         self.reject_static_rejoins(fx);
         let members = self.members.iter();
@@ -26,8 +26,8 @@ impl ClassicGroup {
             .collect()
     }
 
-    /// Checks that the members fit in one batch after an upgrade. Unlike a classic group, a consumer group stores every protocol that a
-    /// member offers.
+    /// Checks that the members' records will fit in one batch after an upgrade to a consumer group. The records can grow, because a
+    /// consumer group stores every protocol that a member offers, and a classic group stores only the chosen protocol.
     pub(in crate::group) fn check_upgrade_size(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.members.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
@@ -35,15 +35,15 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// The protocol of the generation; `None` without members.
+    /// The protocol chosen for the current generation. `None` if the generation has no members.
     pub fn protocol(&self) -> Option<&Arc<str>> {
         self.protocol.as_ref()
     }
 
     /// Creates and writes the classic group that replaces a consumer group. It is stable, or empty if `members` is empty.
     ///
-    /// `assign` gets a member's id and its subscription in the chosen protocol, and returns its assignment. If there are members, the
-    /// caller must [start](Self::start) the group, and [rebalance](Self::rebalance) it if the consumer group had further members.
+    /// `assign` maps a member's id and subscription to the member's assignment. Unless `members` is empty, the caller must
+    /// [start](Self::start) the group. If `members` omits any member of the consumer group, also call [rebalance](Self::rebalance).
     pub fn of_members(
         cx: &Cx<'_>,
         id: GroupId,

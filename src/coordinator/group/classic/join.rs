@@ -13,8 +13,8 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::{AskId, Join, Joined, JoinedMember, Response};
 
-/// How long a new member may wait for its first generation, as in Kafka. It cannot send heartbeats while it waits. If it loses its
-/// connection before it learns its id, it joins again as another member, and this timeout removes the abandoned entry.
+/// How long a new member may wait for its first generation, as in Kafka. A waiting member cannot send heartbeats. A client that disconnects
+/// before learning its member id joins again as another member, and this timeout removes the abandoned member.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The maximum number of member ids that clients have received but not joined with. An unused id stays in memory for a session timeout.
@@ -72,8 +72,8 @@ impl ClassicGroup {
             .ok_or(GroupError::GroupMaxSizeReached)
     }
 
-    /// Logs that a member does not fit, and removes the member if it is pending or the group is preparing a rebalance. A member of a
-    /// running generation stays until its session ends, because only a rebalance gives its partitions to other members.
+    /// Logs a join that exceeds a size limit. Removes the member if it has not joined with its id yet, or if the group is preparing a
+    /// rebalance. Otherwise the member stays until its session ends, because only a rebalance can reassign its partitions.
     fn reject_for_size(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
         fx.note(format_args!("a member was refused: {error}"));
         let id = &join.member;
@@ -88,7 +88,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the joining member has the group's protocol type, and offers a protocol that all members support.
+    /// Whether the joining member has the group's protocol type, and offers a protocol that all members support. An empty group only
+    /// requires a protocol type and at least one protocol.
     pub(super) fn is_protocol_compatible(&self, join: &Join) -> bool {
         if self.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
@@ -145,7 +146,7 @@ impl ClassicGroup {
         let needs_no_generation = match self.state {
             // With unchanged protocols, the member has only missed the response to its previous join, so it gets that response again.
             State::Completing => is_as_before,
-            // The leader's join always starts a rebalance, because it rejoins when it has noticed that a new assignment is needed.
+            // A join from the leader starts a rebalance, because the leader rejoins when it wants to compute a new assignment.
             State::Stable => is_as_before && !is_leader,
             State::Empty | State::Preparing(_) => false,
         };
@@ -187,8 +188,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Holds the member's join until the next generation starts. If an earlier join of the member is still waiting, the client has lost
-    /// that connection, so the earlier join is rejected.
+    /// Holds the member's `JoinGroup` request until the next generation starts. An earlier waiting request of the member is rejected,
+    /// because the client has evidently abandoned that request.
     pub(super) fn park_join(&mut self, id: &MemberId, ask: AskId, fx: &mut Effects) {
         if let Some(before) = self.members.park_join(id, ask) {
             fx.answer(before, Response::Join(Err(GroupError::RebalanceInProgress)));

@@ -24,7 +24,7 @@ impl ClassicGroup {
     fn leave_one(&mut self, leaving: &Leaving, fx: &mut Effects) -> Result<Left, GroupError> {
         let instance = leaving.instance.as_ref();
         let id = if leaving.member.is_empty() {
-            // An operator may know only the instance id.
+            // Look the member up by its instance id, because an operator who removes a static member may not know the member id.
             let id = instance.and_then(|instance| self.members.of_instance(instance));
             id.cloned().ok_or(GroupError::UnknownMemberId)?
         } else if self.members.is_pending(&leaving.member) {

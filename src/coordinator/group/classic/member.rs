@@ -8,7 +8,7 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::ClassicMemberValue;
 use crate::group::request::{AskId, Client, Join, Protocol};
 
-/// A member's identity, settings and assignment. A conversion to or from a consumer group carries these over.
+/// A member's identity, settings and assignment. This data is preserved when the group is converted to or from a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMember {
     /// The member id.
@@ -41,7 +41,7 @@ impl ClassicMember {
         }
     }
 
-    /// Rebuilds a member from the log. The log stores only the chosen protocol, so the rebuilt member supports no other.
+    /// Rebuilds a member from the log. The member supports only `protocol`, because the log does not store the member's other protocols.
     pub(super) fn restored(value: ClassicMemberValue, protocol: std::sync::Arc<str>) -> Self {
         Self {
             member: value.member,
@@ -97,8 +97,8 @@ impl ClassicMember {
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) details: ClassicMember,
-    /// Whether the member has not been in any generation yet. Such a member may not know its id, so the coordinator would not notice if
-    /// the client abandoned the join. Its wait therefore has a timeout.
+    /// Whether the member is still waiting for its first generation. Such a member can time out even while its `JoinGroup` request waits,
+    /// because a client that does not know its member id may have abandoned the request and joined as another member.
     pub(super) is_new: bool,
     /// The `JoinGroup` request that waits for the next generation.
     pub(super) joining: Option<AskId>,
@@ -116,8 +116,8 @@ impl Member {
         }
     }
 
-    /// Whether the member is removed when its session ends. A member with a waiting request cannot send heartbeats, so it is exempt
-    /// unless it is new.
+    /// Whether the member is removed when its session times out. A member that waits for a `JoinGroup` or `SyncGroup` response cannot send
+    /// heartbeats, so it is not removed, unless it is still waiting for its first generation.
     pub(super) fn can_expire(&self) -> bool {
         self.is_new || (self.joining.is_none() && self.syncing.is_none())
     }

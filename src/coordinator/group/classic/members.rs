@@ -75,8 +75,8 @@ impl Members {
         Some(member)
     }
 
-    /// Replaces a static member that has returned under a new id, and returns the replaced member. The new member inherits the
-    /// assignment, and becomes the leader if the old one was.
+    /// Replaces the static member `old` with `new`, the same instance after a restart, and returns the old member. The new member inherits
+    /// the old member's assignment and, if applicable, its role as leader.
     pub(super) fn replace(&mut self, old: &MemberId, mut new: ClassicMember) -> Option<Member> {
         let led = self.is_leader(old);
         let was_unsynced = self.unsynced.contains(old);
@@ -108,7 +108,7 @@ impl Members {
         member.details = known;
     }
 
-    /// Stores the member's waiting `JoinGroup` request, and returns the request that this replaces, if any.
+    /// Stores the member's waiting `JoinGroup` request. Returns the member's previous waiting `JoinGroup` request, if any.
     pub(super) fn park_join(&mut self, id: &MemberId, ask: AskId) -> Option<AskId> {
         let member = self.by_id.get_mut(id)?;
         let before = member.joining.replace(ask);
@@ -123,7 +123,7 @@ impl Members {
         Some(ask)
     }
 
-    /// Stores the member's waiting `SyncGroup` request, and returns the request that this replaces, if any.
+    /// Stores the member's waiting `SyncGroup` request. Returns the member's previous waiting `SyncGroup` request, if any.
     pub(super) fn park_sync(&mut self, id: &MemberId, ask: AskId) -> Option<AskId> {
         self.by_id.get_mut(id)?.syncing.replace(ask)
     }
@@ -163,7 +163,7 @@ impl Members {
         }
     }
 
-    /// Keeps the leader if it has rejoined, and otherwise elects a member that has. Returns `false` if no member has rejoined.
+    /// Ensures that the leader is a member that has rejoined, preferring the current leader. Returns `false` if no member has rejoined.
     pub(super) fn elect_rejoined_leader(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         if self.leader().is_some_and(has_joined) {
@@ -226,7 +226,7 @@ impl Members {
             .collect()
     }
 
-    /// The member with the instance id.
+    /// The member id of the static member with this instance id.
     pub(super) fn of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.statics.get(instance)
     }
@@ -235,7 +235,7 @@ impl Members {
         self.pending.contains(id)
     }
 
-    /// The number of pending members.
+    /// The number of member ids that clients have received but have not joined with yet.
     pub(super) fn pending_count(&self) -> usize {
         self.pending.len()
     }
@@ -280,7 +280,7 @@ impl Members {
         self.joining
     }
 
-    /// Whether every member has rejoined and no member is pending.
+    /// Whether every member has rejoined, and no client still has to join with a newly received member id.
     pub(super) fn have_all_joined(&self) -> bool {
         self.joining == self.len() && self.pending.is_empty()
     }

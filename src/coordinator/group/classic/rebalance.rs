@@ -10,8 +10,8 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::Response;
 
-/// The minimum time by which the join phase is extended when only static members remain and none has rejoined. The extension is
-/// normally the rebalance timeout, but clients can set that to zero.
+/// The minimum extension of the join phase. If only static members remain and none has rejoined, the phase is extended by the rebalance
+/// timeout. Clients can set that timeout to zero, which would cause an endless loop without this minimum.
 const JOIN_RETRY_MIN: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {
@@ -150,7 +150,7 @@ impl ClassicGroup {
         self.timers.set(Timer::Sync, end);
     }
 
-    /// Rejects the waiting `SyncGroup` requests. The old assignments are kept, because cooperative members continue to consume them.
+    /// Rejects the waiting `SyncGroup` requests. The old assignments are kept, because cooperative members keep consuming their partitions.
     fn refuse_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for (id, ask) in self.members.take_syncs() {
             fx.answer(ask, Response::Sync(Err(GroupError::RebalanceInProgress)));
@@ -158,7 +158,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes the members that have not sent `SyncGroup` in time. They are dead, or would never consume their partitions.
+    /// Removes the members that have not sent `SyncGroup` in time, and rebalances. Their partitions would otherwise stay unconsumed.
     fn handle_sync_timeout(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let late = self.members.unsynced().clone();
         if late.is_empty() {
@@ -184,7 +184,7 @@ impl ClassicGroup {
     }
 }
 
-/// Wraps around to 1. Generations must stay positive, because clients send -1 to mean "no generation".
+/// Increments a generation id, wrapping around to 1. Generations must stay positive, because clients send -1 to mean "no generation".
 fn next_generation(generation: i32) -> i32 {
     match generation.checked_add(1) {
         Some(next) if next > 0 => next,

@@ -1,7 +1,7 @@
 //! Handles static members that return after a restart, without their member ids (KIP-345). Their old member ids are fenced.
 //!
-//! Each return to a stable group rewrites the record of the whole group, so a fleet that restarts would write it once for each member.
-//! In a large group, the joins that follow a return are therefore held back for a short time, and are then stored in one record.
+//! When a static member rejoins a stable group, the coordinator rewrites the record of the whole group. To avoid one rewrite per member
+//! when many members restart, a large group delays further rejoins briefly after each rewrite, and then stores them in one record.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +17,17 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::pace;
 use crate::group::request::{AskId, Join, Joined, Response};
 
-/// Writing this many bytes costs about as much as assigning one partition, which is the unit of work in `pace`.
+/// Converts a record's size into the work units of the `pace` module. Writing this many bytes costs about as much as assigning a partition.
 const BYTES_PER_WORK_UNIT: usize = 200;
 
-/// The joins of restarted static members, delayed until `pause_end` so that one record stores them all. Only a stable group has any.
+/// The `JoinGroup` requests of restarted static members. A stable group delays them until `pause_end`, to store them all in one record.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Returns {
     waiting: BTreeMap<InstanceId, (AskId, Join)>,
     pause_end: MonoMillis,
 }
 
-/// A returning member that has replaced the member `old` and has not been answered yet.
+/// A restarted static member that has replaced the member `old`, and still waits for its `JoinGroup` response.
 struct RejoinedStaticMember {
     ask: AskId,
     join: Join,
@@ -58,8 +58,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Admits all joins that were held back. The current generation continues if the group is stable and its chosen protocol stays the
-    /// same. Otherwise the members take part in a rebalance.
+    /// Admits the restarted static members whose joins are waiting. The current generation continues if the group is stable and its chosen
+    /// protocol stays the same. Otherwise the members take part in a rebalance.
     pub(super) fn admit_static_rejoins(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Returns);
         let led_before = self.members.leader_id().cloned();
@@ -95,7 +95,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Rejects the joins that were held back, because the generation is ending. Their clients must join again.
+    /// Rejects the delayed joins of restarted static members, because the generation is ending. The clients must join again.
     pub(super) fn reject_static_rejoins(&mut self, fx: &mut Effects) {
         self.timers.cancel(&Timer::Returns);
         for (ask, _) in std::mem::take(&mut self.returns.waiting).into_values() {
@@ -111,7 +111,7 @@ impl ClassicGroup {
         join: &Join,
         fx: &mut Effects,
     ) -> Result<MemberId, GroupError> {
-        // Check again, because other members may have returned while this request was held back.
+        // Repeat the checks of `join`, because other static members may have rejoined while this request was delayed.
         self.check_size_limits(cx, join)?;
         if !self.is_protocol_compatible(join) {
             return Err(GroupError::InconsistentGroupProtocol);
@@ -139,8 +139,8 @@ impl ClassicGroup {
             self.members.is_leader(&join.new_member) && join.knows_skipped_assignment;
         let mut answer = self.join_response(&join.new_member, skip_assignment);
         answer.skip_assignment = skip_assignment;
-        // If an older client learned that it is the leader, it would compute an assignment that no member fetches, because there is no
-        // rebalance. Such a client gets the leader's old member id instead.
+        // A client that does not support `skip_assignment` must not learn that it is the leader, or it would compute an assignment that
+        // no member fetches. The response therefore names the leader by the member id from before the restart.
         if !join.knows_skipped_assignment
             && let Some(leader) = led_before
         {

@@ -40,7 +40,7 @@ pub(super) struct InitialDelay {
 }
 
 impl InitialDelay {
-    /// Starts with a wait of `delay`. The first member's rebalance timeout limits the extensions.
+    /// Starts with a wait of `delay`. The wait can be extended up to a total of `rebalance_timeout`.
     pub(super) fn new(delay: Duration, rebalance_timeout: Duration) -> Self {
         Self {
             delay,

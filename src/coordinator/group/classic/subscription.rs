@@ -43,7 +43,7 @@ impl ClassicGroup {
             let mut previous = Vec::new();
             for subscription in &said {
                 let own = decode_topics(subscription)?;
-                // Most members subscribe to the same topics as the previous member.
+                // Skip a topic list that equals the previous member's list, which is the common case.
                 if own != previous {
                     all.extend(own.iter().map(ToString::to_string));
                     previous = own;

@@ -50,8 +50,8 @@ impl ClassicGroup {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        // Check the size only for the leader's request, because only that is stored. Its assignments replace the old ones, so the old
-        // ones do not count.
+        // Only the leader's assignments are stored, so only the leader's request has a size limit. The members' current assignments do
+        // not count towards the limit, because the request replaces them.
         let settles = self.state == State::Completing && self.members.is_leader(&by.member);
         if settles && self.members.unassigned_bytes() + sync.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);

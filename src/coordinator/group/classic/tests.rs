@@ -1,4 +1,4 @@
-//! The fixture for testing a classic group with a simulated clock. The submodules test single rules and random histories.
+//! The fixture for testing a classic group with a simulated clock. The submodules test individual rules and random request sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -243,7 +243,7 @@ fn protocol(name: &str, metadata: &'static [u8]) -> Protocol {
     }
 }
 
-/// The first join of a dynamic member that predates KIP-394. The member gets `name` as its id.
+/// The first `JoinGroup` request of a dynamic member, without the `MemberIdRequired` round trip of KIP-394. Its member id will be `name`.
 fn join_as(name: &str) -> Join {
     Join {
         group: "g".into(),

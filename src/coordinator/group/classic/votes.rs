@@ -35,8 +35,8 @@ impl Votes {
         self.supporters.of(name) == members
     }
 
-    /// Returns the protocol with the most votes. Each member votes for the first candidate in its list. A tie goes to the name that
-    /// sorts first, so that every coordinator makes the same choice.
+    /// Returns the protocol with the most votes. Each member votes for the first protocol in its list that all members support. A tie goes
+    /// to the name that sorts first, so that every coordinator makes the same choice.
     pub(super) fn choose<'a>(
         &self,
         members: usize,

@@ -56,7 +56,7 @@ impl Subscribers<'_> {
             .all(|pair| pair[0].topics == pair[1].topics)
     }
 
-    /// Returns the part of its previous target that each member may keep, and the sorted list of all other partitions.
+    /// Returns the partitions that each member may keep from its previous target assignment, and a sorted list of the unassigned rest.
     fn split_kept_and_unassigned(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
         let counts = self.partition_counts.iter();
         let mut are_free: BTreeMap<TopicId, Vec<bool>> = counts
@@ -72,7 +72,7 @@ impl Subscribers<'_> {
                 else {
                     continue;
                 };
-                // Targets should never overlap. If those from the log do, the first member keeps the partition.
+                // If the stored target assignments wrongly give a partition to two members, the first member keeps the partition.
                 let own = old.iter().filter(|index| {
                     are_free
                         .get_mut(index.position())
@@ -118,7 +118,7 @@ fn group_by_subscription<'a>(
     classes.into_values().collect()
 }
 
-/// The positions among `members` of each topic's subscribers, in ascending order.
+/// Maps each topic to its subscribers, which are given as ascending indexes into `members`.
 fn subscribers_by_topic<'a>(
     members: impl Iterator<Item = &'a Subscriber<'a>>,
 ) -> BTreeMap<TopicId, Vec<usize>> {

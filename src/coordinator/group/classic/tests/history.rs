@@ -1,4 +1,4 @@
-//! Tests random histories of a few clients, some of which share an instance id, with occasional failovers of the coordinator.
+//! Tests random sequences of requests from a few clients, two of which share an instance id, with occasional coordinator failovers.
 
 use std::cell::RefCell;
 
@@ -7,7 +7,7 @@ use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
 
-/// The clients' instance ids. Three clients are dynamic, one has its own instance id, and two share one.
+/// Each client's `group.instance.id`. The first three clients are dynamic members, and the last two compete for the same instance id.
 const INSTANCES: [Option<&str>; 6] = [None, None, None, Some("i"), Some("j"), Some("j")];
 
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +82,7 @@ struct History {
     waiting: BTreeMap<AskId, usize>,
     /// The new member id that was generated for each join.
     brought: BTreeMap<AskId, String>,
-    /// For each generation, the parts of the assignment that were delivered, each with its recipient.
+    /// For each generation, maps each assignment that a `SyncGroup` response delivered to the recipient's instance id or member id.
     told: BTreeMap<i32, BTreeMap<Bytes, String>>,
     seen: BTreeMap<&'static str, u64>,
 }
@@ -214,7 +214,7 @@ impl History {
         }
     }
 
-    /// Sends `SyncGroup`. Each part of the assignment contains the request's number, so that two assignments can be told apart.
+    /// Sends `SyncGroup`. Each member's assignment contains the request's number, which shows later which request the assignment came from.
     fn sync(&mut self, client: usize, is_late: bool) -> Option<GroupError> {
         let by = self.identity(client, is_late);
         let assigner = self.world.asked;
@@ -300,7 +300,7 @@ impl History {
         }
     }
 
-    /// Invariant C1: checks that all parts delivered in a generation come from one assignment, and that each part goes to only one member.
+    /// Invariant C1: checks that all assignments delivered in a generation come from one `SyncGroup` request, and each goes to one member.
     fn check_delivered_assignment(&mut self, client: usize, part: &Bytes) {
         self.count("synced");
         if part.is_empty() {

@@ -54,9 +54,9 @@ fn a_failover_restarts_the_session_timeouts() {
     assert_eq!(moved.state(), "Empty");
 }
 
-/// A generation's number is stored before it is announced. A loaded generation without an assignment is replaced by the next.
+/// A generation id is stored before the members learn it. If a loaded generation has no assignment, the group starts a new generation.
 ///
-/// Regression: after a failover during a rebalance, the new coordinator reused the generation's number for other members. It then
+/// Regression: after a failover during a rebalance, the new coordinator reused the generation id for other members, and then
 /// accepted the old leader's delayed assignment.
 #[test]
 fn a_generation_that_was_announced_is_never_announced_again() {

@@ -1,6 +1,6 @@
 //! The uniform assignor for members that subscribe to different topics. A member's *load* is its number of partitions.
 //!
-//! - The load of a partition's owner exceeds that of the topic's other subscribers by at most one, unless `ROUNDS_MAX` was reached.
+//! - A partition's owner has at most one partition more than any other subscriber of the topic, unless balancing hit `ROUNDS_MAX`.
 //! - A partition moves only to balance the loads, or because its owner no longer subscribes to the topic.
 
 use std::cmp::Reverse;
@@ -12,8 +12,8 @@ use super::{Assignment, Subscribers, count, subscribers_by_topic};
 use crate::group::names::MemberId;
 use crate::group::request::Partitions;
 
-/// The maximum number of balancing rounds over all topics. Where subscriptions overlap, balancing one topic can unbalance another. The
-/// rounds would end without this limit, because each improves the overall balance, but they could take long.
+/// The maximum number of balancing rounds over all topics. Several rounds can be needed, because balancing one topic can unbalance another.
+/// Balancing always converges, so this limit only bounds the running time.
 const ROUNDS_MAX: usize = 16;
 
 /// Distributes the partitions as evenly as the subscriptions allow.
@@ -37,7 +37,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     loads.into_assignment()
 }
 
-/// Sorts the topics by partitions per subscriber, the highest first. A topic with few subscribers leaves the least choice.
+/// Returns the topics in assignment order: most partitions per subscriber first, because such topics are the hardest to balance.
 fn topics_in_order(
     subscribers: &Subscribers<'_>,
     members_of: &BTreeMap<TopicId, Vec<usize>>,
@@ -75,7 +75,7 @@ impl Loads {
         }
     }
 
-    /// The load and the position of each of the topic's subscribers.
+    /// For each subscriber of the topic: the total number of partitions that it holds, and its index in `ids`.
     fn loads_of(&self, topic: TopicId) -> impl Iterator<Item = (usize, usize)> {
         let positions = self.subscribers.get(&topic).map_or(&[][..], Vec::as_slice);
         positions.iter().map(|at| (self.counts[*at], *at))

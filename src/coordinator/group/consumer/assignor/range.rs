@@ -10,7 +10,7 @@ use ottla_metadata::PartitionIndex;
 use super::{Assignment, Subscriber, Subscribers, subscribers_by_topic};
 use crate::group::names::MemberId;
 
-/// Cuts each topic into ranges.
+/// Divides each topic's partitions among its subscribers, in contiguous ranges of nearly equal size.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let mut members: Vec<(&MemberId, &Subscriber<'_>)> = subscribers.members.iter().collect();
     members.sort_by_key(|(id, member)| (member.instance.is_none(), member.instance, *id));
