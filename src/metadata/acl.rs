@@ -6,7 +6,7 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// The only name of the resource type [`ResourceType::Cluster`].
+/// The resource name that every ACL of the type [`ResourceType::Cluster`] uses.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// Matches every resource of a type when used as a literal name, and every host when used as a host.
 pub const WILDCARD: &str = "*";
@@ -90,11 +90,11 @@ coded! {
 }
 
 coded! {
-    /// How an ACL's name is compared with a resource's.
+    /// How the name in an ACL is matched against a resource's name.
     PatternType {
-        /// The names are equal, or the ACL's is [`WILDCARD`].
+        /// The resource's name equals the ACL's name, or the ACL's name is [`WILDCARD`].
         Literal 3,
-        /// The resource's name begins with the ACL's.
+        /// The resource's name begins with the ACL's name.
         Prefixed 4,
     }
 }
@@ -107,7 +107,7 @@ coded! {
     }
 }
 
-/// One access rule. The field order matters: it sorts the ACLs of one resource pattern by principal.
+/// One access rule. Keep the field order: the derived `Ord` must sort ACLs by resource pattern first, and then by principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub struct Acl {
     pub resource_type: ResourceType,

@@ -1,7 +1,7 @@
 //! Computes the difference between two images, which tells a broker what it has to update. Pure.
 //!
-//! A delta comes from comparing the images rather than from tracking records, so it is correct across any number of entries and across a
-//! snapshot. The comparison skips the parts that both images share.
+//! A delta comes from comparing the two images rather than from tracking records. The delta is therefore correct even if many Raft log
+//! entries, or a snapshot, lie between the images. The comparison skips the parts that both images share.
 //!
 //! Topics are identified by id. A topic that was deleted and recreated appears as both deleted and created, and so does a topic that was
 //! deleted and restored under another name. Users of a delta must process the deletions first.
@@ -40,7 +40,8 @@ pub struct MetadataDelta {
     pub topics_deleted: BTreeMap<TopicId, Arc<TopicImage>>,
     /// The created topics. Their partitions also appear in `partitions`.
     pub topics_created: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// The deleted topics that the old image kept, and that have since been restored or purged. The values are from the old image.
+    /// The deleted topics that were still restorable in the old image, and have since been restored or purged. The values are from the
+    /// old image.
     pub topics_released: BTreeMap<TopicId, Arc<TopicImage>>,
     /// The partitions that were created or changed.
     pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionDelta>,
@@ -58,7 +59,7 @@ impl MetadataDelta {
         delta.compare_deletions(old, new);
         delta.compare_configs(old, new);
         if old.conditions.settings != new.conditions.settings {
-            // The nodes' declared settings affect the effective settings of every topic.
+            // The static settings that nodes report to the controller can affect every topic, so treat this as a cluster-wide change.
             delta.configs.insert(ConfigResource::Cluster);
         }
         delta.compare_mirrored_topics(old, new);

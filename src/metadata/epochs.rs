@@ -8,8 +8,8 @@ use crate::{PartitionImage, PartitionIndex, RecoveryState, TopicId, TopicImage};
 
 /// The number of epochs in an [`Era`].
 pub const ERA_LENGTH: i32 = 1_000_000;
-/// The distance by which a mirrored partition's leader epoch starts above the source's. If the source keeps running after a promotion, it
-/// needs at least half this many elections to reach an epoch of this cluster.
+/// How far a mirrored partition's leader epoch starts above the leader epoch in the source cluster. If the source keeps running after
+/// the copy is made writable, the source needs at least half this many elections to reach an epoch that this cluster has used.
 pub const MIRROR_LEAD: i32 = 1 << 16;
 
 /// A range of epochs. An import, a restore and a recovery of the quorum move each partition to the first epoch of a later era.
@@ -35,8 +35,8 @@ impl Era {
     }
 }
 
-/// Returns the leader or partition epoch after a recovery of the quorum. It is above the epochs of every recovery with a lower
-/// `generation`, and skips one era, which the lost history may have reached.
+/// Returns the leader or partition epoch after a recovery of the quorum. The result skips one whole `Era`, because the lost metadata
+/// may have used that era. The minimum result rises with `generation`, the recovery's number, to stay above earlier recoveries.
 pub(crate) fn after_recovery(epoch: i32, generation: u16) -> i32 {
     let least = Era(2 * i32::from(generation));
     Era::of(epoch).later(2).max(least).first_epoch()
@@ -47,13 +47,14 @@ pub fn after_import(epoch: i32) -> i32 {
     Era::of(epoch).later(1).first_epoch()
 }
 
-/// Returns the first leader epoch of a partition that is restored from a backup. It leaves room for two recoveries of the old
-/// cluster's quorum.
+/// Returns the first leader epoch of a partition that is restored from a backup. The result is above the original cluster's epochs,
+/// even if that cluster's quorum was recovered twice after the backup.
 pub fn after_restore(epoch: i32) -> i32 {
     Era::of(epoch).later(5).first_epoch()
 }
 
-/// Returns the leader epoch in which the copy of a mirrored topic begins (invariant X2), or `None` if the source's epoch leaves no room.
+/// Returns the first leader epoch for the local copy of a mirrored topic (invariant X2). Returns `None` if `source`, the leader epoch in
+/// the source cluster, is too close to `i32::MAX`.
 pub fn above_source(source: i32) -> Option<i32> {
     (source < i32::MAX - 2 * MIRROR_LEAD).then(|| source.max(0) + MIRROR_LEAD)
 }
@@ -63,7 +64,8 @@ pub(crate) const fn is_near_source(local: i32, source: i32) -> bool {
     local < source.saturating_add(MIRROR_LEAD / 2)
 }
 
-/// Whether `later` is too far above `epoch` to result from elections and mirror reversals. That indicates a quorum recovery or a restore.
+/// Whether `later` is so far above `epoch` that a quorum recovery or a restore is the likely cause. Elections, and reversing a mirror's
+/// direction, raise an epoch by much less.
 pub const fn is_jump(epoch: i32, later: i32) -> bool {
     later > epoch.saturating_add(ERA_LENGTH / 2)
 }
@@ -82,7 +84,8 @@ pub fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RaiseError {
-    /// A partition has had no leader since a recovery. Raising its epoch would hide that none of its replicas is known to be complete.
+    /// A partition has had no leader since an import, a restore or a quorum recovery. Its leader epoch must not change, because the
+    /// epoch's value is what shows that no replica is known to be complete.
     #[error(
         "a partition has had no leader since the recovery of the quorum: see `ottla partition elect`"
     )]
@@ -94,7 +97,7 @@ pub enum RaiseError {
 /// Raises all partitions of a mirrored topic to the same new leader epoch, which is at least `least`. Returns the epoch and the records.
 ///
 /// # Errors
-/// [`RaiseError`].
+/// A partition still waits for its first leader after an import, a restore or a quorum recovery, or an epoch would overflow.
 pub fn raise_topic(topic: &TopicImage, least: i32) -> Result<(i32, Vec<Record>), RaiseError> {
     let (mut epoch, mut changes) = (least, Vec::new());
     for (index, partition) in topic.partitions() {
@@ -123,8 +126,8 @@ impl PartitionImage {
             || self.unclean_epoch.is_some_and(|it| it.get() > epoch)
     }
 
-    /// Whether the partition has had no leader since an import, a restore or a recovery of the quorum. Its last known members are
-    /// then merely the replicas that survived, and none of them is known to have been in sync.
+    /// Whether the partition has had no leader since an import, a restore or a recovery of the quorum. If so, `last_known_elr` merely
+    /// lists the surviving replicas, and no replica is known to have been in sync.
     pub fn awaits_survivors(&self) -> bool {
         self.leader.is_none()
             && self.recovery_state == RecoveryState::Recovering

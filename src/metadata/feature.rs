@@ -41,7 +41,7 @@ macro_rules! features {
                 }
             }
 
-            /// The usages that block every downgrade below the feature's level.
+            /// The uses of this feature that block every downgrade below the feature's level, even an unsafe downgrade.
             #[allow(clippy::match_same_arms, reason = "one arm for each row")]
             pub const fn obstacles(self) -> &'static [Usage] {
                 match self {
@@ -49,7 +49,7 @@ macro_rules! features {
                 }
             }
 
-            /// The usages that block a safe downgrade below the feature's level. An unsafe downgrade gives them up.
+            /// The uses of this feature that block a safe downgrade below the feature's level. An unsafe downgrade proceeds despite them.
             #[allow(clippy::match_same_arms, reason = "one arm for each row")]
             pub const fn losses(self) -> &'static [Usage] {
                 match self {
@@ -63,7 +63,7 @@ macro_rules! features {
 features! {
     /// Consumer groups can have configs.
     GroupConfigs: 2, "configs of consumer groups", blocked by [], loses [GroupConfigs];
-    /// Every node can send entries of many MiB when it leads the quorum.
+    /// A Raft log entry may be many MiB in size, because every node can replicate such an entry when it leads the quorum.
     LargeEntries: 2, "large changes of the metadata", blocked by [], loses [];
     /// Partitions can be reassigned, because all controllers and leaders count the replicas of a moving partition in the same way.
     Reassignments: 3, "reassignments, draining and decommissioning", blocked by [Moves, LimitedBrokers], loses [];
@@ -71,16 +71,16 @@ features! {
     Security: 4, "users, ACLs and quotas", blocked by [], loses [SecurityRecords];
     /// Transactions are available, and every broker hides aborted records from `read_committed` consumers.
     Transactions: 5, "transactions", blocked by [], loses [Transactions];
-    /// There are subscriptions to clients' metrics.
+    /// Operators can create subscriptions to client metrics (KIP-714).
     ClientMetrics: 6, "subscriptions to clients' metrics", blocked by [], loses [Subscriptions];
-    /// Every broker can describe its logs, so that the controller can elect the most complete one. The metadata record the unclean
-    /// elections that an operator or a topic's setting chose.
+    /// Every broker can describe its logs, so that the controller can elect the replica with the most complete log. The metadata also
+    /// tracks each partition's last unclean election, if an operator or a topic setting allowed that election.
     Repair: 7, "choosing a replica", blocked by [], loses [];
     /// A deleted topic can be kept and restored.
     KeptTopics: 8, "restoring deleted topics", blocked by [], loses [KeptTopics];
-    /// Nodes can join, have a single role, and be added to or removed from the voters.
+    /// Nodes can join a running cluster, can be only a broker or only a controller, and can be added to or removed from the voters.
     Nodes: 9, "joining, separate roles and changes of the quorum", blocked by [RecoveredQuorum, NodeRecords], loses [];
-    /// The metadata name the directories that are full or cordoned.
+    /// The metadata lists the data directories that are full or cordoned.
     DirectoryStates: 9, "cordoned log directories", blocked by [Cordons], loses [];
     /// The cluster can mirror another one.
     Mirrors: 10, "mirrors", blocked by [Mirrors], loses [];
@@ -93,26 +93,28 @@ features! {
     /// Nodes monitor each other, and the controller records the results. Brokers also persist which logs may have lost records, and which
     /// clocks may be wrong.
     Checkups: 14, "working around faulty nodes", blocked by [], loses [SafestSettings];
-    /// The cluster writes tokens (stamps) to its object store to detect diverged copies of itself. Backups can be pinned, be partial and
-    /// exclude topics, and single topics can be restored.
+    /// The cluster writes tokens (stamps) to its object store, to detect a diverged copy of the cluster that writes there too. A backup
+    /// can be pinned, can be partial, and can exclude topics. Single topics can be restored from a backup.
     Stamps: 15, "pins, partial backups and restores of single topics", blocked by [Stamps], loses [];
-    /// A mirror has a history, can keep a topic that it replaces, can tier its topics, and can log in with a reference to a secret.
+    /// A mirror stores a `History`, and can keep a local topic that it replaces. Mirrored topics can use tiered storage. A mirror's
+    /// credentials can be a reference to a secret.
     Failover: 16, "switching between mirrored clusters", blocked by [TieredMirroredTopics, MirrorLogins], loses [];
-    /// A share group can have a retry delay, and its stored progress can include a supplement with counts and changes.
+    /// A share group can have a retry delay. The coordinator can store a group's progress incrementally, and with delivery statistics.
     ShareRetries: 17, "retry delays and assignment modes of share groups", blocked by [], loses [RetrySettings];
     /// Every broker serves the schema registry and checks the schema ids of records.
     Schemas: 18, "the schema registry", blocked by [], loses [RegistrySettings];
-    /// A running leader hands its partition over, instead of being replaced at once.
+    /// A planned change of leader waits until the followers have all records that the old leader has acknowledged.
     Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
-    /// A mirror can be a standby. A cluster can be read-only, can export its users, and has a random incarnation.
+    /// A mirror can keep this cluster an exact copy of another cluster (a standby). A cluster can be read-only, can export its users,
+    /// and has a random incarnation id.
     Standby: 20, "standbys", blocked by [Standby, Restores], loses [];
-    /// A log appends to its checksum file, and skips producer snapshots that are large compared with its segments.
+    /// Rolling a segment appends to the log's checksum file, and skips the producer snapshot if that is large compared with the segments.
     CheapRolls: 21, "rolling segments at a constant cost", blocked by [], loses [];
-    /// Clients can produce over HTTP, and every node knows the setting for it.
+    /// Clients can produce over HTTP, and every node knows the setting `http.produce`.
     HttpProduce: 22, "producing over HTTP", blocked by [], loses [HttpProduce];
     /// A data directory makes small appends durable in a write-ahead log.
     WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
-    /// The controller removes the throttle of a move when the move is over.
+    /// The controller removes a reassignment's replication throttle when the reassignment ends.
     MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [MoveThrottles];
     /// Brokers take turns to deliver records to a member of a share group.
     ShareTurns: 24, "turns of a share group's leaders", blocked by [], loses [];
@@ -125,27 +127,30 @@ features! {
 pub enum Usage {
     /// The quorum was recovered, restored or imported.
     RecoveredQuorum,
-    /// A leader is handing its partition over.
+    /// A planned change of a partition's leader is in progress.
     Handovers,
     /// The cluster is a standby, or was made read-only.
     Standby,
-    /// A topic is being restored, is excluded from backups, or has later records in the object store from a diverged copy of the cluster.
+    /// A topic is being restored from a backup or is excluded from backups. Also applies if a diverged copy of this cluster has written
+    /// later records of a topic to the object store.
     Stamps,
-    /// A topic is being restored from a backup. The restore may still have to store group offsets, or may read from an earlier prefix.
+    /// A topic is being restored from a backup. The restore may still have to store group offsets, or may read from an object store
+    /// prefix that the cluster used earlier.
     Restores,
-    /// A topic that a mirror writes is tiered.
+    /// A topic is being mirrored from another cluster, and also uses tiered storage.
     TieredMirroredTopics,
-    /// A mirror logs in with a token or a reference to a secret.
+    /// A mirror authenticates to its source cluster with a token, or with a reference to a secret.
     MirrorLogins,
     /// A mirror or a mirrored topic exists.
     Mirrors,
     /// A backup or a tiered topic exists.
     ObjectStore,
-    /// The nodes disagree on a setting that deletes data, so they all use the safest value. After a downgrade, each would use its own.
+    /// The nodes disagree on a setting that deletes data, so all nodes use the safest value. After a downgrade, each node would use the
+    /// value from its own configuration.
     SafestSettings,
-    /// Transactions were used. After a downgrade, their records stay, and consumers see the aborted ones.
+    /// Transactions were used. After a downgrade, transactional records stay in the logs, and consumers see aborted records too.
     Transactions,
-    /// A node has joined, has one role, or was removed from the voters.
+    /// A node has joined the running cluster, is only a broker or only a controller, or was removed from the voters.
     NodeRecords,
     /// A broker has cordoned log directories.
     Cordons,
@@ -161,20 +166,21 @@ pub enum Usage {
     ShareSettings,
     /// A share group has a retry delay or an assignment mode.
     RetrySettings,
-    /// The schema registry has its topic, or a topic validates schema ids. After a downgrade, the schemas stay in their topic.
+    /// The schema registry's internal topic exists, or a topic validates schema ids. A downgrade does not delete the stored schemas.
     RegistrySettings,
-    /// A deleted topic is kept or still being restored.
+    /// A deleted topic can still be restored, or its restoration is unfinished.
     KeptTopics,
     /// Users, ACLs or quotas exist.
     SecurityRecords,
     /// The cluster has the setting `http.produce`, which older releases do not know.
     HttpProduce,
-    /// A move has a throttle. After a downgrade, the throttle would outlast the move.
+    /// A reassignment has a replication throttle. After a downgrade, the controller would not remove the throttle when the
+    /// reassignment ends.
     MoveThrottles,
 }
 
 impl Feature {
-    /// Whether `level` has the feature. The level 0 of a new cluster has none.
+    /// Whether the feature is available at `level`. A new cluster starts at level 0, where no feature is available.
     pub const fn exists_at(self, level: u16) -> bool {
         level >= self.level()
     }
@@ -185,12 +191,12 @@ impl Feature {
         level != 0 && !self.exists_at(level)
     }
 
-    /// The message for a cluster that lacks the feature.
+    /// The error message for a request that needs this feature while the cluster's feature level is too low.
     pub const fn refusal(self) -> LevelTooLow {
         self.refusal_of(self.name())
     }
 
-    /// Like [`Self::refusal`], but names the part of the feature that was asked for.
+    /// Like [`Self::refusal`], but the message uses `what`, such as "backups", in place of the feature's name.
     pub const fn refusal_of(self, what: &'static str) -> LevelTooLow {
         LevelTooLow::new(what, self.level())
     }
@@ -208,7 +214,7 @@ impl MetadataImage {
     }
 }
 
-/// The wording of every message that advises raising the feature level.
+/// An error message which says that the cluster's feature level is too low, and how to raise the level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LevelTooLow {
     what: &'static str,

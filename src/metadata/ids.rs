@@ -112,12 +112,12 @@ impl TopicId {
     /// Ids up to this value are reserved for special meanings, as in Kafka.
     const RESERVED_MAX: u128 = 100;
 
-    /// Wraps 16 bytes. All-zero means "no topic" on the wire: see [`TopicId::from_wire`].
+    /// Wraps a UUID without checking it. For an id from a request, use [`TopicId::from_wire`], which treats the zero id as "no topic".
     pub const fn new(uuid: Uuid) -> Self {
         Self(uuid)
     }
 
-    /// `None` for the zero id, which means that none was given.
+    /// Converts an id from its wire form. Returns `None` for the zero id, which means "no topic id".
     pub fn from_wire(bytes: [u8; 16]) -> Option<Self> {
         let uuid = Uuid::from_bytes(bytes);
         (!uuid.is_nil()).then_some(Self(uuid))
@@ -141,7 +141,7 @@ impl TopicId {
         is_usable.then_some(id)
     }
 
-    /// The id under which storage knows the topic's logs.
+    /// The same UUID as a `LogId`, by which the storage layer identifies the topic's logs.
     pub const fn log_id(self) -> LogId {
         LogId::new(self.0)
     }
@@ -161,12 +161,12 @@ impl FromStr for TopicId {
     }
 }
 
-/// One run of a broker's process.
+/// A UUID that identifies one run of a broker's process. It changes with every restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub Uuid);
 
 impl Incarnation {
-    /// Marks the registration of a broker that a recovery of the quorum counted as lost.
+    /// The placeholder that a recovery of the quorum writes into the registration of a broker that did not survive.
     pub(crate) const LOST: Self = Self(Uuid::nil());
 }
 
@@ -176,8 +176,8 @@ pub const DIRECTORY_UNASSIGNED: DirectoryId = DirectoryId::new(Uuid::from_u128(1
 /// The directory id of a replica that its broker cannot use or cannot find.
 pub const DIRECTORY_LOST: DirectoryId = DirectoryId::new(Uuid::from_u128(2));
 
-/// The directory of a replica whose log is damaged or conflicts with the leader's. It is never online, so the replica cannot join
-/// the ISR. Unlike a lost replica, it still serves its intact records if no other replica can lead.
+/// The directory id of a replica whose log is damaged or conflicts with the leader's log. This id never counts as online, so the replica
+/// cannot join the ISR. Unlike a lost replica, a damaged replica still serves its intact records if no other replica can lead.
 pub const DIRECTORY_DAMAGED: DirectoryId = DirectoryId::new(Uuid::from_u128(64));
 
 /// The meaning of the directory id that the metadata stores for a replica.

@@ -81,8 +81,8 @@ pub struct MetadataImage {
     brokers_and_acls_version: ChangedAt,
 }
 
-/// The version at which this process last saw a part of the image change. All values compare equal, so that this local information does not
-/// affect the comparison of images.
+/// The image version at which this process last saw a part of the image change. That version can differ between nodes, so `PartialEq`
+/// always returns true, and images with the same content stay equal.
 #[derive(Clone, Copy, Debug, Default)]
 struct ChangedAt(ImageVersion);
 
@@ -99,12 +99,12 @@ impl MetadataImage {
         self.brokers_and_acls_version.0
     }
 
-    /// The number of entries applied so far.
+    /// The number of metadata log entries that were applied to this image, not counting rejected entries.
     pub const fn version(&self) -> ImageVersion {
         self.version
     }
 
-    /// The number of entries rejected so far.
+    /// The number of metadata log entries that were rejected as stale or invalid.
     pub const fn rejected(&self) -> u64 {
         self.rejected
     }
@@ -129,12 +129,12 @@ impl MetadataImage {
         &self.topics
     }
 
-    /// The deleted topics that are kept, and the recent deletions of topics that were restored or purged.
+    /// The deleted topics that can still be restored, and the recent deletions of topics that have since been restored or purged.
     pub const fn deletions(&self) -> &DeletionsImage {
         &self.deletions
     }
 
-    /// Whether the topic is known to have been purged.
+    /// Whether the image still remembers that the topic was deleted and then purged (removed for good).
     pub fn is_purged(&self, id: TopicId) -> bool {
         let deletion = self.deletions.find(id);
         deletion.is_some_and(|it| it.topic.is_none()) && self.topics.by_id(id).is_none()
@@ -172,7 +172,7 @@ impl MetadataImage {
         self.next_producer_id
     }
 
-    /// A topic's overrides, if it has any.
+    /// A topic's dynamic configs, if it has any.
     pub fn topic_overrides(&self, topic: TopicId) -> Option<&Overrides> {
         self.configs.find(&ConfigResource::Topic(topic))
     }
@@ -226,7 +226,8 @@ impl MetadataImage {
         digest.number(self.brokers.digest());
         digest.number(self.topics.digest());
         digest.number(self.configs.digest());
-        // Newer parts count only when enabled or present, so that the digest matches that of older releases and stored snapshots.
+        // Hash the parts that later releases added only if they are enabled or non-empty. The digest then still matches the digests of
+        // older releases and of stored snapshots.
         if self.supports(Feature::Security) {
             digest.number(self.users.digest());
             digest.number(self.acls.digest());
@@ -256,7 +257,8 @@ impl MetadataImage {
         digest.finish()
     }
 
-    /// The records that rebuild this image from an empty one, except for its counters. Equal images produce equal lists.
+    /// The records that rebuild this image from an empty image. Equal images produce equal lists. A snapshot stores the counters
+    /// separately: the version, the number of rejected entries, the next broker epoch and the next producer id.
     pub fn to_records(&self) -> Vec<Record> {
         let features = self.features.iter();
         let features = features.map(|(name, level)| Record::FeatureLevel {

@@ -25,23 +25,27 @@ pub use standby::{
     Standing, USERS_SCOPE,
 };
 
-/// A promotion moves the next producer id this far above every id that the mirror has seen.
+/// When a mirrored topic is promoted (made writable), the cluster's next producer id moves this far above every producer id that the
+/// mirror has seen. New local producers then do not collide with the source cluster's producers.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 
-/// The mirror name stored for a topic that belongs to no mirror. If such a topic is read-only, its leaders are restoring it from a backup
-/// (decision 0047).
+/// The value of `MirroredTopic::mirror` for a topic that belongs to no mirror. A read-only topic with this value is being restored from
+/// a backup (decision 0047).
 pub const NO_MIRROR: &str = "";
 
-/// The mirror name stored for a topic that a standby has deleted or no longer mirrors. No real mirror can have this name, so restoring the
-/// topic does not resume the mirroring.
+/// The value of `MirroredTopic::mirror` for a topic that a standby cluster has deleted or no longer mirrors. No real mirror can have this
+/// name, so undeleting the topic does not resume the mirroring.
 pub const FORMER_MIRROR: &str = "(former mirror)";
 
-/// The topic setting that protects a topic from deletion. A deleted topic has it only if a mirror deleted the topic, or if the topic was a
-/// standby's copy. Such a topic is not purged early when a disk fills up.
+/// The topic setting that protects a topic from deletion.
+///
+/// A deleted topic can still have this setting if a mirror deleted the topic, or if the topic was a copy on a standby cluster. The
+/// setting then prevents an early purge when a disk fills up.
 pub const DELETE_PROTECTION: &str = "delete.protection";
-/// The suffix of an encoded change that has an [`Addition`]. It is unambiguous, because a change without a suffix ends with a boolean.
+/// The last bytes of an encoded `MirrorChange` that includes an [`Addition`]. An encoding without a suffix ends with a boolean byte, so
+/// the two forms cannot be confused.
 const ADDITION_SUFFIX: &[u8] = b"v16";
-/// The suffix of an encoded change that has a [`StandbyChange`].
+/// The last bytes of an encoded `MirrorChange` that includes a [`StandbyChange`].
 const STANDBY_CHANGE_SUFFIX: &[u8] = b"v20";
 
 /// The topic settings that are specific to each cluster. An operator can change them even on a mirrored topic.
@@ -55,7 +59,7 @@ const LOCAL_SETTINGS: [&str; 7] = [
     "unclean.leader.election.enable",
 ];
 
-/// Whether a mirror keeps this topic setting equal to the source's.
+/// Whether a mirror keeps this topic setting equal to its value in the source cluster.
 pub fn follows_source(key: &str) -> bool {
     !LOCAL_SETTINGS.contains(&key) && !is_about_tiering(key)
 }
@@ -90,7 +94,7 @@ pub fn is_about_tiering(key: &str) -> bool {
 pub struct MirrorOptions {
     /// The bootstrap addresses of the source, each as `HOST:PORT`.
     pub source: Vec<String>,
-    /// Names of topics. Without names and patterns, the mirror selects every topic whose name does not start with `__`.
+    /// The names of the topics to mirror. If `topics` and `patterns` are empty, all topics whose names do not start with `__` are selected.
     pub topics: Vec<String>,
     /// Regular expressions that select further topics by their whole names.
     pub patterns: Vec<String>,
@@ -111,7 +115,8 @@ pub struct MirrorOptions {
     pub allow_missed_deletes: bool,
 }
 
-/// The TLS stores and the password with which a mirror connects to its source, in the client's encoding. It is never shown (invariant A3).
+/// The TLS stores and the password with which a mirror connects to its source cluster, as serialised by ottla's Kafka client. The value
+/// must never appear in logs or other output (invariant A3).
 #[derive(
     Clone,
     Default,
@@ -155,11 +160,12 @@ pub enum MirrorState {
     Running,
     /// The mirror copies nothing, but still measures its lag.
     Paused,
-    /// The whole mirror was promoted. It copies nothing, and only checks whether the source has received records since the promotion.
+    /// All of the mirror's topics were promoted (made writable). The mirror copies nothing, and only checks whether the source cluster
+    /// has received records since the promotion.
     Promoted,
 }
 
-/// One mirror.
+/// The configuration and state of a mirror, which copies topics from another cluster (the source).
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Mirror {
     pub options: MirrorOptions,
@@ -167,11 +173,11 @@ pub struct Mirror {
     /// The id that the source had when the mirror was created. Nothing is copied from a cluster with another id.
     pub source_cluster: String,
     pub state: MirrorState,
-    /// The names of the promoted topics, sorted. The mirror never creates them again.
+    /// The sorted names of the topics that were promoted (made writable). The mirror does not recreate such a topic if it is deleted.
     pub promoted: Vec<String>,
-    /// The ACLs that this mirror has created, sorted. It removes only these.
+    /// The ACLs that this mirror has created, sorted. The mirror removes no other ACLs.
     pub acls: Vec<Acl>,
-    /// The quotas that this mirror has set. It changes and removes only these.
+    /// The quotas that this mirror has set. The mirror changes and removes no other quotas.
     pub quotas: Vec<(QuotaEntity, QuotaKey, QuotaValue)>,
 }
 
@@ -186,7 +192,7 @@ impl Mirror {
 /// A topic that a mirror has created or taken over.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirroredTopic {
-    /// The mirror's name. It is [`NO_MIRROR`] if the topic was promoted and the mirror was then deleted, or comes from a backup.
+    /// The mirror's name. It is [`NO_MIRROR`] for a topic from a backup, and for a promoted topic whose mirror was deleted.
     pub mirror: String,
     /// The topic's id at the source.
     pub source_id: [u8; 16],
@@ -211,7 +217,7 @@ impl MirroredTopic {
         !matches!(self.phase, Phase::Promoted(_))
     }
 
-    /// The topic's promotion, once it has become irreversible.
+    /// The details of the promotion that makes the topic writable. `None` until a promotion has become irreversible.
     pub const fn promotion(&self) -> Option<&Promotion> {
         match &self.phase {
             Phase::Aborting(promotion) | Phase::Promoted(promotion) => Some(promotion),
@@ -220,14 +226,15 @@ impl MirroredTopic {
     }
 }
 
-/// The phase of a mirrored topic, which determines its writer. Every phase change starts a new leader epoch in all partitions.
+/// The phase of a mirrored topic, which determines who may write to the topic. A phase change starts a new leader epoch in all partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Phase {
     /// Only the mirror writes to the topic.
     Following,
-    /// All writes are stopped, so that a promotion or a reversal can determine the log end offsets. The number identifies the attempt.
+    /// All writes are stopped, so that the log end offsets stay fixed while the topic is promoted or the mirror's direction is reversed.
+    /// The number identifies that attempt.
     Frozen(u64),
-    /// A forced promotion writes the markers that abort the source's open transactions.
+    /// A forced promotion is in progress. It is writing abort markers for the mirrored transactions that are still open.
     Aborting(Promotion),
     /// The topic was promoted, and clients write to it.
     Promoted(Promotion),
@@ -251,14 +258,14 @@ pub struct Promotion {
     pub forced: bool,
     /// For each partition, the offset after the last mirrored record.
     pub end_offsets: Vec<i64>,
-    /// Every batch with this leader epoch or a later one was written by this cluster, and no other batch was.
+    /// The first leader epoch after mirroring ended. Batches with a lower epoch were mirrored, and all other batches were written locally.
     pub first_epoch: i32,
     /// The source has no producer with this id or a higher one.
     pub first_producer_id: i64,
     pub aborted: Vec<OpenTransaction>,
 }
 
-/// A transaction of the source whose marker has not arrived in a partition.
+/// A mirrored transaction that is still open in a local partition, because its marker has not been copied from the source cluster.
 #[derive(
     Clone,
     Copy,
@@ -286,14 +293,15 @@ pub struct Stop {
     pub reason: String,
 }
 
-/// The details of a reversal, in which a topic starts to mirror its own promoted copy in the other cluster.
+/// The details of a reversal of the mirroring direction. The local topic used to be the source, and now follows its former copy in the
+/// other cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Reversal {
-    /// The [`Promotion::end_offsets`] of the source.
+    /// For each partition, the offset up to which both clusters have the same records: the other cluster's [`Promotion::end_offsets`].
     pub shared_ends: Vec<i64>,
-    /// The [`Promotion::first_epoch`] of the source.
+    /// The first leader epoch in which the other cluster wrote records of its own (its [`Promotion::first_epoch`]).
     pub first_epoch: i32,
-    /// Where this cluster's partitions ended at the reversal.
+    /// The log end offset of each local partition at the time of the reversal.
     pub own_ends: Vec<i64>,
 }
 
@@ -302,16 +310,17 @@ pub struct Reversal {
 pub struct SourceTopic {
     pub name: String,
     pub partition_count: i32,
-    /// The highest leader epoch among its partitions.
+    /// The highest leader epoch among the topic's partitions in the source cluster.
     pub leader_epoch: i32,
     /// The config overrides that make the local topic behave like the source's.
     pub settings: Vec<(String, String)>,
-    /// The initial state, if the topic is new to the mirror. If it contains a reversal, the mirror adopts the existing local topic.
+    /// The topic's initial state, if the topic is new to the mirror. If the state's `reversal` is set, the mirror takes over the existing
+    /// local topic instead of creating a topic.
     pub first_state: Option<MirroredTopic>,
 }
 
 impl SourceTopic {
-    /// Whether the source's leader epoch has come within half of `EPOCH_MARGIN` of a local partition's leader epoch.
+    /// Whether the source's leader epoch has come within half of `EPOCH_MARGIN` of any local partition's leader epoch, or has passed it.
     pub fn is_near_epochs_of(&self, local: &TopicImage) -> bool {
         local
             .partitions()
@@ -320,8 +329,8 @@ impl SourceTopic {
 
     /// Merges `self.settings` into the `local` overrides of an existing topic.
     ///
-    /// The settings that follow the source are replaced completely. Values in `self.settings` also take precedence for tiered storage and,
-    /// in a reversal, for all cluster-specific settings.
+    /// A setting for which `follows_source` is true gets its value from `self.settings`, or is removed if it is absent there. Tiered
+    /// storage settings in `self.settings` also replace the local values. If `first_state` is set, all of `self.settings` is applied.
     pub fn settings_over(&self, local: &Overrides) -> Overrides {
         self.settings_of_copy(local, false)
     }
@@ -362,13 +371,13 @@ pub struct MirrorChange {
     pub standby: StandbyChange,
 }
 
-/// The part of a change that needs feature level 16.
+/// The fields of a `MirrorChange` that need feature level 16.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Addition {
     /// The mirror's history, if it changes.
     pub history: Option<MirrorHistory>,
-    /// The ids of the topics to delete before others are created or updated. They stay restorable, even if the cluster does not otherwise
-    /// keep deleted topics.
+    /// The ids of the topics to delete before the change creates or updates any topic. The deleted topics stay restorable, even if the
+    /// cluster normally purges deleted topics at once.
     pub keep: Vec<[u8; 16]>,
     /// The time at which the topics in `keep` are deleted, in milliseconds since 1970.
     pub now_ms: i64,

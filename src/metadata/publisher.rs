@@ -1,8 +1,8 @@
 //! Shares the latest image with all threads of the process, and notifies subscribers of changes.
 //!
 //! - Reading the image takes one atomic load, and the returned image never changes.
-//! - A subscriber sees every change exactly once and in order. If it falls behind, it receives several entries as one delta. There is no
-//!   queue, so a slow subscriber neither builds up a backlog nor delays the quorum.
+//! - A subscriber receives updates in order. If the subscriber falls behind, it receives the net effect of several log entries as one
+//!   delta. There is no queue, so a slow subscriber neither builds up a backlog nor delays the quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,12 +88,13 @@ impl Publisher {
 }
 
 impl Subscription {
-    /// The next change; `None` once the publisher is gone. Cancel safe.
+    /// Waits for the next update. Returns `None` once all clones of the `Publisher` are dropped. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Published> {
         loop {
             self.version.changed().await.ok()?;
             let image = self.current.load_full();
-            // The previous call may have loaded this image before its version was announced.
+            // Skip an image that was already delivered. `publish` stores the image before it notifies, so the previous call
+            // may have seen it.
             if Arc::ptr_eq(&image, &self.seen) {
                 continue;
             }

@@ -9,7 +9,7 @@ pub const USER: &str = "user";
 pub const CLIENT_ID: &str = "client-id";
 pub const IP: &str = "ip";
 
-/// A specific user, client id or address, or the default that applies to those without their own quota.
+/// Names a specific user, client id or IP address. `Default` stands for every user, client id or address that has no quota of its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub enum EntityName {
     Default,
@@ -115,7 +115,7 @@ impl QuotaKey {
     }
 }
 
-/// A finite number above zero, kept as its bits so that records can be compared exactly.
+/// A quota's limit: a finite `f64` above zero. It is stored as a bit pattern, so that metadata records can be compared exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct QuotaValue(u64);
 

@@ -4,8 +4,8 @@
 //!
 //! A *member* is a replica that was last known to hold all acknowledged records. The members' logs can demote other logs:
 //!
-//! - A non-member comes last if its log diverges from the best member's log. Its later epoch was then never committed, and a subsequent
-//!   leader may have committed other records at those offsets without appending any of its own.
+//! - A non-member comes last if its log diverges from the best member's log. The non-member's diverging records were never committed,
+//!   even if their epoch is higher: a later leader can commit older records at those offsets without appending in its own epoch.
 //! - A member comes last if its log diverges below another member's high watermark, as it can after a restore from a disk snapshot. This
 //!   rule is ignored if it applies to all members, which can happen during the reversal of a mirror.
 
@@ -26,7 +26,7 @@ pub struct Candidate<'a> {
     log_end: Offset,
     /// Whether the log has no known or suspected damage.
     pub is_intact: bool,
-    /// Whether the log may have lost synced records at its end. The records that it has are still right.
+    /// Whether the log may have lost fsynced records at its end. The remaining records are valid.
     pub is_in_doubt: bool,
     /// Whether the replica was last known to hold all acknowledged records.
     pub is_member: bool,
@@ -54,12 +54,12 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether the log is undamaged, has a plausible last epoch, and is not suspected of having lost synced records at its end.
+    /// Whether the log is undamaged, has no epoch above the partition's `leader_epoch`, and is not suspected of having lost its tail.
     pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
         self.has_trusted_epochs(leader_epoch) && !self.is_in_doubt
     }
 
-    /// Whether the log's epochs can be trusted, which requires an intact log with a plausible last epoch.
+    /// Whether the log's epochs can be trusted: the log is intact, and its last epoch is at most the partition's `leader_epoch`.
     fn has_trusted_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
         self.is_intact && self.is_plausible(leader_epoch)
     }
@@ -69,8 +69,8 @@ impl<'a> Candidate<'a> {
         self.last_epoch <= Some(leader_epoch)
     }
 
-    /// Whether both logs have the same epoch just below the offset `end`, and hence the same records up to there. Returns `None` if
-    /// their lists of epochs do not reach back so far.
+    /// Whether both logs have the same leader epoch just below the offset `end`, and hence the same records up to `end`. Returns `None` if
+    /// either log has no known epoch that starts below `end`.
     pub fn agrees_below(&self, other: &Self, end: Offset) -> Option<bool> {
         let epoch = |log: &Self| Some(log.epochs.iter().rfind(|it| it.start < end)?.epoch);
         Some(epoch(self)? == epoch(other)?)
@@ -84,8 +84,8 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// Returns the key of the most complete log. The first candidate wins a tie. `leader_epoch` and `awaits_survivors` describe the partition:
-/// see [`crate::PartitionImage::awaits_survivors`].
+/// Returns the key of the candidate with the most complete log. The first candidate wins a tie. `leader_epoch` is the partition's
+/// current leader epoch, and `awaits_survivors` is the result of [`crate::PartitionImage::awaits_survivors`].
 pub fn most_complete<K: Copy>(
     candidates: &[(K, Candidate<'_>)],
     leader_epoch: LeaderEpoch,
@@ -93,15 +93,15 @@ pub fn most_complete<K: Copy>(
 ) -> Option<K> {
     let extent = |log: &Candidate<'_>| (log.last_epoch, log.log_end);
     let logs = candidates.iter().map(|(_, log)| log);
-    // A damaged or empty log may have lost its epochs, so it is not used as evidence against other logs.
+    // Check other logs for divergence only against intact, non-empty logs, because a damaged or empty log may have lost its epochs.
     let members = logs.filter(|it| it.is_member && it.has_trusted_epochs(leader_epoch));
     let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
     let best_member = witnesses.iter().max_by_key(|log| extent(log));
-    // A log that was reset, or emptied by retention, has no epoch to rank it by. Its high watermark still shows which offsets the partition
-    // has used, and electing a shorter log would reuse them.
+    // A log that was reset, or emptied by retention, has no epoch for the ranking. But its high watermark shows which offsets the
+    // partition has used. Electing a log that ends below that high watermark would reuse offsets.
     let reached = emptied.iter().map(|it| it.high_watermark).max();
     let reached = reached.unwrap_or_default();
-    // In an imported partition, a longer log outside the members may hold records that were never committed.
+    // Prefer replicas with `is_member` here. In a partition imported from Kafka, another replica's longer log may hold uncommitted records.
     let needs_member = awaits_survivors && reached > Offset::ZERO;
     let is_contradicted = |log: &Candidate<'_>| {
         witnesses
@@ -109,7 +109,7 @@ pub fn most_complete<K: Copy>(
             .any(|it| log.diverges(it, it.high_watermark))
     };
     let has_credible_member = witnesses.iter().any(|it| !is_contradicted(it));
-    // `max_by_key` returns the last of equal logs, which after `rev` is the first.
+    // Iterate in reverse so that the first candidate wins a tie, because `max_by_key` returns the last of equal elements.
     let best = candidates.iter().rev().max_by_key(|(_, log)| {
         let has_abandoned_epoch = (has_credible_member && is_contradicted(log))
             || (!log.is_member && best_member.is_some_and(|it| log.diverges(it, it.log_end)));
@@ -146,7 +146,8 @@ mod tests {
         }
     }
 
-    /// Regression: a replica that was far behind won, because only one of the two members had truncated its log for a reversal.
+    /// Regression: a replica that was far behind was elected, because the two up-to-date replicas disqualified each other. Their logs
+    /// differed because only one log had been truncated when a mirror's direction was reversed.
     #[test]
     fn members_that_contradict_each_other_still_come_before_a_shorter_log() {
         let epoch = |it| LeaderEpoch::from_wire(it).unwrap();

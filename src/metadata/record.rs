@@ -21,18 +21,18 @@ use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
 
-/// Stands for "ottla metadata".
+/// The first four bytes of an encoded entry. The letters stand for "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
 const HEADER_SIZE: usize = 16;
 
-/// The feature whose level says which format versions may be written.
+/// The name of the cluster-wide feature whose level determines which format versions the nodes may write.
 pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this release supports.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest feature level that this release supports. It is also the newest format version of entries and snapshots.
 pub const FEATURE_MAX: u16 = Feature::ALL[Feature::ALL.len() - 1].level();
 
-// These constants remain because they are public. New features use `Feature::level` and need no constant.
+// The `*_SINCE` constants are kept only because they are public API. For a new feature, call `Feature::level` instead of adding one.
 pub const GROUP_CONFIGS_SINCE: u16 = Feature::GroupConfigs.level();
 pub const LARGE_ENTRIES_SINCE: u16 = Feature::LargeEntries.level();
 pub const REASSIGNMENTS_SINCE: u16 = Feature::Reassignments.level();
@@ -109,20 +109,20 @@ pub enum Record {
     },
     /// Allocates the producer ids below `next`.
     ProducerIds {
-        /// The broker that got the block.
+        /// The broker that received this block of producer ids.
         broker: i32,
         /// The broker's epoch.
         broker_epoch: i64,
         /// The lowest id that has not been allocated.
         next: i64,
     },
-    /// Sets or removes a user's credential for one mechanism. This variant and the next three exist since version 4.
+    /// Sets or removes a user's credential for one SCRAM mechanism. Since format version 4, like `Administrator`, `Acl` and `Quota`.
     Credential {
         user: String,
         hash: ScramHash,
         credential: Option<Credential>,
     },
-    /// Sets or clears the first administrator.
+    /// Sets or clears the name of the first administrator, the super user that is created from the nodes' settings.
     Administrator { user: Option<String> },
     /// Adds or removes an ACL.
     Acl { acl: Acl, is_present: bool },
@@ -132,7 +132,7 @@ pub enum Record {
         key: QuotaKey,
         value: Option<QuotaValue>,
     },
-    /// An operator or the topic's setting chose an unclean election of this partition. Since version 7.
+    /// Records that the partition had an unclean election, which an operator or a topic setting allowed. Since format version 7.
     UncleanElection {
         /// The topic.
         topic: [u8; 16],
@@ -156,19 +156,19 @@ pub enum Record {
         /// The next producer id at the time of the deletion. Only producers with lower ids can have written to the topic.
         next_producer_id: i64,
     },
-    /// Restores a kept topic.
+    /// Restores a topic that was deleted but not yet purged.
     TopicRestoration {
         /// The topic.
         id: [u8; 16],
         /// The name under which the topic is restored.
         name: String,
     },
-    /// Permanently removes a kept topic with its partitions and configs.
+    /// Permanently removes a deleted topic, with its partitions and configs.
     TopicPurge {
         /// The topic.
         id: [u8; 16],
-        /// The time of the purge, in milliseconds since 1970. With `None`, the image also forgets the deletion. If the topic has been
-        /// restored, that is the only effect.
+        /// The time of the purge, in milliseconds since 1970. With `None`, the image also drops the topic's `Deletion` entry. For a
+        /// topic that was restored, only `None` is valid: the entry is dropped and the topic stays.
         purged_at: Option<i64>,
     },
     /// Stores the outcome of a transaction that ended after one of its topics was deleted.
@@ -184,7 +184,7 @@ pub enum Record {
     Node {
         /// The node.
         node: i32,
-        /// `None` removes the record.
+        /// The node's new roles and voting status, or `None` to remove the stored values.
         value: Option<NodeRecord>,
     },
     /// Replaces a broker's lists of full and cordoned directories. Since version 9.
@@ -203,7 +203,7 @@ pub enum Record {
         /// The mirror's new state, or `None` to remove the mirror.
         value: Option<Box<Mirror>>,
     },
-    /// Sets the state of a mirrored or promoted topic. The state remains while the topic is deleted but kept. Since version 10.
+    /// Sets the state of a mirrored or promoted topic. A deleted topic keeps this state until it is purged. Since format version 10.
     MirroredTopic {
         /// The topic.
         topic: [u8; 16],
@@ -223,7 +223,7 @@ pub enum Record {
         moment_ms: i64,
         value: Option<Box<BackupRef>>,
     },
-    /// Records a condition of a node or topic, such as a sidelined broker. Since version 14.
+    /// Records a fact about a node or topic, for example that a broker is slow and should not lead. Since format version 14.
     Condition(Box<crate::image::Condition>),
     /// Sets the state with which the cluster detects that a diverged copy of itself has written to the object store. Since version 15.
     StoreHistory(Box<StoreHistory>),
@@ -232,13 +232,15 @@ pub enum Record {
         name: String,
         value: Box<MirrorHistory>,
     },
-    /// Asks a partition's leader for a handover, or withdraws the request. A leader change also clears the request. Since version 19.
+    /// Asks a partition's leader to hand over its leadership, or withdraws that request. A change of leader also clears the request.
+    /// Since format version 19.
     Handover {
         topic: [u8; 16],
         partition: i32,
         is_asked: bool,
     },
-    /// Sets a mirror's standby flag and its view of the source. Both are removed together with the mirror. Since version 20.
+    /// Sets whether a mirror makes this cluster a standby, and what the mirror last saw of its source cluster. Removing the mirror
+    /// removes this state too. Since format version 20.
     MirrorStanding { name: String, value: Box<Standing> },
     /// Sets the state that this cluster keeps as a source for mirrors. Since version 20.
     Site(Box<Site>),
@@ -317,8 +319,8 @@ const NO_STANDBYS: EncodeError = EncodeError::Unknown("standbys");
 const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
-/// Rejects records that do not exist in the format version `level`. Versions after 2 have only appended variants, so all other records have
-/// the same encoding in each of them.
+/// Rejects records that do not exist in the format version `level`. From version 2 on, the accepted records need no conversion, because
+/// later versions have only appended enum variants.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if !Feature::Security.exists_at(level) && records.iter().any(Record::is_security) {
         return Err(NO_SECURITY);
@@ -457,7 +459,7 @@ pub struct BrokerChange {
     pub broker: i32,
     /// The epoch of the registration to change.
     pub epoch: i64,
-    /// See [`BrokerRegistration`].
+    /// Whether the broker is fenced.
     pub fenced: Option<bool>,
     /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: Option<bool>,
@@ -476,7 +478,7 @@ pub struct PartitionState {
     pub isr: Vec<i32>,
     /// The replicas that are out of sync but still eligible to lead.
     pub elr: Vec<i32>,
-    /// Replicas that left the last ISR or ELR uncleanly. Below version 7, only the last leader.
+    /// Former ISR or ELR members that may have lost records. Below format version 7, this list holds only the last leader.
     pub last_known_elr: Vec<i32>,
     /// Replicas that a reassignment adds.
     pub adding: Vec<i32>,
@@ -484,7 +486,7 @@ pub struct PartitionState {
     pub removing: Vec<i32>,
     /// The leader's broker id; -1 if there is none.
     pub leader: i32,
-    /// Increases when the leader changes, when a replica is removed, and in the other cases that M2 lists.
+    /// The leader epoch. It never decreases, and it increases at least when the leader changes or a replica is removed (invariant M2).
     pub leader_epoch: i32,
     /// Rises by one with each change of the partition (invariant M2).
     pub partition_epoch: i32,
@@ -499,19 +501,19 @@ pub struct PartitionChange {
     pub topic: [u8; 16],
     /// The partition's index.
     pub partition: i32,
-    /// See [`PartitionState`].
+    /// The new replicas, with the preferred leader first.
     pub replicas: Option<Vec<i32>>,
-    /// See [`PartitionState`].
+    /// The new data directory of each replica, in the order of the replicas.
     pub directories: Option<Vec<[u8; 16]>>,
-    /// See [`PartitionState`].
+    /// The new in-sync replicas.
     pub isr: Option<Vec<i32>>,
-    /// See [`PartitionState`].
+    /// The new eligible leader replicas.
     pub elr: Option<Vec<i32>>,
-    /// See [`PartitionState`].
+    /// The new list of former ISR or ELR members that may have lost records.
     pub last_known_elr: Option<Vec<i32>>,
-    /// See [`PartitionState`].
+    /// The new list of replicas that a reassignment is adding.
     pub adding: Option<Vec<i32>>,
-    /// See [`PartitionState`].
+    /// The new list of replicas that a reassignment is removing.
     pub removing: Option<Vec<i32>>,
     /// The new leader; -1 if nobody leads any more.
     pub leader: Option<i32>,
@@ -519,7 +521,7 @@ pub struct PartitionChange {
     pub leader_epoch: i32,
     /// The partition epoch after the change, which must be one higher than before.
     pub partition_epoch: i32,
-    /// See [`PartitionState`].
+    /// Whether the leader may lack records after an unclean election.
     pub recovering: Option<bool>,
 }
 
@@ -583,7 +585,7 @@ impl Entry {
     /// Decodes the output of [`Entry::encode`].
     ///
     /// # Errors
-    /// A newer version wrote the bytes, or they are corrupt.
+    /// Fails if the bytes are corrupt, or have a format version that is too new for this release.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, payload) = unframe(MAGIC, bytes)?;
         let entry = match version {
@@ -610,8 +612,8 @@ pub(crate) fn frame(magic: [u8; 4], level: u16, payload: &[u8]) -> Result<Vec<u8
     Ok(bytes)
 }
 
-/// From version 3 on, the checksum also covers the magic and the version. A damaged version number could otherwise go unnoticed, because
-/// the same payload can be valid in several versions.
+/// Computes the CRC-32 of the payload. From format version 3 on, the CRC also covers `head`, which holds the magic and the version. A
+/// damaged version number could otherwise go unnoticed, because the same payload can be valid in several versions.
 fn checksum(version: u16, head: &[u8], payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     if version >= 3 {

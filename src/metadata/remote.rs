@@ -1,6 +1,7 @@
 //! The metadata of tiered storage and backups (decisions 0039 and 0040). Pure.
 //!
-//! The quorum holds one pointer for each tiered partition and for each backup. Everything that grows with the data is in the store.
+//! The metadata holds one object reference for each tiered partition and each backup. Lists that grow with the data are in
+//! the object store.
 
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
@@ -10,10 +11,11 @@ pub const TIERING: &str = "remote.storage.enable";
 /// The topic setting that keeps a topic's records out of the backups.
 pub const BACKUP_EXCLUDE: &str = "backup.exclude";
 
-/// A recovery or a restore raises the store's generation by at least this much, so that it exceeds any that the old cluster used.
+/// A quorum recovery or a restore from a backup raises `RemoteStore::generation` by at least this much. The new generation then exceeds
+/// every generation that the old cluster used.
 pub const GENERATION_MARGIN: u64 = 1 << 32;
 
-/// A reference to an object within its directory, with the object's expected size and checksum.
+/// Identifies an object within one directory of the object store, and holds the object's expected size and checksum.
 #[derive(
     Clone,
     Copy,
@@ -27,9 +29,9 @@ pub const GENERATION_MARGIN: u64 = 1 << 32;
     serde::Deserialize,
 )]
 pub struct ObjectRef {
-    /// A log offset or, for a backup, the time that it captures. Listings of objects are ordered by this number.
+    /// A log offset, or a backup's timestamp if the object describes a backup. Listings of objects are ordered by this number.
     pub number: i64,
-    /// The store's generation when the work on the object began.
+    /// The value of `RemoteStore::generation` when the broker started to build this object.
     pub generation: u64,
     /// A random number, which is new for each attempt to upload.
     pub nonce: u64,
@@ -37,7 +39,7 @@ pub struct ObjectRef {
     pub checksum: u32,
 }
 
-/// Records that retention deletes together.
+/// A range of records in the object store that retention deletes as a unit.
 #[derive(
     Clone,
     Copy,
@@ -79,17 +81,17 @@ pub struct RemoteLog {
     pub last_epoch: i32,
     /// The leader epoch in which `manifest` was stored in the metadata.
     pub leader_epoch: i32,
-    /// The manifest that lists the log's chunks. It is `None` if, and only if, `start` equals `end`.
+    /// The manifest: an object that lists the log's data objects (chunks). It is `None` if, and only if, `start` equals `end`.
     pub manifest: Option<ObjectRef>,
     /// Identifies a series of manifests that all use the same chunks for the same offsets.
     pub lineage: u64,
     pub bytes: u64,
-    /// The part of `bytes` that still lies under the prefix from which the cluster was restored.
+    /// In a cluster that was restored from a backup: the part of `bytes` that is still under the original cluster's store prefix.
     pub inherited_bytes: u64,
     pub max_timestamp: i64,
-    /// The latest [`Extent::newest_ms`] of its chunks.
+    /// The highest [`Extent::newest_ms`] among the log's data objects (chunks).
     pub newest_ms: i64,
-    /// The extent of the first chunk. Retention uses it to check for expired records without a request to the store.
+    /// The end offset, size and age of the log's oldest data object. Retention can thus check for expiry without a request to the store.
     pub oldest: Extent,
 }
 
@@ -105,7 +107,8 @@ impl RemoteLog {
         }
     }
 
-    /// Returns the log without the records below `start`. If any records remain, the sizes are overestimates until the manifest is reread.
+    /// Returns the log without the records below `start`. If any records remain, `bytes` and `inherited_bytes` are not reduced, so they
+    /// are overestimates until the manifest is reread.
     #[must_use]
     pub fn starting_at(self, start: i64) -> Self {
         let start = start.max(self.start);
@@ -120,10 +123,10 @@ impl RemoteLog {
     }
 }
 
-/// The cluster's part of the object store.
+/// The state of this cluster's directory in the object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct RemoteStore {
-    /// The random name of the cluster's directory below `remote.storage.url`. A restored cluster begins without one.
+    /// The random name of the cluster's directory below `remote.storage.url`. Initially `None` in a cluster restored from a backup.
     pub id: Option<String>,
     /// A counter that increases with each sweep (a deletion of unneeded objects). Every object is tagged with the generation in which its
     /// upload began.
@@ -132,8 +135,8 @@ pub struct RemoteStore {
     /// delete such objects if they are unreferenced.
     pub fence: u64,
     pub swept_at_ms: i64,
-    /// Whether the deletion of unreferenced objects is suspended, because the metadata may have lost references. It resumes when an
-    /// operator runs a sweep.
+    /// Whether the automatic deletion of unreferenced objects (the sweep) is suspended, because the metadata may have lost references.
+    /// The suspension ends when an operator runs a sweep manually.
     pub is_held: bool,
     pub origin: Option<Origin>,
 }
@@ -149,7 +152,7 @@ pub struct Stamp {
 /// The state used to detect that a diverged copy of this cluster has written to its directory in the object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct StoreHistory {
-    /// The latest stamp. There is none after an upgrade or a recovery of the quorum.
+    /// The latest `Stamp`. After an upgrade or a recovery of the quorum, this is `None` until the cluster writes a new stamp.
     pub stamp: Option<Stamp>,
     /// The partitions for which a diverged copy of the cluster has uploaded later records, sorted. These partitions reject writes.
     pub overtaken: Vec<([u8; 16], i32)>,
@@ -169,7 +172,7 @@ pub struct TopicRestore {
     pub settings: Vec<(String, String)>,
 }
 
-/// The prefix from which the cluster was restored. The cluster only reads it.
+/// The object store prefix that holds the backup from which this cluster was restored. This cluster never writes to that prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Origin {
     pub url: String,
@@ -188,9 +191,10 @@ pub struct BackupRef {
 /// A change that a leader requests for its partition's remote log.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum LogChange {
-    /// Deletes the records below this offset, in both tiers.
+    /// Deletes the records below this offset, both on the brokers' disks and in the object store.
     StartAt(i64),
-    /// Replaces the log, if its manifest is still `base`. The objects that are new in it have the given generation.
+    /// Replaces the remote log with `log`, if the current manifest is still `base`. `generation` is the store generation of the newly
+    /// uploaded objects.
     Replace {
         base: Option<ObjectRef>,
         generation: u64,
@@ -201,7 +205,8 @@ pub enum LogChange {
 /// A change to the object store's metadata, which a broker sends to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum RemoteChange {
-    /// Sets the name of the cluster's directory. If it already has a name, the response only confirms that the broker's image is current.
+    /// Sets the name of the cluster's directory in the object store. If the directory already has a name, nothing changes, and the
+    /// response only confirms that the broker's metadata is current.
     Claim { id: String, now_ms: i64 },
     /// Releases the named directory after `remote.storage.url` has changed. This succeeds only if the directory is not in use.
     Disown(String),
@@ -222,14 +227,17 @@ pub enum RemoteChange {
         now_ms: i64,
         /// Backups with a timestamp before this one have expired, and are removed.
         backups_from_ms: i64,
-        /// Whether the sweep also covers the current generation. Uploads that are under way then have to be repeated.
+        /// Whether to delete even the unreferenced objects of the current store generation. Running uploads then have to be repeated.
         is_thorough: bool,
         ends_hold: bool,
     },
-    /// Replaces the stamp, if it is still `base`. The broker has found no stamp of a diverged cluster, so overtaken partitions accept
-    /// writes again, except those that a leader has yet to check after a recovery. This variant and the following ones need level 15.
+    /// Replaces the cluster's `Stamp` with `next`, if the stamp is still `base`. A broker sends this after finding no stamp of a diverged
+    /// cluster copy in the store. The partitions in `StoreHistory::overtaken` then accept writes again, unless their leader still has to
+    /// check them after a quorum recovery.
+    ///
+    /// This variant and all later variants need at least feature level 15.
     Stamp { base: Option<Stamp>, next: Stamp },
-    /// Marks these partitions as overtaken by a diverged copy of the cluster, which stops writes to them.
+    /// Stops writes to these partitions, because a diverged copy of the cluster has uploaded later records for them.
     Overtake(Vec<([u8; 16], i32)>),
     /// Attaches a recovered cluster to the directory `id`, and re-enables tiering for the topics in `tiered`. No object in that directory
     /// has a generation above `generation`.
@@ -238,7 +246,7 @@ pub enum RemoteChange {
         generation: u64,
         tiered: Vec<[u8; 16]>,
     },
-    /// Creates a topic that stays read-only until its leaders have copied it from the backup.
+    /// Starts restoring a topic from a backup. The new topic stays read-only until the partition leaders have copied all records.
     BeginRestore(Box<TopicRestore>),
     /// Makes a restored topic writable. For each partition, `ends` holds a leader epoch and the end offset committed in that epoch.
     FinishRestore {

@@ -7,7 +7,7 @@ use crate::{MetadataImage, Overrides};
 pub const TOPIC: &str = "_schemas";
 /// The topic setting that puts [`TOPIC`] under the control of ottla's registry.
 pub const MANAGED: &str = "schema.registry.managed";
-/// The settings that the registry's topic gets when it is created or handed over.
+/// The settings that the `_schemas` topic gets when ottla's schema registry creates the topic or takes over an existing topic.
 pub const TOPIC_SETTINGS: [(&str, &str); 5] = [
     (MANAGED, "true"),
     ("cleanup.policy", "compact"),
@@ -15,7 +15,8 @@ pub const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("flush.on.ack", "true"),
     ("unclean.leader.election.enable", "false"),
 ];
-/// Kafka has no ACL resource type for subjects, so ACLs treat a subject as a topic with this prefix. No real topic name can contain it.
+/// Kafka has no ACL resource type for schema subjects, so ACLs treat a subject as a topic whose name has this prefix. The prefix is
+/// illegal in real topic names.
 pub const ACL_PREFIX: &str = "@subject:";
 
 /// The name of a subject in ACLs.
@@ -28,7 +29,8 @@ pub fn is_about_subjects(acl: &Acl) -> bool {
     acl.resource_type == ResourceType::Topic && acl.name.starts_with(ACL_PREFIX)
 }
 
-/// If `resource` names the subject of a topic's keys or values, returns that topic, whose ACLs cover the subject too.
+/// Maps the ACL resource name of a subject to its topic: `@subject:orders-key` and `@subject:orders-value` both give `orders`. The
+/// topic's ACLs cover these subjects too.
 pub fn topic_of_subject(resource: &str) -> Option<&str> {
     let subject = resource.strip_prefix(ACL_PREFIX)?;
     subject

@@ -13,7 +13,7 @@ use crate::image::Rejection;
 use crate::record::{DecodeError, EncodeError, Record, check_level, frame, unframe, v1};
 use crate::{BrokerEpoch, ImageVersion, MetadataImage};
 
-/// Stands for "ottla image".
+/// The first four bytes of a snapshot. The letters stand for "ottla image".
 const MAGIC: [u8; 4] = *b"OTIM";
 
 /// The payload of a snapshot. `R` is the record type of its format version.
@@ -33,10 +33,10 @@ pub enum LoadError {
     /// The bytes are not a snapshot that this build reads.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The records contradict each other.
+    /// One of the snapshot's records cannot be applied.
     #[error("cannot load the metadata snapshot: {0}")]
     Facts(Rejection),
-    /// A counter is negative.
+    /// The snapshot's next broker epoch is negative.
     #[error("the metadata snapshot has an illegal counter")]
     Counter,
     /// The loaded image's digest differs from the stored digest.

@@ -1,8 +1,8 @@
 //! Authenticates a newly accepted connection, by running its TLS handshake and then its SASL login.
 //!
 //! - Invariant A2: the service receives only `ApiVersions` requests until both steps have succeeded.
-//! - Unauthenticated connections take no resources from authenticated ones. They do not use the memory budget for requests, and their
-//!   handshakes run on another thread.
+//! - Unauthenticated connections must not starve authenticated connections. So login requests do not count against the memory budget
+//!   for requests, and TLS handshakes run on another thread.
 //! - Unauthenticated connections are limited in duration, in request size and in number. See [`Strangers`].
 
 use std::net::IpAddr;
@@ -28,16 +28,16 @@ use super::stream::Stream;
 use super::tls::TlsStream;
 use crate::reply::{CloseReason, Reply, Service};
 
-/// The timeout for the handshake and the login together.
+/// The total time that a new connection has for its TLS handshake and its SASL login.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The maximum number of frames larger than [`SMALL_BUFFER_BYTES`] that a core reads concurrently from clients that have not logged in.
-/// Such frames are rare, and each must arrive within `LONG_FRAME_TIMEOUT`.
+/// How many frames larger than [`SMALL_BUFFER_BYTES`] one thread reads concurrently from clients that have not logged in. Such frames
+/// are rare, and each frame must arrive within `LARGE_LOGIN_FRAME_TIMEOUT`.
 const LONG_FRAMES_MAX: usize = 4;
 const LONG_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Authenticates the new connections of one data core.
+/// Authenticates the new connections of one data-plane thread.
 #[derive(Debug)]
 pub(super) struct Admission {
     policy: Arc<Policy>,
@@ -45,7 +45,7 @@ pub(super) struct Admission {
     long_frames: Semaphore,
 }
 
-/// A connection that has passed the listener's handshake and login, if there are any.
+/// A connection that has completed the TLS handshake and the SASL login, as far as its listener requires them.
 pub(super) struct Admitted {
     pub(super) stream: Stream,
     pub(super) session: Option<Rc<Session>>,
@@ -77,7 +77,7 @@ impl Admission {
             return Ok(Admitted { stream, session });
         }
         let (mut place, displaced) = self.strangers.enter(address);
-        // The future is boxed, or the connection's task would reserve memory for the handshake for its whole life.
+        // Box the `authenticate` future. Otherwise the connection's task would hold that future's memory until the connection closes.
         let stream = tokio::select! {
             stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
             () = tokio::time::sleep(AUTHENTICATION_TIMEOUT) => Err(refused(format!("the client did not finish its \

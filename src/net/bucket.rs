@@ -1,13 +1,13 @@
 //! A token bucket for quotas. Pure.
 //!
-//! Tokens are measured in seconds of the quota, so an operation costs its amount divided by the rate. The bucket always refills by one
-//! second per second, and therefore stays valid when the rate changes.
+//! One token is the amount that the quota allows in one second, so tokens are counted in seconds. For example, a request of 5 MB under a
+//! quota of 10 MB/s costs 0.5 seconds. The bucket refills by one token per second, and therefore stays valid when the quota changes.
 
 use std::time::Duration;
 
 use ottla_storage::pace::TokenBucket;
 
-/// The maximum debt, so that one huge request under a tiny quota does not lock a client out for days.
+/// How far a bucket's balance may fall below zero. Without this cap, one huge request under a tiny quota could throttle a client for days.
 const DEBT_MAX: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug)]
@@ -23,12 +23,13 @@ impl Bucket {
         }
     }
 
-    /// The available quota in seconds. A negative balance is a debt.
+    /// The balance in seconds: 2.0 means that the client may use twice its per-second quota at once. A negative balance is a debt.
     pub fn balance(&self, now: Duration) -> f64 {
         self.seconds.balance(now, 1.0)
     }
 
-    /// Takes `seconds` of the quota. Returns the time until any debt is paid off.
+    /// Charges an operation. `seconds` is the operation's amount divided by the quota's rate: 5 MB at 10 MB/s is 0.5. Returns the time
+    /// until the balance is no longer negative.
     pub fn take(&mut self, now: Duration, seconds: f64) -> Duration {
         self.seconds.take(now, 1.0, seconds)
     }

@@ -3,9 +3,9 @@
 //! - Buffers are aligned to a page. A large block from the allocator starts 16 bytes after a page boundary, which halves the speed of
 //!   copying from the socket.
 //! - Buffers are reused, because faulting in new pages costs more than copying into them. Buffers that stay unused are freed.
-//! - Invariant W1: a connection reserves bytes from its own budget and from the listener's before it reads them, and stops reading when
-//!   either is exhausted. The reservation for an incomplete frame grows with the received bytes, so announcing a large size reserves
-//!   little.
+//! - Invariant W1: before a connection reads bytes, it reserves them in its own budget and in the listener's budget. The connection
+//!   stops reading when either budget is exhausted. An incomplete frame's reservation grows as bytes arrive, so a client cannot
+//!   reserve much memory just by announcing a large frame.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -27,12 +27,12 @@ const PAGE: usize = 4096;
 /// A buffer that has been unused for this long is freed.
 const IDLE_BUFFER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The idle receive buffers of one data core.
+/// The idle receive buffers of one data-plane thread.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     small: BufferStack,
     large: BufferStack,
-    /// Whether [`free_unused`] is awake. It sleeps while the pool has nothing to free.
+    /// Whether the [`free_unused`] task is periodically shrinking the pool. That task is parked while the pool has nothing to free.
     is_watched: bool,
     grown: Rc<Notify>,
 }
@@ -59,7 +59,7 @@ impl BufferStack {
     }
 }
 
-/// Frees the buffers that a burst has left in the pool. Runs as long as the core does.
+/// Periodically frees the idle buffers that a burst of requests has left in the pool. This future never completes.
 pub(crate) async fn free_unused(pool: &RefCell<Pool>) {
     let grown = pool.borrow().grown.clone();
     loop {
@@ -109,7 +109,7 @@ impl Pool {
         }
     }
 
-    /// Whether the pool has buffers that could be freed. One small buffer is always kept, because every request needs one.
+    /// Whether the pool has buffers that could be freed. The last small buffer does not count, because the next request will need it.
     fn has_spare(&self) -> bool {
         self.small.buffers.len() > 1 || !self.large.buffers.is_empty()
     }
@@ -147,7 +147,7 @@ pub(crate) struct Budget {
     limit: usize,
     freed: Arc<Notify>,
     is_overdrawn: AtomicBool,
-    /// Whether a reservation has hit the limit since bytes were last released.
+    /// Whether a reservation has hit the limit since bytes were last released. Set only in a budget without a parent.
     is_awaited: AtomicBool,
     /// The enclosing budget, to which every reservation is also charged.
     parent: Option<Arc<Self>>,
@@ -158,7 +158,7 @@ impl Budget {
         Self::with_parent(None, limit)
     }
 
-    /// Creates a budget with its own limit, whose reservations are also charged to this budget.
+    /// Creates a child budget with its own `limit`. Every reservation in the child is also charged to `self`.
     pub(crate) fn child(self: &Arc<Self>, limit: usize) -> Arc<Self> {
         Self::with_parent(Some(self.clone()), limit)
     }
@@ -174,7 +174,8 @@ impl Budget {
         })
     }
 
-    /// Reserves `size` bytes if they fit. A budget without reservations grants any size, so that a single frame always fits.
+    /// Reserves `size` bytes if they fit into this budget and its parents. An unused budget accepts any size, so that a frame above the
+    /// limit can still be read.
     pub(crate) fn try_take(self: &Arc<Self>, size: usize) -> Option<Share> {
         let mut share = Share {
             budget: self.clone(),
@@ -184,8 +185,8 @@ impl Budget {
         share.grow(size).then_some(share)
     }
 
-    /// Adds `more` bytes to a reservation of `held` bytes, and returns whether that succeeded. Sets `overdraws` if this reservation becomes
-    /// the one that may exceed the limit.
+    /// Adds `more` bytes to a reservation of `held` bytes, and returns whether that succeeded. One reservation at a time may grow beyond
+    /// the root budget's limit. `overdraws` is set if this reservation gets that permission.
     fn reserve(&self, more: usize, held: usize, overdraws: &mut bool) -> bool {
         let Some(parent) = &self.parent else {
             if self.take(more, held, *overdraws) {
@@ -219,7 +220,7 @@ impl Budget {
     }
 
     fn release_bytes(&self, size: usize) {
-        // No bytes become free, so there is no reason to wake the waiters.
+        // Releasing zero bytes must not wake the connections that wait for memory.
         if size == 0 {
             return;
         }

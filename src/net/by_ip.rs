@@ -1,6 +1,7 @@
 //! Limits the number of connections and the rate of new connections, both for a whole listener and for each client address.
 //!
-//! As in Kafka (KIP-612), a connection above its address's rate waits for up to a second, and is closed if that is not enough.
+//! As in Kafka (KIP-612), a connection that exceeds its address's rate is delayed by up to a second. If the rate requires a longer
+//! delay, the connection is closed.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,8 +14,8 @@ use ottla_telemetry::clock;
 
 use crate::Bucket;
 
-/// Limits bursts: a token bucket saves up at most this much time's worth of new connections. It is also the maximum delay of a connection
-/// that exceeds its address's rate.
+/// The burst allowance for new connections: at a rate of 100 per second, a window of 1 s allows 100 connections at once. This is also
+/// the longest delay for a connection that exceeds its address's rate.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
 /// The number of tracked addresses at which the listener starts to forget idle addresses, whose token buckets have refilled.
 const ADDRESS_CLEANUP_THRESHOLD: usize = 1_024;
@@ -67,7 +68,7 @@ pub(super) struct Rates {
 }
 
 impl Rates {
-    /// Charges a new connection to the listener's overall rate. Returns how long the listener must pause before it accepts the next one.
+    /// Counts a new connection against the listener's overall rate. Returns how long the listener must pause before its next `accept`.
     pub(super) fn pause(&mut self, quota: &ConnectionQuota) -> Duration {
         let Some(rate) = quota.0.load().rate else {
             return Duration::ZERO;
@@ -96,7 +97,7 @@ impl Rates {
             .entry(ip)
             .or_insert_with(|| Bucket::new(now, RATE_WINDOW, RATE_WINDOW));
         let cost = 1.0 / rate;
-        // A rejected connection is not charged, or a client that keeps retrying would never be accepted.
+        // Take tokens only if the connection is accepted. Otherwise a client that keeps retrying would never get in.
         (bucket.balance(now) - cost >= -RATE_WINDOW.as_secs_f64()).then(|| bucket.take(now, cost))
     }
 }

@@ -1,8 +1,8 @@
 //! The coordinator's thread. It takes the contents of its inbox, passes them to the partitions, and sleeps until more work is due.
 //!
-//! Each turn of its loop has three phases: handling requests, sending their appends and responses, and background work (timers, slices
-//! and loading). The first and the last phase serve the partitions round-robin, and stop after [`PHASE_BUDGET`]. So no kind of work can
-//! starve the others.
+//! Each iteration of the thread's loop (a *turn*) has three phases: handling requests, sending the resulting appends and responses, and
+//! background work (timers, steps of long tasks, and loading partitions). The first and the last phase serve the partitions
+//! round-robin, and stop after [`PHASE_BUDGET`]. So no kind of work can starve the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::core::{Cx, Unserved};
 
 /// The longest time that the thread sleeps, even without a deadline. Such rare wake-ups cost almost nothing.
 const SLEEP_MAX: Duration = Duration::from_mins(1);
-/// The time budget of one phase of a turn. Once it is used up, the phase starts no further work.
+/// How long one loop iteration may spend on requests, and again on background work. After this time, the phase starts no further item.
 const PHASE_BUDGET: Duration = Duration::from_millis(1);
-/// How long background work may be postponed while the thread has input. An offset commit takes several turns, and background work in
-/// each of them would add to its latency.
+/// How long background work may be postponed while the thread has input. An offset commit takes several loop iterations, and background
+/// work in every iteration would add to the commit's latency.
 const BACKGROUND_DELAY_MAX: Duration = Duration::from_millis(5);
 
 pub(super) struct Worker<M: Machine> {
@@ -100,7 +100,7 @@ impl<M: Machine> Worker<M> {
             image: &image,
             settings: &self.settings,
         };
-        // Handle finished appends before new requests, so that a fetch sees every acknowledged commit.
+        // Handle finished appends before new requests, so that an `OffsetFetch` sees every acknowledged offset commit.
         for appended in mail.appended {
             touched.insert(appended.partition);
             if let Some(partition) = self.partitions.get_mut(&appended.partition) {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// The limit on acknowledged ranges. No member can hold this many records of a partition.
+/// The maximum number of ranges that one request may acknowledge in a partition. No member can hold this many records of a partition.
 const RANGES_MAX: usize = 1 << 15;
 
 /// The type of an acknowledgement.
@@ -34,7 +34,7 @@ pub enum AckError {
     RenewalDisabled,
 }
 
-/// Ranges of offsets with their verdicts, in ascending order.
+/// A member's acknowledgements for one partition: ascending offset ranges, each with its acknowledgement type.
 #[derive(Clone, Debug, Default)]
 pub struct Acknowledgements(pub(super) Vec<(Range<i64>, Verdict)>);
 
@@ -44,10 +44,10 @@ impl Acknowledgements {
         self.0.first().map(|(range, _)| range.start)
     }
 
-    /// Adds an acknowledgement batch of the protocol. `is_renewal` is the request's flag that allows the type Renew.
+    /// Adds one `AcknowledgementBatch` of a request. `is_renewal` is the request's `IsRenewAck` flag, which allows the type Renew.
     ///
     /// # Errors
-    /// The batch is malformed, or does not follow the previous one.
+    /// The batch is malformed or out of order, or the request has too many ranges.
     pub fn add(
         &mut self,
         first: i64,
@@ -56,7 +56,7 @@ impl Acknowledgements {
         is_renewal: bool,
     ) -> Result<(), AckError> {
         let malformed = |reason| Err(AckError::Malformed(reason));
-        // Allow an overlap of one offset here. As in Kafka, it counts as a second acknowledgement, which `Window::acknowledge` rejects.
+        // Allow ranges to overlap by one offset here, as Kafka does. `Window::acknowledge` rejects that offset as acknowledged twice.
         if first > last || first < self.0.last().map_or(-1, |(range, _)| range.end - 1) {
             return malformed("The acknowledged ranges must ascend and must not overlap.");
         }

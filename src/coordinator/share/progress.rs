@@ -14,7 +14,7 @@ pub enum Cause {
 pub enum Fate {
     /// The record must be delivered.
     Open,
-    /// The record is dead, and its dead letter must still be written.
+    /// The record was rejected or has reached the delivery limit. Its entry in the dead-letter topic must still be written.
     Dying(Cause),
     Finished,
     /// The record must be delivered after its retry delay. A new leader restarts that delay.
@@ -31,7 +31,8 @@ pub struct Span {
     pub failures: i8,
 }
 
-/// Counts the delivery problems in a partition since the last reset. The coordinator stores the counts from feature level 17 on.
+/// Counts a share group's delivery problems in one partition since the group's offsets were last reset. The coordinator stores the
+/// counts from feature level 17 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tally {
@@ -71,8 +72,8 @@ impl Progress {
         }
     }
 
-    /// Copies the progress for another log that has the same records up to `end`. The copy omits later offsets and the leader epoch. It
-    /// also omits a final span of open records without failures, so that merely lending records does not change the copy.
+    /// Copies the progress for use with another log, which has the same records as this log up to `end`. The copy omits later offsets and
+    /// the leader epoch. The copy also omits a final `Open` span without failures, so that a fetch alone does not change the copy.
     #[must_use]
     pub fn copied_up_to(&self, end: i64) -> Self {
         let start = self.start.min(end);
@@ -151,7 +152,8 @@ impl Stored {
         }
     }
 
-    /// The state after a leader's request, or `None` if the request's claim is fenced or its revision is outdated (invariant C4).
+    /// Returns the stored state after a leader's load or save. Returns `None` if the request's fencing token (`claim`) is not accepted,
+    /// or if a save has an outdated revision (invariant C4).
     pub(crate) fn after(&self, request: Self) -> Option<Self> {
         if request.progress.is_some() {
             return (request.claim == self.claim && request.revision > self.revision)

@@ -56,8 +56,8 @@ impl Supplement {
 pub(crate) struct Logged {
     snapshot: Stored,
     supplement: Option<Supplement>,
-    /// The number of spans written in supplements since the snapshot. Once they have cost as much as a snapshot, a new snapshot is
-    /// written.
+    /// The total number of spans written in supplements since the snapshot. When this total approaches the size of a full snapshot,
+    /// `plan` chooses a new snapshot.
     spent: usize,
 }
 
@@ -100,8 +100,8 @@ impl Logged {
         state
     }
 
-    /// Returns the records that make `next` the current state: a snapshot, a supplement, or both. Only a supplement stores the tally,
-    /// so the tally is lost if `may_supplement` is false.
+    /// Returns the records that make `next` the current state: a snapshot, a supplement, or both. Only a supplement stores the delivery
+    /// statistics (`Tally`), so the statistics are lost if `may_supplement` is false.
     pub(crate) fn plan(
         &self,
         next: &Stored,
@@ -153,7 +153,7 @@ mod tests {
         }
     }
 
-    /// Returns the number of spans that were written.
+    /// Stores `next` in `logged`, as the coordinator would. Returns the number of spans that were written.
     fn save(logged: &mut Logged, next: &Stored) -> usize {
         let (snapshot, supplement) = logged.plan(next, true);
         let mut count = supplement.as_ref().map_or(0, Supplement::span_count);

@@ -27,7 +27,7 @@ impl Queue {
         stored.progress.unwrap()
     }
 
-    /// Returns the first offset, the last offset and the delivery count of each range.
+    /// Acquires records for the member "m". Returns the first offset, the last offset and the delivery count of each acquired range.
     fn fetch(&mut self, records: i64, is_strict: bool) -> Vec<(i64, i64, i8)> {
         let batches: Vec<_> = (0..10)
             .map(|n| Extent {
@@ -81,6 +81,8 @@ fn limits_end_at_a_batch_unless_they_are_strict_and_a_slow_record_stalls_nothing
     assert_eq!(queue.fetch(500, true), [(24, 42, 1)]);
 }
 
+/// Invariant C6: a record that always fails must not use up the delivery attempts of other records.
+///
 /// Regression: with a delivery limit of 2, one bad record made all records of its batch reach the limit.
 #[test]
 fn c6_only_the_poison_record_reaches_the_delivery_limit() {
@@ -134,6 +136,7 @@ fn delayed_records_do_not_hold_up_new_ones() {
     assert_eq!(queue.fetch(500, true), [(20, 39, 1)]);
 }
 
+/// Invariant C4: if one acknowledged range is invalid, none of the request's acknowledgements for the partition takes effect.
 #[test]
 fn c4_a_bad_acknowledgement_changes_nothing() {
     let mut queue = queue();
@@ -166,6 +169,7 @@ fn c4_a_bad_acknowledgement_changes_nothing() {
     );
 }
 
+/// Invariant C6: after an unclean election, acknowledged offsets may hold new records, which must be delivered.
 #[test]
 fn c6_offsets_that_an_unclean_election_has_reused_are_delivered() {
     let mut queue = queue();

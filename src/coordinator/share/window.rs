@@ -17,11 +17,11 @@ use super::acknowledgements::{AckError, Acknowledgements, Verdict};
 use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Tally};
 use crate::group::names::MemberId;
 
-/// How many records a fetch may get beyond its limits, so that it ends with a whole batch.
+/// How many records a fetch may get beyond its requested count and the group's lock limit, so that the fetch ends at a batch boundary.
 const OVERSHOOT_MAX: i64 = 10_000;
-/// Up to this many records in a retry delay are exempt from the limit on record locks, so that they do not hold up new records.
+/// How many records may wait in a retry delay without counting against the group's lock limit. The exemption keeps new records flowing.
 const DELAYED_MAX: i64 = 10_000;
-/// The maximum number of records in a fetch of records that have failed before. After one more failure, each is delivered alone.
+/// The maximum size of a fetch whose records are one failed delivery away from being delivered one at a time.
 const RETRY_FETCH_RECORDS_MAX: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Run {
 #[derive(Clone, Debug)]
 pub struct Extent {
     pub offsets: Range<i64>,
-    /// False for a marker, an empty batch, and an aborted batch that the group must not see.
+    /// False for a transaction marker, an empty batch, and an aborted batch that the group must not see.
     pub is_deliverable: bool,
 }
 
@@ -108,7 +108,8 @@ pub struct Appetite {
     pub records: i64,
     /// Whether the fetch must stop at `records` even in the middle of a batch.
     pub is_strict: bool,
-    /// Whether the fetch already has records of another partition. If so, it gets none to which a `retry_fetch_limit` applies.
+    /// Whether the fetch already has records of another partition. If so, the fetch gets no records that have failed so often that they
+    /// must be delivered separately (see `retry_fetch_limit`).
     pub has_records: bool,
 }
 
@@ -119,7 +120,7 @@ pub struct Reservation {
     /// The range from the first reserved offset to the last. It may include offsets that are not reserved.
     pub offsets: Range<i64>,
     pub count: i64,
-    /// Whether these records have failed so often that the fetch must get no others, from any partition.
+    /// Whether the reserved records have failed so often that the fetch must not include further records from any partition.
     pub is_rationed: bool,
 }
 
@@ -187,7 +188,7 @@ impl Window {
         }
     }
 
-    /// The offset from which a fetch should read the log, or `None` while too many records are unfinished.
+    /// The offset from which a fetch should read the log. `None` if the window has no available record and the lock limit is reached.
     pub fn next_offset(&self, rules: &ShareRules) -> Option<i64> {
         let available = self.runs.iter().find(|run| run.state == State::Available);
         available
@@ -226,7 +227,8 @@ impl Window {
         let mut available = runs.filter(|run| run.state == State::Available).peekable();
         let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
         let (mut room, mut count, mut at) = (self.free_lock_count(rules), 0, from.max(self.start));
-        // Records that have often failed limit the size of their fetch. All records of a fetch must have the same limit as the first.
+        // Records with many failed deliveries cap the size of their fetch. `fetch_ration` is the cap of the first reserved record, and the
+        // reservation stops at a record with a different cap.
         let (mut edits, mut fetch_ration) = (Vec::new(), None);
         'batches: for Extent {
             offsets,
@@ -343,7 +345,7 @@ impl Window {
     /// offsets below the start offset are ignored.
     ///
     /// # Errors
-    /// The member does not hold one of the records, or may not renew its lock.
+    /// The member does not hold one of the records, a range ends beyond the window, or the group does not allow renewing locks.
     pub fn acknowledge(
         &mut self,
         member: &MemberId,
@@ -399,7 +401,7 @@ impl Window {
         }
     }
 
-    /// Takes back the records whose locks have expired, and starts and ends retry delays. It must be called after every change.
+    /// Releases the records whose locks have expired, and starts and ends retry delays. Call this after every change to the window.
     pub fn expire(&mut self, now: MonoMillis, rules: &ShareRules) {
         let mut has_changed = false;
         for run in &mut self.runs {
@@ -477,7 +479,7 @@ impl Window {
         locks.min()
     }
 
-    /// The dead letters that may be written once the returned revision is saved.
+    /// Returns the current revision, and the records that need a dead letter. Write the dead letters only after that revision is saved.
     pub fn dead_letters(&self) -> (Revision, Vec<DeadLetters>) {
         let dying = self.runs.iter().filter_map(|run| match run.state {
             State::Dying(cause) => Some(DeadLetters {
@@ -653,11 +655,11 @@ impl Window {
     }
 }
 
-/// The maximum number of records in a fetch whose records have failed this often, or `None` if no such limit applies. The number falls
-/// as failures grow, so that a record which crashes its consumer does not use up the deliveries of its neighbours.
+/// The maximum number of records in a fetch whose records have failed `failures` times, or `None` if no such limit applies. The maximum
+/// falls as failures grow, so that a record which crashes its consumer does not use up the delivery attempts of neighbouring records.
 ///
-/// If the delivery limit allows it, a record is lent alone twice, because a client may merge the responses of two brokers into one
-/// poll.
+/// With a delivery limit above 3, a record is delivered alone in its last two attempts. One such attempt may not isolate the record,
+/// because a client may merge the responses of two brokers into one poll.
 fn retry_fetch_limit(failures: i8, rules: &ShareRules) -> Option<i64> {
     let limit = rules.delivery_limit;
     let alone_from = if limit > 3 { limit - 2 } else { limit - 1 };

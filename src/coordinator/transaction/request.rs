@@ -9,7 +9,7 @@ use ottla_storage::producer_state::TxnVersion;
 use super::state::{Producer, State, Transaction};
 use crate::core::{TopicPartition, Unserved};
 
-/// `transactional.id`.
+/// The value of a producer's `transactional.id` setting.
 pub type TransactionalId = Arc<str>;
 
 /// A request from a client or a broker to the transaction coordinator.
@@ -17,9 +17,10 @@ pub type TransactionalId = Arc<str>;
 pub enum Request {
     /// An operation on one transactional id.
     Of(TransactionalId, Operation),
-    /// Lists the ids that pass the filter. This scans all ids in one step, so the node itself uses [`Request::ListPage`] instead.
+    /// Lists the transactional ids that pass the filter. The scan runs in one step, so the broker uses [`Request::ListPage`] instead.
     List(ListFilter),
-    /// Lists one page of ids, starting after the given id or else at the first. Answered with [`Answer::Page`].
+    /// Lists one page of transactional ids. The page starts after the given id, or at the beginning for `None`. Answered with
+    /// [`Answer::Page`].
     ListPage(ListFilter, Option<TransactionalId>),
 }
 
@@ -39,7 +40,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Adds an unused producer id to the operation, so that it can be retried after [`TxnError::NeedsProducerId`].
+    /// Gives an `Init` or `End` operation an unused producer id, so that the operation can be retried after [`TxnError::NeedsProducerId`].
     pub fn supply(&mut self, producer_id: i64) {
         if let Self::Init(Init { spare_id, .. }) | Self::End(End { spare_id, .. }) = self {
             *spare_id = Some(producer_id);
@@ -52,7 +53,7 @@ impl Operation {
 pub struct Init {
     /// `transaction.timeout.ms`, as the client sent it.
     pub timeout_ms: i32,
-    /// The producer's current id and epoch, if it only wants a new epoch (KIP-360).
+    /// The producer's current id and epoch, if a running producer asks for a new epoch (KIP-360). `None` for a newly started producer.
     pub continues: Option<Producer>,
     /// An unused producer id. It is needed if the transactional id is new or its epochs are exhausted.
     pub spare_id: Option<i64>,
@@ -127,7 +128,7 @@ pub type Response = Result<Answer, TxnError>;
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnError {
-    /// No shard is available, or its write was not committed in time.
+    /// This broker cannot act as the coordinator right now, or the request's record was not committed in time.
     Unserved(Unserved),
     /// The broker must repeat the request with an unused producer id. Clients never see this error.
     NeedsProducerId,
@@ -137,17 +138,17 @@ pub enum TxnError {
     NotFound,
     /// The timeout is not positive, or above `transaction.max.timeout.ms`.
     InvalidTimeout,
-    /// The transactional id is not known, or has another producer id.
+    /// The transactional id is unknown, or the request's producer id differs from the stored producer id.
     WrongProducerId,
     /// The producer's epoch is not the current one.
     Fenced,
     /// There is no transaction to end, or it has already ended with the opposite outcome.
     InvalidState,
-    /// The markers of the last transaction are still being written.
+    /// The markers of the producer's previous transaction have not all been written yet.
     Concurrent,
     /// The transaction has so many partitions that its record would not fit in one batch.
     TooLarge,
-    /// Adding the transactional id would exceed a limit on the memory that clients' state may use.
+    /// Creating the transactional id would exceed a limit on the state that the broker keeps for clients.
     NoRoom,
 }
 

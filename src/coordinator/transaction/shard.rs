@@ -1,8 +1,8 @@
 //! The state machine for one partition of `__transaction_state`. It holds the transactional ids, collects their records into batches,
 //! and holds responses until those batches are committed.
 //!
-//! - A request sees all earlier changes, including uncommitted ones. Its response waits until the latest record of its id is committed,
-//!   so no client sees a state that a failover could undo. This applies to errors too.
+//! - A request sees all earlier changes, including uncommitted changes. The response waits until the latest record of the request's
+//!   transactional id is committed, so the client sees no state that a failover could undo. Errors derived from that state wait too.
 //! - Invariant C3: the shard requests a transaction's markers only after the record with its outcome is committed.
 //! - A request that arrives while markers are being written waits briefly for them. Kafka rejects such a request, which makes the
 //!   client back off.
@@ -29,21 +29,23 @@ pub type Cx<'a> = core::Cx<'a, TransactionConfig>;
 /// An input to a shard of transactions.
 pub type Event = core::Event<Request>;
 
-/// How long an answer waits for its record to be committed.
+/// How long a response waits for the transactional id's latest record to be committed. After that, the request fails with `NotAvailable`.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a request waits for markers. The wait is short, because it delays later responses on the same connection.
+/// How long a request waits until the previous transaction's markers are written. The wait is short, because it delays later responses
+/// on the client's connection.
 const MARKER_WAIT_MAX: Duration = Duration::from_millis(100);
-/// The maximum number of requests for one id that wait for markers.
+/// How many requests per transactional id may wait for markers to be written. Further requests fail with `Concurrent`.
 const WAITING_MAX: usize = 64;
 /// The approximate limit on the size of one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
 const UNCOMMITTED_RECORDS_MAX: usize = 20_000;
-/// The maximum number of timeouts and expiries that one tick handles, so that requests do not wait long.
+/// The maximum number of transaction timeouts and idle-id expiries that one tick handles, so that requests do not wait long.
 const DEADLINES_PER_TICK_MAX: usize = 64;
-/// Timeouts and expiries are postponed while this many records are uncommitted, to leave room for requests.
+/// While this many records are uncommitted, the shard postpones transaction timeouts and idle-id expiries. This keeps most of
+/// `UNCOMMITTED_RECORDS_MAX` free for clients' requests.
 const EXPIRY_BACKLOG_RECORDS_MAX: usize = UNCOMMITTED_RECORDS_MAX / 4;
-/// The maximum number of ids whose deadlines are set in one step.
+/// The maximum number of transactional ids that one call of `schedule_deadlines` handles.
 const SCHEDULE_COUNT_MAX: usize = 256;
 /// The number of ids that one page of a listing scans.
 const IDS_PER_PAGE_MAX: usize = 1024;
@@ -51,7 +53,7 @@ const IDS_PER_PAGE_MAX: usize = 1024;
 /// A record of `__transaction_state`, which holds the new state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The key.
+    /// The transactional id, which is the record's key.
     pub id: TransactionalId,
     /// The new state, or `None` if the id has expired.
     pub value: Option<Transaction>,
@@ -85,23 +87,23 @@ pub enum Action {
     TimedOut(TransactionalId),
 }
 
-/// The coordinator of one partition.
+/// The transaction coordinator's state machine for one partition of `__transaction_state`.
 #[derive(Clone, Debug, Default)]
 pub struct Shard {
     all: BTreeMap<TransactionalId, Transaction>,
     /// When each open transaction times out, and each idle id expires.
     deadlines: Deadlines<TransactionalId>,
-    /// The progress of `schedule` while it is unfinished: the time of its last step, and the last id that it has handled.
+    /// Set while `schedule_deadlines` has more ids to handle. Holds the time of the last call, and the last id that was handled.
     scheduling: Option<(MonoMillis, TransactionalId)>,
-    /// The expiration period of idle ids from which the deadlines were computed. If the setting changes, they are computed again.
+    /// The expiration period of idle ids that was used to compute `deadlines`. If the setting changes, the deadlines are recomputed.
     expiration: Duration,
-    /// The ids that are in the state `Prepare` during the replay. `start` requests their markers again.
+    /// The transactional ids whose latest replayed record has the state `Prepare`. `start` has the markers of these ids written again.
     prepared: BTreeSet<TransactionalId>,
     /// The records for the next batch.
     open: Vec<Record>,
     open_bytes: usize,
     uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
-    /// For each id, the newest uncommitted batch with a record of it. Responses about the id wait for that batch.
+    /// Maps a transactional id to the newest uncommitted batch that changes the id. Responses about the id wait for that batch to commit.
     last_batch: BTreeMap<TransactionalId, BatchId>,
     /// The requests that wait for each id's markers, in order of arrival.
     waiting: BTreeMap<TransactionalId, Vec<(AskId, Operation)>>,
@@ -141,8 +143,8 @@ impl Shard {
         self.schedule(cx, None);
     }
 
-    /// Sets the deadlines of the next chunk of ids, after a load or a change of the expiration setting. The running timeout of an open
-    /// transaction is not changed.
+    /// Sets the timeout or expiry deadlines for a limited number of the transactional ids that follow `after`. Runs after the log is
+    /// loaded, and when the expiration setting changes. An open transaction that already has a deadline keeps that deadline.
     fn schedule(&mut self, cx: &Cx<'_>, after: Option<&str>) {
         self.expiration = cx.settings.id_expiration;
         let mut ids = ids_after(&self.all, after);
@@ -164,7 +166,7 @@ impl Shard {
         self.uncommitted_record_count() < EXPIRY_BACKLOG_RECORDS_MAX
     }
 
-    /// Handles one event. Its records normally wait for [`Shard::flush`], so that several events share a batch.
+    /// Handles one event. The resulting records are normally buffered until [`Shard::flush`], so that several events share a batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         if self.expiration != cx.settings.id_expiration {
             self.schedule(cx, None);
@@ -183,13 +185,13 @@ impl Shard {
             Event::Tick => self.tick(cx, actions),
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
             Event::Committed(high_watermark) => self.committed(high_watermark, actions),
-            // Deleted topics need no handling here, because the sender of the markers skips them. `Refused` cannot occur, because this
-            // shard's batches have no producer.
+            // Deleted topics need no handling here, because the code that sends markers skips deleted topics. `Refused` cannot occur,
+            // because this shard's batches have no producer id.
             Event::Metadata(_) | Event::Refused(..) => {}
         }
     }
 
-    /// Completes the transaction once [`Action::WriteMarkers`] is done, and handles the requests that were waiting for that.
+    /// Completes the transaction once [`Action::WriteMarkers`] is done, and handles the requests that were waiting for the markers.
     pub fn markers_written(
         &mut self,
         cx: &Cx<'_>,
@@ -219,7 +221,7 @@ impl Shard {
         actions.push(Action::Append(batch, records));
     }
 
-    /// When [`Event::Tick`] has something to do.
+    /// The time at which the caller should send the next [`Event::Tick`].
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         let all = [
             self.deadlines
@@ -291,8 +293,8 @@ impl Shard {
         }
     }
 
-    /// Rejects a write if too many records are uncommitted or its record is too large. If the log rejected the batch instead, all ids
-    /// of this shard would have to be reloaded.
+    /// Rejects a `step` that writes a record, if too many records are uncommitted or an open transaction's record is too large. Without
+    /// this check the log would reject the batch, and the whole shard would have to be reloaded.
     fn check_room(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
@@ -352,7 +354,7 @@ impl Shard {
             Some(value) => self.all.insert(id.clone(), value.clone()),
             None => self.all.remove(id),
         };
-        // An open transaction keeps its deadline, so that its timeout runs from its start on the monotonic clock.
+        // Do not recompute the deadline while a transaction stays open, so that a jump of the wall clock cannot move the timeout.
         let is_open =
             |it: &Option<Transaction>| it.as_ref().is_some_and(|it| it.state == State::Ongoing);
         if !(is_open(&before) && is_open(&value)) {
@@ -407,7 +409,7 @@ impl Shard {
         actions.extend(answers.map(|(ask, response)| Action::Answer(ask, response)));
     }
 
-    /// The ids that pass the filter, whether or not the shard has started.
+    /// Lists the transactional ids that pass the filter. May be called before `start`.
     pub(crate) fn list(&self, filter: &ListFilter, now: WallMillis) -> Answer {
         Answer::Listed(list_matching(self.all.iter(), filter, now))
     }
@@ -466,15 +468,15 @@ fn list_matching<'a>(
     listed.collect()
 }
 
-/// Whether one of the topics was restored and still lacks the marker of the producer's earlier transaction. That marker would end
-/// the new transaction too.
+/// Whether a topic in `add` was undeleted and may still lack the marker of this producer's earlier transaction. The late marker would
+/// also end the producer's new transaction.
 fn awaits_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
     let deletions = cx.image.deletions();
     let is_waiting = |of: &TopicPartition| match cx.image.topics().by_name(&of.topic) {
         Some(topic) => deletions
             .find(topic.id())
             .is_some_and(|it| it.lacks_marker(add.producer.id)),
-        // This image is older than the handler's. Any deleted topic may have been restored under this name in the meantime.
+        // The request handler found the topic in newer metadata than `cx.image`. Any deleted topic may have been restored under this name.
         None => deletions.iter().any(|it| it.lacks_marker(add.producer.id)),
     };
     !deletions.is_empty() && add.partitions.iter().any(is_waiting)

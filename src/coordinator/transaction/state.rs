@@ -19,7 +19,8 @@ use crate::core::TopicPartition;
 
 /// The highest epoch that a producer is given.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
-/// An upper bound on the size of a record without its names and partitions. Each topic in the record is counted with the same overhead.
+/// An upper bound on a record's size without the transactional id, topic names and partitions. Size estimates add this value once for
+/// the record, and once more for each topic.
 const RECORD_BYTES: usize = 96;
 
 /// A producer id with its epoch, as clients send them.
@@ -79,11 +80,11 @@ impl State {
 pub struct Transaction {
     /// The current producer id and epoch. In the state `Prepare`, this is the epoch of the markers.
     pub producer: Producer,
-    /// The producer id before the last state change. It differs from the current id only if that change replaced the id.
+    /// The producer id before the last state change. Equal to `producer.id`, unless the change assigned a new producer id.
     pub previous_id: Option<i64>,
     /// The producer id to use once the markers are written. Set only if the current id's epochs are exhausted.
     pub next_id: Option<i64>,
-    /// The previous epoch, if the producer may not have learned the current one. The log does not store this field.
+    /// The previous producer epoch, kept while the producer may not have learned the current epoch. The log does not store this field.
     pub last_epoch: Option<i16>,
     /// How long a transaction may stay open.
     pub timeout_ms: i32,
@@ -114,7 +115,7 @@ impl Transaction {
     /// Creates the state of a new transactional id for its first producer.
     ///
     /// # Errors
-    /// [`TxnError::NeedsProducerId`].
+    /// [`TxnError::NeedsProducerId`] if `init` has no `spare_id`.
     pub fn first(init: &Init, now: WallMillis) -> Result<Step, TxnError> {
         let producer = Producer::first(init.spare_id)?;
         let first = Self {
@@ -233,14 +234,15 @@ impl Transaction {
         version: TxnVersion,
         now: WallMillis,
     ) -> Result<Step, TxnError> {
-        // Wait before checking the producer, because it may already be using the producer id in `next_id`.
+        // Wait for the markers before checking the producer id, because the client may already be using the producer id in `next_id`.
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
         self.check_producer(add.producer)?;
         let is_open = self.state == State::Ongoing;
-        // Only version 2 can skip the write. In version 1, consecutive transactions have the same epoch, so a deposed coordinator could
-        // answer from an earlier transaction's state. A committed write proves that this coordinator is current.
+        // If all partitions are already in the transaction, protocol version 2 skips the write. Version 1 must write: its consecutive
+        // transactions share an epoch, so a deposed coordinator could answer from an earlier transaction's state. A committed write
+        // proves that this coordinator is current.
         if is_open && version == TxnVersion::V2 && add.partitions.is_subset(&self.partitions) {
             return Ok(Step::Answer(Answer::Done));
         }
@@ -285,8 +287,8 @@ impl Transaction {
             State::Ongoing => State::Prepare { is_commit },
             _ if self.outcome() != Some(is_commit) => return Err(TxnError::InvalidState),
             State::Prepare { .. } => return Ok(Step::Wait(None)),
-            // Write the state again, so that a deposed coordinator cannot answer. It would mistake the end of a later transaction for a
-            // retry.
+            // The request looks like a retry. Write the unchanged state anyway, because a deposed coordinator cannot commit a write. Such
+            // a coordinator could otherwise mistake the `EndTxn` of a later transaction for a retry.
             _ => return Ok(Step::Write(self.clone(), answer)),
         };
         let next = Self {
@@ -307,7 +309,7 @@ impl Transaction {
             return Ok(Step::Wait(None));
         }
         self.check_producer(end.producer)?;
-        // An abort needs no open transaction: the producer can't know whether a partition was added for it.
+        // An abort is allowed without an open transaction, because the producer can't know whether a failed `Produce` has opened one.
         let is_open = self.state == State::Ongoing;
         if end.is_commit && !is_open {
             return Err(TxnError::InvalidState);
@@ -342,7 +344,7 @@ impl Transaction {
         Ok(Step::Write(next, Answer::Producer(producer)))
     }
 
-    /// Whether the last transaction was committed, if it has ended.
+    /// `Some(true)` if the latest transaction was committed, and `Some(false)` if it was aborted. `None` in `Empty` and `Ongoing`.
     fn outcome(&self) -> Option<bool> {
         match self.state {
             State::Prepare { is_commit } | State::Complete { is_commit } => Some(is_commit),
@@ -350,7 +352,8 @@ impl Transaction {
         }
     }
 
-    /// Whether `producer` has the id and epoch that were current before the end of the last transaction raised the epoch.
+    /// Whether `producer` has the id and epoch under which the last transaction ran. Ending a transaction raises the epoch only in
+    /// protocol version 2, so the result is false in version 1.
     fn was_ended_by(&self, producer: Producer) -> bool {
         let was = if self.has_new_id() {
             self.previous_id.map(|id| (id, LAST_EPOCH))

@@ -105,7 +105,7 @@ impl World {
         self.commit();
     }
 
-    /// Sends a request and returns its response. This writes no markers, so a request that waits for them times out.
+    /// Sends a request and returns the response. No markers are written, so a request that waits for markers fails with `Concurrent`.
     fn ask(&mut self, operation: Operation) -> Response {
         let ask = self.send_request(ID, operation);
         self.commit();
@@ -169,7 +169,7 @@ fn end(producer: Producer, is_commit: bool, version: TxnVersion) -> Operation {
     })
 }
 
-/// The initial state of a test case. It is reached with a producer that starts at epoch 5.
+/// The state of the transactional id at the start of a test case. The setup uses a producer that starts at epoch 5.
 #[derive(Clone, Copy, Debug)]
 enum Start {
     Unknown,
@@ -204,6 +204,7 @@ impl Start {
     }
 }
 
+/// Invariant C4: a fenced producer cannot change a transaction. The table also covers valid requests and retries.
 #[test]
 fn c4_each_request_gets_the_expected_response_in_each_state() {
     use Start::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
@@ -326,6 +327,7 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
     }
 }
 
+/// Invariant C3: the coordinator sends no response and no marker before the record with the outcome is committed.
 #[test]
 fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
     let mut world = Start::Ongoing.world();
@@ -455,7 +457,7 @@ fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
     assert_eq!(world.last().unwrap().state, State::Empty);
 }
 
-/// A coordinator that has just loaded this many idle ids.
+/// Returns a coordinator that has just loaded `count` idle transactional ids from its log.
 fn with_idle_ids(count: usize) -> World {
     let mut world = World::at_epoch(0);
     let value = world.log.pop().unwrap().value;
@@ -514,8 +516,8 @@ fn idle_ids_follow_a_changed_expiration() {
     }
 }
 
-/// Regression: the shard expired ids faster than the log committed the tombstones. They filled the queue, so all producers were
-/// rejected.
+/// Regression: the shard expired ids faster than the log committed the tombstones. The tombstones used up the limit on uncommitted
+/// records, so all producers were rejected.
 #[test]
 fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
     let mut world = with_idle_ids(21_000);

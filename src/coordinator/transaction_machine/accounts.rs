@@ -1,4 +1,4 @@
-//! Charges the memory of one shard's transactional ids to clients, in the ledger of clients' state (decision 0053).
+//! Charges the memory of each transactional id to a client, so that the broker can limit the state that clients create (decision 0053).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use crate::Caller;
 use crate::transaction::request::{TransactionalId, TxnError};
 use crate::transaction::state::Transaction;
 
-/// The memory use of an id's state, deadline and ledger entry, without its name.
+/// The estimated memory for a transactional id's state, deadline and accounting entry. The id's string is counted separately.
 const ID_BYTES: usize = 550;
-/// An id's name may be in memory twice, because its state and its deadline can keep the strings of different requests.
+/// How often a transactional id's string is counted. The map of states and the map of deadlines may each hold a separate copy.
 const NAME_COPIES: usize = 2;
 /// The memory of each partition of an open transaction.
 const PARTITION_BYTES: usize = 64;
@@ -30,7 +30,7 @@ impl Accounts {
         }
     }
 
-    /// Whether the caller may create this id.
+    /// Fails with `NoRoom` if creating this transactional id would exceed a limit on the state that clients may create.
     pub(super) fn admit(&self, id: &str, caller: &Caller) -> Result<(), TxnError> {
         let holder = caller.holder(&self.holdings);
         let admitted = holder.admit(Kind::TransactionalIds, size(id, 0));

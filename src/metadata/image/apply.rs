@@ -31,7 +31,7 @@ pub enum RecordError {
     /// The broker registration does not exist.
     #[error("unknown broker registration")]
     UnknownBroker,
-    /// A field has an invalid value, or violates M2 or M3.
+    /// The named field has an invalid value, or breaks a rule for a partition's epochs or replica lists (invariants M2 and M3).
     #[error("illegal {0}")]
     Field(&'static str),
     /// This release does not support the feature level, so the node must stop.
@@ -395,7 +395,7 @@ impl MetadataImage {
 
 fn is_about_brokers_or_acls(record: &Record) -> bool {
     if let Record::Config { key, .. } = record {
-        // This setting affects whether a sidelined broker may join an ISR.
+        // `min.insync.replicas` counts as a change to the brokers, because it affects whether a slow or unreachable broker may join an ISR.
         return key == super::conditions::MIN_INSYNC_REPLICAS;
     }
     matches!(

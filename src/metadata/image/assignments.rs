@@ -20,10 +20,10 @@ pub enum Assignments {
 }
 
 impl Assignments {
-    /// The values of the config.
+    /// The valid values of `broker.assignments`.
     pub const VALUES: &[&str] = &["all", "replicas", "none"];
 
-    /// Parses a value of the config. An unknown value means `All`.
+    /// Parses a value of `broker.assignments`. An unknown value means `All`.
     pub fn parse(value: &str) -> Self {
         match value {
             "replicas" => Self::Replicas,

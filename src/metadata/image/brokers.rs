@@ -24,7 +24,7 @@ pub struct FeatureRange {
 /// One broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerImage {
-    /// The broker.
+    /// The broker's node id.
     pub id: BrokerId,
     /// Identifies this registration. Requests from an earlier process of the broker carry a lower epoch.
     pub epoch: BrokerEpoch,
@@ -47,13 +47,13 @@ pub struct BrokerImage {
 }
 
 impl BrokerImage {
-    /// Whether the broker may be elected as a leader and join an ISR.
+    /// Whether the broker is neither fenced nor in controlled shutdown.
     pub const fn is_active(&self) -> bool {
         !self.is_fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether the broker can serve a replica in `directory`. An unassigned replica counts as online, because the controller marks a
-    /// broker's unassigned replicas as lost whenever one of its directories fails.
+    /// Whether the broker can serve a replica in `directory`. `DIRECTORY_UNASSIGNED` counts as online. That is safe, because when any
+    /// directory of a broker fails, the controller marks the broker's unassigned replicas as lost.
     pub fn is_online(&self, directory: DirectoryId) -> bool {
         match Location::of(directory) {
             Location::Unassigned => true,
@@ -64,7 +64,7 @@ impl BrokerImage {
 
     /// The broker's address for `listener`.
     ///
-    /// An empty name selects the broker's first endpoint. Controller-only nodes use this, because they have no inter-broker listener.
+    /// An empty `listener` selects the first endpoint. Controller-only nodes pass an empty name, as they have no inter-broker listener.
     pub fn endpoint(&self, listener: &str) -> Option<&EndpointRecord> {
         self.endpoints
             .iter()
@@ -137,7 +137,7 @@ impl BrokerImage {
     }
 }
 
-/// All registrations.
+/// The registrations of all brokers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokersImage {
     by_id: CowMap<BrokerId, Arc<BrokerImage>>,

@@ -1,4 +1,4 @@
-//! The results of the nodes' checkups: each node's declared settings, and the sidelined brokers (decision 0044).
+//! The results of the nodes' health checks: the static settings that each node has reported, and the *sidelined* brokers (decision 0044).
 //!
 //! The controller sidelines a slow or poorly connected broker by taking it out of leaderships and ISRs where that is safe.
 //!
@@ -24,11 +24,11 @@ pub enum Ailment {
     Slow,
     /// Other brokers cannot reach this broker.
     Unreachable,
-    /// The broker cannot reach other brokers. It may still lead a partition whose ISR would be too small without it.
+    /// The broker cannot reach other brokers. The broker may still lead a partition if removing the broker would make the ISR too small.
     Isolated,
 }
 
-/// A condition of a node or topic that the controller has recorded. Since version 14.
+/// A fact that the controller has recorded about a node, a topic or a replication throttle. Since metadata format version 14.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Condition {
@@ -37,15 +37,17 @@ pub enum Condition {
         node: i32,
         values: Vec<(String, String)>,
     },
-    /// Sidelines a broker's registration, or ends the sidelining if `ailment` is `None`.
+    /// Keeps an unhealthy broker out of leaderships and ISRs where that is safe, for as long as the broker has this `epoch`. An `ailment`
+    /// of `None` lifts the restriction.
     Sidelined {
         broker: i32,
         epoch: i64,
         ailment: Option<Ailment>,
     },
-    /// Whether a topic gets more replicas when brokers arrive.
+    /// Sets whether the controller adds replicas to an internal topic when more brokers join the cluster.
     Growing { topic: [u8; 16], is_growing: bool },
-    /// Records whether a throttle setting was set for a move. It is boxed so that this enum's stored size stays the same. Since version 24.
+    /// Records whether a replication throttle setting belongs to a reassignment. The box keeps this enum's stored size unchanged. Since
+    /// metadata format version 24.
     MoveThrottle(Box<MoveThrottleChange>),
 }
 
@@ -60,7 +62,7 @@ pub(crate) struct ConditionsImage {
     pub(crate) settings: BTreeMap<BrokerId, Arc<Overrides>>,
     sidelined: BTreeMap<BrokerId, (i64, Ailment)>,
     growing: BTreeSet<TopicId>,
-    /// The throttle settings that were set for moves. They have their own digest, so `digest` does not cover them.
+    /// The replication throttle settings that belong to reassignments. They are hashed separately, not in the `digest` field below.
     pub(super) throttles: MoveThrottlesImage,
     /// The hash of `settings`, `sidelined` and `growing`. It is `None` if all are empty, so that the image's digest matches older releases.
     pub(super) digest: Option<u64>,
@@ -145,7 +147,7 @@ impl ConditionsImage {
 }
 
 impl MetadataImage {
-    /// Whether a node is a registered broker or a separate controller.
+    /// Whether `node` is a registered broker or a controller-only node.
     pub fn has_node(&self, node: BrokerId) -> bool {
         self.brokers.find(node).is_some() || self.node(node).is_some_and(|it| !it.is_broker)
     }
@@ -166,18 +168,19 @@ impl MetadataImage {
             .map(|(node, values)| (*node, &**values))
     }
 
-    /// Why the broker is sidelined, or `None` if it is not. The sidelining ends when the broker restarts.
+    /// Why the controller avoids this broker for leaderships and ISRs, or `None` if it does not. A restart of the broker clears this.
     pub fn ailment(&self, broker: BrokerId) -> Option<Ailment> {
         let (epoch, ailment) = self.conditions.sidelined.get(&broker)?;
         (self.brokers.find(broker)?.epoch.get() == *epoch).then_some(*ailment)
     }
 
-    /// The internal topics that get more replicas when brokers arrive.
+    /// The internal topics to which the controller adds replicas when more brokers join the cluster.
     pub fn growing_topics(&self) -> impl Iterator<Item = TopicId> {
         self.conditions.growing.iter().copied()
     }
 
-    /// The size below which an ISR of this topic must not shrink when sidelined brokers are removed from it.
+    /// The ISR size that must remain when slow or unreachable brokers are removed from an ISR of this topic. It is the dynamic
+    /// `min.insync.replicas` of the topic or else of the cluster, but at least 2.
     pub fn isr_floor(&self, topic: TopicId) -> usize {
         let layers = self
             .topic_overrides(topic)
@@ -189,7 +192,8 @@ impl MetadataImage {
         minimum.unwrap_or(0).max(2)
     }
 
-    /// Whether a replica may not join the ISR although it has caught up, because its disk is full or its broker is sidelined.
+    /// Whether a replica must stay out of the ISR even if it has caught up. The possible reasons are a full disk, and a slow or poorly
+    /// connected broker that the ISR does not need.
     pub fn is_kept_out(
         &self,
         topic: TopicId,

@@ -11,13 +11,14 @@ use crate::{BrokerId, TopicId};
 /// The dynamic configs of one resource, as a map from keys to normalised values.
 pub type Overrides = BTreeMap<String, String>;
 
-/// The cluster config that holds the id shown to clients, if the operator chose a text that is not a valid Kafka cluster id. It is written
-/// when the cluster is created, and never changes.
+/// The key of the cluster config that holds the cluster id shown to clients. The config exists if the operator chose an id that is not
+/// in Kafka's format. It is written when the cluster is created, and never changes.
 pub const CLUSTER_ID: &str = "cluster.id";
 /// An internal flag among the cluster's configs. It records that the first administrator was created, so that a restart does not recreate
 /// that user after its deletion.
 pub const HAD_FIRST_ADMINISTRATOR: &str = "cluster.had.first.administrator";
-/// Like `HAD_FIRST_ADMINISTRATOR`, but for the initial users that a node's environment defines.
+/// An internal flag among the cluster's configs. It records that the initial users from a node's environment variables were created, so
+/// that a restart does not recreate deleted users.
 pub const HAD_FIRST_USERS: &str = "cluster.had.first.users";
 
 /// The resource to which a dynamic config applies.
@@ -66,7 +67,7 @@ pub struct ConfigsImage {
 }
 
 impl ConfigsImage {
-    /// The values of a resource, if it has any.
+    /// The dynamic configs of a resource, if it has any.
     pub fn find(&self, resource: &ConfigResource) -> Option<&Overrides> {
         self.by_resource.find(resource).map(|values| &**values)
     }

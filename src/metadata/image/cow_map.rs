@@ -1,7 +1,7 @@
 //! An ordered map whose clones share their content.
 //!
-//! - The entries are sorted into chunks. Each chunk and the list of them is behind an `Arc`, so a clone copies one pointer.
-//! - The first change after a clone copies the list and one chunk. With 100 000 entries that is some microseconds, where cloning
+//! - The sorted entries are split into chunks. Each chunk is behind an `Arc`, and so is the list of chunks. A clone copies one pointer.
+//! - The first change after a clone copies the list and one chunk. With 100 000 entries this takes microseconds, whereas cloning
 //!   a `BTreeMap` takes milliseconds.
 //! - No chunk is empty or longer than [`CHUNK_MAX`].
 
@@ -92,7 +92,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
                 chunk.insert(gap, (key, value));
                 self.len += 1;
                 if chunk.len() > CHUNK_MAX {
-                    // Keys are usually inserted in ascending order, so splitting after an append leaves the left chunk full.
+                    // If the new key is the chunk's last, keep the left chunk full, because keys usually arrive in ascending order.
                     let is_append = gap + 1 == chunk.len();
                     let cut = if is_append { CHUNK_MAX } else { CHUNK_MAX / 2 };
                     let right = chunk.split_off(cut);

@@ -1,11 +1,11 @@
 //! Tracks deleted topics, which the cluster keeps for a while so that they can be restored (decision 0032).
 //!
-//! A kept topic is eventually either restored or purged. Its `Deletion` also stores the transaction markers that could not be written to
-//! its logs.
+//! Such a *kept* topic is eventually either restored or purged (removed for good). The topic's `Deletion` also stores the transaction
+//! markers that could not be written while the topic was deleted.
 //!
 //! - A kept topic is not in `TopicsImage`, so its partitions do not change and its name can be reused. Its configs stay under its id.
 //! - The `Deletion` remains after the topic is restored, because a transaction that was open at the deletion may still be open.
-//! - It also remains after the purge, so that a broker that was down learns that it may remove the logs (invariant S11).
+//! - The `Deletion` also remains after the purge. It tells a broker that was down that the logs may be removed (invariant S11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct Deletion {
     pub id: TopicId,
     /// The topic's name at the deletion.
     pub name: Arc<str>,
-    /// The topic's other names at earlier deletions. A transaction that is still open may refer to the topic by one of them.
+    /// Other names under which this topic was deleted earlier, before being restored. An open transaction may still use such a name.
     pub former_names: BTreeSet<Arc<str>>,
     /// When the topic was deleted.
     pub deleted_at: WallMillis,
@@ -37,7 +37,8 @@ pub struct Deletion {
     pub next_producer_id: i64,
     /// The topic's state at the deletion, or `None` once it is restored or purged.
     pub topic: Option<Arc<TopicImage>>,
-    /// For each producer id, the marker of the first transaction that ended after the deletion, or `None` once that marker is written.
+    /// Maps a producer id to the marker of that producer's first transaction that ended after the deletion. The value becomes `None`
+    /// once the marker is written to the restored topic.
     pub markers: BTreeMap<i64, Option<DeferredMarker>>,
 }
 
@@ -92,8 +93,8 @@ impl Deletion {
         digest.finish()
     }
 
-    /// Appends the records that recreate this deletion for an existing topic named `current`. To rebuild `former_names`, they delete and
-    /// restore the topic once for each former name.
+    /// Appends the records that recreate this deletion, given that the topic exists under the name `current`. To rebuild `former_names`,
+    /// the records delete and restore the topic once for each former name.
     fn to_records(&self, current: &str, records: &mut Vec<Record>) {
         let id = self.id.to_bytes();
         let deletion = |name: &str| Record::TopicDeletion {
@@ -137,7 +138,7 @@ impl DeletionsImage {
         self.by_id.find(&id)
     }
 
-    /// The kept topic with this id.
+    /// The deleted topic with this id, unless it has been restored or purged.
     pub fn kept(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.find(id)?.topic.as_ref()
     }
@@ -205,8 +206,8 @@ impl DeletionsImage {
         Ok(result)
     }
 
-    /// Appends the records that rebuild `topics` and the deletions. Kept and purged topics come first, because a newer topic may have
-    /// reused their name.
+    /// Appends the records that rebuild `topics` and the deletions. Deleted topics come first, because a live topic may have reused a
+    /// deleted topic's name.
     pub(super) fn to_records(&self, topics: &TopicsImage, records: &mut Vec<Record>) {
         for deletion in self.iter() {
             if let Some(topic) = &deletion.topic {

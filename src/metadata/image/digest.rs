@@ -3,7 +3,7 @@
 //! A map's digest is the wrapping sum of its items' digests. It is therefore independent of the order of changes, and a change only needs
 //! to hash the affected item.
 
-/// The hasher for one item.
+/// Computes the hash of one item of the metadata, such as a partition or an ACL.
 #[derive(Debug)]
 pub(super) struct Digest(u64);
 
@@ -20,7 +20,7 @@ impl Digest {
         sum.wrapping_sub(old).wrapping_add(new)
     }
 
-    /// Starts an item of the kind `tag`.
+    /// Creates a hasher. `tag` seeds the hash, to distinguish kinds of items such as brokers and ACLs.
     pub(super) const fn new(tag: u64) -> Self {
         Self(0x6f74_746c_6121_0000 ^ tag)
     }

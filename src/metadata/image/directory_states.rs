@@ -12,10 +12,10 @@ use crate::image::digest::Digest;
 use crate::record::Record;
 use crate::{BrokerId, MetadataImage, PartitionImage};
 
-/// The directories of one broker that are full or cordoned, and that the placement of new replicas therefore avoids.
+/// The data directories of one broker that are full or cordoned. Replica placement avoids these directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DirectoryStates {
-    /// The directories whose disks are full. Their existing replicas cannot append either.
+    /// The directories whose disks are full. The replicas in these directories cannot append records.
     pub full: Vec<DirectoryId>,
     /// The directories listed in `cordoned.log.dirs`. Their existing replicas work as usual.
     pub cordoned: Vec<DirectoryId>,
@@ -61,7 +61,7 @@ pub enum Vacancy {
     Cordoned,
 }
 
-/// Holds only the brokers that have a full or cordoned directory.
+/// The full and cordoned directories of each broker. A broker without such directories has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct DirectoryStatesImage {
     by_broker: CowMap<BrokerId, DirectoryStates>,
@@ -90,7 +90,7 @@ impl DirectoryStatesImage {
         Ok(())
     }
 
-    /// `None` while there are no states, so that older releases compute the same digest of the image.
+    /// Returns `None` while no directory is full or cordoned, so that the image's digest matches the digest of older releases.
     pub(super) fn digest(&self) -> Option<u64> {
         (self.by_broker.len() > 0).then_some(self.digest)
     }
@@ -134,8 +134,8 @@ impl MetadataImage {
         directory.is_some_and(|id| self.directory_states(broker).full.contains(&id))
     }
 
-    /// Whether a full disk keeps a replica from joining the ISR, where it would hold up the next write. It may still join if
-    /// no write can be committed anyway: the ISR has fallen below its minimum, or all of its members are full too.
+    /// Whether a full disk keeps the broker's replica out of the ISR, where the replica would stall the next write. Returns false if no
+    /// write can be committed anyway, because the ISR is below its minimum size or all ISR members have full disks too.
     pub fn waits_for_room(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
         let is_full = |id: &BrokerId| self.is_full(*id, partition.directory_of(*id));
         let is_below_minimum = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();

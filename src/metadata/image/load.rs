@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{BrokerId, PartitionImage};
 
-/// The number of partitions in which a broker has each role. Deleted topics do not count, even while they are kept.
+/// Counts one broker's partitions by the broker's role in them. Deleted topics do not count, even while they can be restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerLoad {
     /// Partitions with a replica on the broker.
@@ -23,7 +23,7 @@ pub struct BrokerLoad {
     pub displaced: usize,
 }
 
-/// The loads of the brokers that have a replica. They follow from the partitions, so digests and snapshots leave them out.
+/// The partition counts of each broker that has a replica. The counts are derived data, so digests and snapshots omit them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Loads(BTreeMap<BrokerId, BrokerLoad>);
 

@@ -29,7 +29,8 @@ impl MirrorsImage {
         self.histories.find(name)
     }
 
-    /// The mirror's standby flag and its view of the source. It is `None` until the mirror first changes at feature level 20 or higher.
+    /// Whether the mirror makes this cluster a standby, and what the mirror last saw of its source cluster. `None` until the mirror first
+    /// changes at feature level 20 or higher.
     pub fn standing(&self, name: &str) -> Option<&Arc<Standing>> {
         self.standings.find(name)
     }
@@ -38,7 +39,7 @@ impl MirrorsImage {
         self.standings.iter()
     }
 
-    /// The state that this cluster keeps in its role as a source for mirrors.
+    /// The state that this cluster keeps because other clusters may mirror it, such as whether it was made read-only.
     pub fn site(&self) -> &Site {
         &self.site
     }
@@ -70,7 +71,7 @@ impl MirrorsImage {
         own.map(|(id, it)| (*id, it))
     }
 
-    /// A digest of all mirrors, their topics and the site. It is 0 if there are none.
+    /// A hash of all mirror metadata, by which the controller detects a change that is based on outdated metadata. 0 if there is none.
     pub const fn revision(&self) -> u64 {
         self.digest
     }
@@ -190,7 +191,7 @@ impl Record {
         }
     }
 
-    /// The record that stores a mirror's standby flag and its view of the source.
+    /// The record that stores whether a mirror makes this cluster a standby, and what the mirror last saw of its source cluster.
     pub fn of_mirror_standing(name: &str, value: &Standing) -> Self {
         Self::MirrorStanding {
             name: name.to_owned(),

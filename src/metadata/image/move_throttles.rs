@@ -1,4 +1,4 @@
-//! Remembers which throttle settings belong to moves, so that the controller can remove those and no others.
+//! Remembers which replication throttle settings were set for *moves* (reassignments), so that the controller removes only those settings.
 //!
 //! The throttles themselves are Kafka's ordinary configs, which operators and other tools set too.
 
@@ -10,12 +10,12 @@ use super::cow_map::CowMap;
 use super::{Condition, ConfigResource, Digest, MetadataImage, RecordError};
 use crate::record::{Record, Resource};
 
-/// The change that moves have made to one throttle setting, which is a rate or a list of replicas.
+/// How reassignments have changed one replication throttle setting. The setting is either a rate or a list of throttled replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MoveThrottle {
-    /// The value that the setting would have if no move had changed it, or `None` if it would be unset.
+    /// The value that the setting would have if no reassignment had changed it, or `None` if it would be unset.
     pub previous: Option<String>,
-    /// The value that the latest move has set.
+    /// The value that the latest reassignment has set.
     pub value: String,
 }
 
@@ -28,7 +28,7 @@ pub struct MoveThrottleChange {
 }
 
 impl MoveThrottle {
-    /// The record that stores how moves have changed a setting. If `throttle` is `None`, the record removes that information.
+    /// The record that stores how reassignments have changed a setting. If `throttle` is `None`, the record removes that information.
     pub fn record(resource: &ConfigResource, key: &str, throttle: Option<Self>) -> Record {
         let change = MoveThrottleChange {
             resource: resource.to_record(),
@@ -38,7 +38,8 @@ impl MoveThrottle {
         Condition::MoveThrottle(Box::new(change)).into()
     }
 
-    /// The setting's value once the change is undone. Anything that an operator has set in the meantime stays.
+    /// Returns the setting's `current` value without the reassignments' change, or `None` if the setting should be unset. A rate or list
+    /// entry that an operator has set in the meantime is kept.
     pub fn undone(&self, current: &str) -> Option<String> {
         if current == self.value {
             return self.previous.clone();
@@ -76,7 +77,7 @@ impl MoveThrottlesImage {
         Ok(())
     }
 
-    /// `None` without throttles, so that older releases compute the same digest of the image.
+    /// Returns `None` if no throttle is recorded, so that the image's digest matches the digest of older releases.
     pub(super) fn digest(&self) -> Option<u64> {
         self.by_setting.iter().next().map(|_| self.digest)
     }
@@ -89,7 +90,7 @@ impl MoveThrottlesImage {
 }
 
 impl MetadataImage {
-    /// The settings that moves have changed, each as a resource and a key. The resource may no longer exist.
+    /// The throttle settings that reassignments have changed, each as a resource and a config key. The resource may no longer exist.
     pub fn move_throttles(&self) -> impl Iterator<Item = &(ConfigResource, String)> {
         self.conditions
             .throttles
@@ -98,7 +99,7 @@ impl MetadataImage {
             .map(|(setting, _)| setting)
     }
 
-    /// The change that moves have made to a setting, if any.
+    /// How reassignments have changed this throttle setting, or `None` if no change is recorded.
     pub fn move_throttle(&self, resource: &ConfigResource, key: &str) -> Option<&MoveThrottle> {
         let setting = (resource.clone(), key.to_owned());
         self.conditions.throttles.by_setting.find(&setting)

@@ -1,4 +1,5 @@
-//! The stored `NodeRecord`s. A node has one only if it joined a running cluster, has a single role, or was promised or denied a vote.
+//! The stored `NodeRecord`s. A node needs a record if it joined a running cluster, if it is only a broker or only a controller, or if
+//! it was explicitly chosen as a voter or excluded from the voters.
 
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
@@ -24,7 +25,7 @@ impl NodesImage {
             .wrapping_add(of(value));
     }
 
-    /// `None` without records, so that the image has the digest that older releases compute.
+    /// Returns `None` if no node has a `NodeRecord`, so that the image's digest matches the digest of older releases.
     pub(super) fn digest(&self) -> Option<u64> {
         (self.by_id.len() > 0).then_some(self.digest)
     }
@@ -44,7 +45,7 @@ fn item_digest(node: BrokerId, value: &NodeRecord) -> u64 {
 }
 
 impl MetadataImage {
-    /// The node's record, or `None` if the node has the default values.
+    /// The node's stored roles and voter status. `None` if nothing is stored, in which case the defaults apply.
     pub fn node(&self, node: BrokerId) -> Option<&NodeRecord> {
         self.nodes.by_id.find(&node)
     }
@@ -54,7 +55,7 @@ impl MetadataImage {
         self.nodes().any(|(_, node)| !node.is_broker)
     }
 
-    /// All records of nodes, by id.
+    /// All stored `NodeRecord`s, in the order of node ids.
     pub fn nodes(&self) -> impl Iterator<Item = (BrokerId, &NodeRecord)> {
         self.nodes.by_id.iter().map(|(id, value)| (*id, value))
     }

@@ -1,4 +1,5 @@
-//! The metadata of one partition: its replicas, leader, ISR and ELR. Every change is checked against M2 and M3.
+//! The metadata of one partition: its replicas, leader, ISR and ELR. A `PartitionChange` must raise the partition epoch (invariant M2),
+//! and must keep the leader and the replica lists consistent (invariant M3).
 
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use uuid::Uuid;
@@ -9,8 +10,8 @@ use crate::image::digest::Digest;
 use crate::record::{PartitionChange, PartitionState};
 use crate::{BrokerId, PartitionEpoch, PartitionIndex, TopicId};
 
-/// Whether a partition has fewer in-sync replicas than its replication factor. As in Kafka, the replicas that a move is adding do
-/// not raise that factor.
+/// Whether a partition has fewer in-sync replicas than its replication factor. As in Kafka, the replicas that a reassignment is adding
+/// do not count towards the replication factor.
 pub const fn is_under_replicated(in_sync: usize, replicas: usize, adding: usize) -> bool {
     in_sync < replicas.saturating_sub(adding)
 }
@@ -35,8 +36,8 @@ pub struct PartitionImage {
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas, which are outside the ISR but have every acknowledged record (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// Replicas that left the last ISR or ELR uncleanly. One of them has the most complete log if ISR and ELR are empty.
-    /// Below feature level 7, the controller keeps only the last leader here.
+    /// Former ISR or ELR members that may have lost records, for example in an unclean shutdown. If the ISR and the ELR are empty, the
+    /// controller looks among these replicas for the most complete log. Below feature level 7, this list holds only the last leader.
     pub last_known_elr: Vec<BrokerId>,
     /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
@@ -53,7 +54,8 @@ pub struct PartitionImage {
     /// The leader epoch of the last unclean election that an operator or the topic's setting allowed. A follower may truncate committed
     /// records only if its log ends in an earlier epoch. Always `None` below feature level 7.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// Whether the controller has asked for a handover, and is waiting until the followers have every record that the leader acknowledged.
+    /// Whether the controller has asked the leader to hand over its leadership. The controller then waits until the followers have every
+    /// record that the leader has acknowledged.
     pub is_handing_over: bool,
 }
 
@@ -77,15 +79,15 @@ impl PartitionImage {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The number of replicas that count for `min.insync.replicas`. Replicas that a reassignment is still adding are excluded, because the
-    /// partition could otherwise reject writes until they have caught up.
+    /// The number of replicas, excluding the replicas that a reassignment is still adding. This number caps `min.insync.replicas`.
+    /// Counting the new replicas could make the partition reject writes until they have caught up.
     pub const fn settled_count(&self) -> usize {
         self.replicas
             .len()
             .saturating_sub(self.adding_replicas.len())
     }
 
-    /// Applies [`is_under_replicated`] to this partition.
+    /// Whether the ISR is smaller than the replication factor. Replicas that a reassignment is adding do not raise that factor.
     pub const fn is_under_replicated(&self) -> bool {
         let adding = self.adding_replicas.len();
         is_under_replicated(self.isr.len(), self.replicas.len(), adding)
@@ -101,8 +103,8 @@ impl PartitionImage {
         self.replicas.contains(&broker)
     }
 
-    /// Whether the broker might be elected once it is active. Either the partition has no leader, or its leader is damaged and the broker
-    /// is in the ELR.
+    /// Whether the partition may be waiting for `broker` to become its leader. This is true if the partition has no leader and `broker`
+    /// has a replica, or if the leader's log is damaged and `broker` is in the ELR.
     pub fn awaits(&self, broker: BrokerId) -> bool {
         match self.leader {
             None => self.has_replica(broker),
@@ -175,7 +177,8 @@ impl PartitionImage {
         Ok(next)
     }
 
-    /// Returns a copy that records an unclean election in `leader_epoch`. That epoch must not exceed the current leader epoch.
+    /// Returns a copy that records an unclean election in `leader_epoch`. Fails if `leader_epoch` is above the current leader epoch, or
+    /// is not above the epoch of the previous unclean election.
     pub(super) fn with_unclean_epoch(&self, leader_epoch: i32) -> Result<Self, RecordError> {
         let epoch = LeaderEpoch::from_wire(leader_epoch)
             .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > self.unclean_epoch)
@@ -186,8 +189,8 @@ impl PartitionImage {
         })
     }
 
-    /// Returns a copy with the handover request set or cleared. A request is ignored if the partition has no leader, which can happen after
-    /// a recovery of the quorum.
+    /// Returns a copy with `is_handing_over` set to `is_asked`. The flag stays false if the partition has no leader, which can happen
+    /// after a recovery of the quorum.
     pub(super) fn with_handover(&self, is_asked: bool) -> Self {
         Self {
             is_handing_over: is_asked && self.leader.is_some(),
@@ -253,14 +256,14 @@ impl PartitionImage {
         if let Some(epoch) = self.unclean_epoch {
             digest.signed(epoch.get());
         }
-        // For the same reason, the handover flag is hashed only when set. The value -1 cannot be confused with an unclean epoch.
+        // Hash the handover flag only if it is set, to match older releases' digests. -1 cannot be confused with an unclean epoch.
         if self.is_handing_over {
             digest.signed(-1);
         }
         digest.finish()
     }
 
-    /// The partition's state as stored in a record. The unclean epoch and the handover flag have separate records.
+    /// Converts the partition to the form used in records. `unclean_epoch` and `is_handing_over` are stored in separate records.
     pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories

@@ -2,10 +2,10 @@
 //!
 //! The recovery starts from an image that may be outdated. The metadata changes after that image, the *lost history*, are unknown.
 //!
-//! - The lost history may have used higher epochs and producer ids, so all of these jump ahead.
-//! - It may have changed every ISR, so no partition keeps its leader, ISR or ELR. The replicas on surviving nodes form the last known ELR,
-//!   and the controller elects the one with the most complete log.
-//! - The feature level rises far enough to lock out releases that cannot tell the recovered cluster from the old one.
+//! - The lost history may have used higher epochs and producer ids, so the recovery raises epochs and producer ids by a wide margin.
+//! - The lost history may have changed every ISR, so no partition keeps its leader, ISR or ELR. The replicas on surviving nodes form the
+//!   last known ELR, and the controller elects the replica with the most complete log.
+//! - The feature level rises far enough to lock out releases that cannot tell the recovered cluster from the original cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,9 +23,10 @@ use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal}
 
 /// A recovery of the quorum raises the next broker epoch and the next producer id by at least this much.
 pub const COUNTER_MARGIN: i64 = 1_000_000_000;
-/// After a recovery, a deleted topic stays restorable for at least this long, because a lost metadata change may have restored it.
+/// After a quorum recovery, a deleted topic stays restorable for at least this long. An operator may have restored the topic in a
+/// metadata change that was lost.
 const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
-/// When a recovery renames a topic, it truncates the name to this length to leave room for the appended topic id.
+/// A quorum recovery resolves a name conflict by renaming a topic to `NAME-ID`. `NAME` is cut to this length to leave room for the id.
 const RENAMED_LENGTH_MAX: usize = 200;
 /// The topic settings under which no record expires or is compacted away.
 pub const KEEPING_SETTINGS: &[(&str, &str)] = &[
@@ -34,10 +35,10 @@ pub const KEEPING_SETTINGS: &[(&str, &str)] = &[
     ("retention.bytes", "-1"),
 ];
 
-/// The log of a partition on a surviving node.
+/// A partition's log that was found on a node which survived the loss of the quorum.
 #[derive(Clone, Debug)]
 pub struct SurvivingLog {
-    /// The node.
+    /// The node that holds the log.
     pub node: BrokerId,
     /// The data directory.
     pub directory: DirectoryId,
@@ -49,7 +50,8 @@ pub struct SurvivingLog {
     pub partition: PartitionIndex,
     /// The last leader epoch in the log, if it is known.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether the log was set aside, or was renamed to make way for a newer topic with the same name.
+    /// Whether the broker had taken the log out of service: it set the log aside, or renamed the log's directory to make way for a newer
+    /// topic with the same name.
     pub is_displaced: bool,
 }
 
@@ -60,13 +62,17 @@ pub struct QuorumRecovery {
     pub node: BrokerId,
     /// The nodes that will not come back with their data.
     pub lost: BTreeSet<BrokerId>,
-    /// The logs that become replicas. Replicas, partitions and topics that the old image lacks are added to it.
+    /// The logs found on the surviving nodes. The recovery adds the replicas, partitions and topics that the old image lacks
+    /// for these logs.
     pub logs: Vec<SurvivingLog>,
-    /// The internal topics and their partition counts. The counts must be preserved, because coordinators use them to locate a key.
+    /// The internal topics and their partition counts. A count must not change, because it determines which partition holds a group or
+    /// a transactional id.
     pub internal_topics: Vec<(&'static str, i32)>,
-    /// The number of this recovery. Its epochs are above those of every recovery with a lower number.
+    /// The sequence number of this quorum recovery. A higher number raises the minimum for the new epochs, to stay above
+    /// earlier recoveries.
     pub generation: u16,
-    /// Whether the topics in the old image also get [`KEEPING_SETTINGS`], as the newly found topics do.
+    /// Whether to turn off retention and compaction ([`KEEPING_SETTINGS`]) for the topics in the old image. Internal topics and the schema
+    /// registry's topic are exempt.
     pub keeps_records: bool,
     /// The time of the recovery.
     pub now: WallMillis,
@@ -76,7 +82,7 @@ pub struct QuorumRecovery {
 type Logs<'a> = BTreeMap<i32, Vec<&'a SurvivingLog>>;
 
 impl MetadataImage {
-    /// The topic with this id, if it exists or is kept.
+    /// The topic with this id, if it exists, or was deleted but can still be restored.
     pub fn existing_or_kept(&self, id: TopicId) -> Option<&TopicImage> {
         let topic = self.topics.by_id(id).or_else(|| self.deletions.kept(id));
         topic.map(AsRef::as_ref)
@@ -91,7 +97,8 @@ impl MetadataImage {
         lost.map(|broker| broker.id)
     }
 
-    /// Whether the quorum was ever recovered. Ordinary registrations never raise the broker epoch as far as a recovery does.
+    /// Whether the quorum was ever recovered. A recovery adds `COUNTER_MARGIN` to the next broker epoch, which ordinary registrations do
+    /// not reach.
     pub const fn is_recovered(&self) -> bool {
         self.next_broker_epoch.get() >= COUNTER_MARGIN
     }
@@ -99,7 +106,7 @@ impl MetadataImage {
     /// Returns the first image of the recovered cluster.
     ///
     /// # Errors
-    /// Fails if the jump would overflow an epoch.
+    /// Fails if the resulting records are invalid, for example because raising a leader epoch or a partition epoch overflows.
     pub fn recovered(&self, recovery: &QuorumRecovery) -> Result<Self, Rejection> {
         let mut logs: BTreeMap<TopicId, Logs<'_>> = BTreeMap::new();
         for log in recovery.logs.iter().filter(|it| !self.is_purged(it.topic)) {
@@ -153,7 +160,8 @@ impl MetadataImage {
         for (id, logs) in &logs {
             image.apply_records(&recovery.new_topic(&image, *id, logs, owners.contains(id)))?;
         }
-        // An earlier recovery may have started from the same image. Basing the counters on the clock keeps the two from overlapping.
+        // An earlier recovery may have started from the same image. Derive the next broker epoch and producer id from the clock, so that
+        // this recovery does not reuse the earlier recovery's values.
         let clock = recovery.now.as_millis().saturating_mul(1000);
         // Each earlier recovery may have put the counters another `COUNTER_MARGIN` ahead of the clock.
         let lead = i64::from(recovery.generation.saturating_sub(1)) * COUNTER_MARGIN;
@@ -174,7 +182,7 @@ impl QuorumRecovery {
         BrokerId::from_wire(node).is_some_and(|node| self.lost.contains(&node))
     }
 
-    /// Adjusts a record for the recovered cluster. Partition records are handled by `reset` instead.
+    /// Adjusts a record of the old image for the recovered cluster. Partition records are handled by `reset_partition` instead.
     fn adjust_record(&self, record: &mut Record) {
         match record {
             Record::BrokerRegistration(registration) => {
@@ -199,7 +207,8 @@ impl QuorumRecovery {
                 value.is_controller = true;
             }
             Record::StoreHistory(history) => history.stamp = None,
-            // Suspend the deletion of unreferenced objects. Lost metadata changes may have recorded uploads whose local copies are gone.
+            // Stop deleting unreferenced objects from the object store. An object may be unreferenced only because the metadata about its
+            // upload was lost, and it may hold the last copy of its records.
             Record::RemoteStore(store) => {
                 store.is_held = true;
                 store.generation += GENERATION_MARGIN * u64::from(self.generation.max(1));
@@ -244,8 +253,8 @@ impl QuorumRecovery {
         state.recovering = true;
     }
 
-    /// Creates the partitions from index `first` up to the highest one that has a log, so that the topic has at least `count_min`. A
-    /// partition without a log gets the same replicas as that highest one.
+    /// Returns the records that create a topic's partitions, from index `first` up to the highest index in `logs`. More are added if the
+    /// topic would have fewer than `count_min` partitions. A partition without a log gets the replicas of the highest partition in `logs`.
     fn new_partitions(
         &self,
         topic: TopicId,
@@ -268,8 +277,8 @@ impl QuorumRecovery {
         partitions.collect()
     }
 
-    /// Creates a topic that has logs but is missing from the old image. Its settings are lost, so an internal topic becomes compacted, and
-    /// any other gets settings that let no record expire.
+    /// Returns the records that create a topic which has logs but is missing from the old image. The topic's settings are lost. An internal
+    /// topic therefore becomes compacted, and any other topic gets unlimited retention.
     fn new_topic(
         &self,
         image: &MetadataImage,
@@ -301,16 +310,17 @@ impl QuorumRecovery {
     }
 }
 
-/// The topic's name according to its logs. Displaced logs are used last, because their names may be outdated or truncated.
+/// The topic's name according to its logs' directory names. Prefers a log without `is_displaced`, because the directory name of a
+/// displaced log may be outdated or truncated.
 fn topic_name_in_logs<'a>(logs: &Logs<'a>) -> &'a str {
     let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
     named.map_or("", |&log| log.name.as_str())
 }
 
-/// Selects the newly found topics that may keep their names. If several have the same name and exactly one of them has no displaced logs,
-/// that topic gets the name.
+/// Selects which of the `unknown` topics, which have logs but no metadata, may keep their names. If several topics share a name, and
+/// exactly one topic has no log with `is_displaced`, that topic gets the name.
 ///
-/// In any other conflict no topic gets the name, because a wrong guess would serve a deleted topic's records as the current ones.
+/// In any other conflict no topic gets the name, because a wrong guess would serve a deleted topic's records to clients.
 fn name_owners(unknown: &BTreeMap<TopicId, Logs<'_>>) -> BTreeSet<TopicId> {
     let mut by_name: BTreeMap<_, Vec<TopicId>> = BTreeMap::new();
     for (id, logs) in unknown {

@@ -38,7 +38,7 @@ impl MetadataImage {
             .is_some_and(|it| it == "true")
     }
 
-    /// Whether backups leave out the topic's records. They never leave out those of an internal topic.
+    /// Whether backups leave out the topic's records. Always false for an internal topic.
     pub fn is_excluded_from_backups(&self, topic: TopicId) -> bool {
         let value = self
             .topic_overrides(topic)
@@ -50,7 +50,7 @@ impl MetadataImage {
                 .is_some_and(|it| !crate::is_internal(it.name()))
     }
 
-    /// The topics whose leaders are copying them from a backup. The backup's id is in [`MirroredTopic::complete_at`].
+    /// The topics that are being restored from a backup. [`MirroredTopic::complete_at`] holds the timestamp that identifies the backup.
     pub fn restoring_topics(
         &self,
     ) -> impl Iterator<Item = (&Arc<super::TopicImage>, &Arc<MirroredTopic>)> {
@@ -61,18 +61,20 @@ impl MetadataImage {
         unfinished.filter_map(|(id, state)| Some((self.topics().by_id(id)?, state)))
     }
 
-    /// Whether the topic is among the [`Self::restoring_topics`].
+    /// Whether the topic is being restored from a backup.
     pub fn is_restoring(&self, topic: TopicId) -> bool {
         self.mirrors().writer_of(topic) == Some(NO_MIRROR)
     }
 
-    /// Whether the restore of this topic still has to store the groups' offsets. The topic stays empty until then.
+    /// Whether the topic is being restored from a backup, and the groups' committed offsets are not stored yet. The restore copies no
+    /// records before it has stored the offsets.
     pub fn awaits_positions(&self, topic: TopicId) -> bool {
         let state = self.mirrors().topic(topic);
         state.is_some_and(|it| it.mirror == NO_MIRROR && matches!(it.phase, Phase::Frozen(_)))
     }
 
-    /// Whether the quorum was recovered, and no leader has compared the partition's remote log with the store since then.
+    /// Whether the object store may hold uploads of this partition that are missing from the metadata. That is possible after a quorum
+    /// recovery, until a leader has compared the partition's remote log with the store.
     pub fn may_have_forgotten_uploads(&self, topic: TopicId, index: PartitionIndex) -> bool {
         let partition = self
             .existing_or_kept(topic)
@@ -103,13 +105,13 @@ impl RemoteImage {
             .is_ok()
     }
 
-    /// The remote log of a tiered partition. A partition has none before its first upload or deletion.
+    /// The metadata about a tiered partition's records in the object store. `None` until records are first uploaded or deleted.
     pub fn log(&self, topic: TopicId, partition: PartitionIndex) -> Option<&RemoteLog> {
         self.logs.find(&(topic, partition)).map(AsRef::as_ref)
     }
 
-    /// Returns the first offset that clients can read, given the start of the replica's local log. In a tiered partition the remote
-    /// log decides, because the local log may lack older records or still hold deleted ones.
+    /// Returns the log start offset that clients see: the start of the remote log if there is one, and otherwise `local`, the start of
+    /// the local log. A tiered partition's local log may lack older records, or may still hold deleted records.
     pub fn visible_start(&self, topic: TopicId, index: PartitionIndex, local: Offset) -> Offset {
         let remote = self.log(topic, index);
         remote
@@ -117,7 +119,7 @@ impl RemoteImage {
             .unwrap_or(local)
     }
 
-    /// All remote logs, including those of kept topics.
+    /// All remote logs, including the logs of deleted topics that can still be restored.
     pub fn logs(&self) -> impl Iterator<Item = ((TopicId, PartitionIndex), &RemoteLog)> {
         self.logs.iter().map(|(key, log)| (*key, &**log))
     }
@@ -137,7 +139,7 @@ impl RemoteImage {
         self.bytes
     }
 
-    /// The bytes of remote logs that are still stored under the prefix from which the cluster was restored.
+    /// In a cluster that was restored from a backup: how many bytes of remote logs are still under the original cluster's store prefix.
     pub const fn inherited_bytes(&self) -> u64 {
         self.inherited_bytes
     }

@@ -147,7 +147,8 @@ fn without_reused_ids(mut log: Vec<(bool, Vec<Record>)>) -> Vec<(bool, Vec<Recor
     log
 }
 
-/// Applies a log and returns every image. An entry whose flag is false is made stale.
+/// Applies a log and returns the image at every step. Each entry is `(is_current, records)`. If `is_current` is false, the entry gets
+/// a wrong image version, so that it is rejected as stale.
 fn replay_log(log: &[(bool, Vec<Record>)]) -> Vec<MetadataImage> {
     let mut images = vec![MetadataImage::default()];
     for (is_current, records) in log {
@@ -199,7 +200,7 @@ proptest! {
         }
     }
 
-    /// The incrementally updated counts equal those from a scan of all partitions.
+    /// Each broker's replica and leader counts are updated incrementally. They must equal the counts from a scan of all partitions.
     #[test]
     fn loads_follow_the_partitions(log in log()) {
         for image in replay_log(&log) {
@@ -249,7 +250,8 @@ proptest! {
         prop_assert_eq!(snapshot::encode(&loaded).unwrap(), bytes);
     }
 
-    /// M2 and M3 hold in every image, and a rejection changes nothing but its count.
+    /// Invariants M2 and M3: every change raises the partition epoch, and the leader and replica lists stay consistent. A rejected entry
+    /// changes only the count of rejections.
     #[test]
     fn every_image_keeps_the_invariants(log in log()) {
         let images = replay_log(&log);
@@ -477,8 +479,8 @@ fn a_snapshot_has_the_form_of_the_feature_level() {
     assert_eq!(loaded.group_overrides("g"), image.group_overrides("g"));
 }
 
-/// Invariant M1: a snapshot preserves the epoch of an unclean election. A downgrade removes it, so that the image matches an older
-/// release's.
+/// Invariant M1: a snapshot preserves the epoch of an unclean election. A downgrade removes that epoch, so that the image equals the
+/// image that an older release would build.
 #[test]
 fn an_unclean_epoch_survives_a_snapshot_and_ends_with_a_downgrade() {
     let level = |level| Record::FeatureLevel {

@@ -279,7 +279,7 @@ impl TopicsImage {
         self.replace_partition(topic, partition, |old| Ok(old.with_handover(is_asked)))
     }
 
-    /// Withdraws the handovers of a topic that is being deleted, because nobody would complete them while it is kept.
+    /// Cancels the pending leadership handovers of a topic that is being deleted. No broker would complete a handover of a deleted topic.
     pub(super) fn withdraw_handovers(&mut self, id: TopicId) -> Result<(), RecordError> {
         let topic = self.by_id(id).ok_or(RecordError::UnknownTopic)?;
         let asked = topic.partitions().filter(|(_, it)| it.is_handing_over);
@@ -290,7 +290,7 @@ impl TopicsImage {
         Ok(())
     }
 
-    /// Clears all unclean epochs, for a downgrade to a feature level that cannot store them.
+    /// Clears `unclean_epoch` in every partition, for a downgrade to a feature level that cannot store that field.
     pub(super) fn forget_unclean_epochs(&mut self) -> Result<(), RecordError> {
         let before = self.clone();
         for topic in before.iter() {

@@ -17,7 +17,7 @@ pub struct UsersImage {
 }
 
 impl MetadataImage {
-    /// The reason why `user` is not to be created as the first administrator, if there is one.
+    /// Returns why `user` must not be created as the cluster's first administrator, or `None` if the user may be created.
     pub fn obstacle_to_administrator(&self, user: &str) -> Option<&'static str> {
         let users = self.users();
         if users.administrator().is_some() {
@@ -35,7 +35,8 @@ impl MetadataImage {
         {
             return Some("an ordinary user has that name");
         }
-        // ACLs show that an operator already manages access. A leftover administrator setting must not add a super user to such a cluster.
+        // Existing ACLs show that an operator already manages access. An administrator that was left in a node's configuration must not
+        // become a super user of such a cluster.
         if self.acls().iter().next().is_some() {
             return Some("the cluster already has users and ACLs");
         }

@@ -81,7 +81,7 @@ impl MirrorChange {
 
     /// The ACL, quota and user records that result from this change to the mirror `name`.
     pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
-        // A standby copies all ACLs and quotas, so it does not track which ones came from the source.
+        // A standby copies all ACLs and quotas without tracking their origin, so the change already contains the finished records.
         if self.is_of_standby(name, image) {
             return self.standby.facts.clone();
         }
@@ -91,7 +91,7 @@ impl MirrorChange {
         }
     }
 
-    /// Each resource that this change of the mirror `name` affects, with a description of the effect.
+    /// Describes what this change to the mirror `name` does, as `(resource, effect)` pairs such as `("Topic:orders", "promote")`.
     pub fn effects(&self, name: &str, image: &MetadataImage) -> Vec<(String, String)> {
         let topic = |id: &[u8; 16]| image.topics().by_id(TopicId::from_wire(*id)?);
         let mut effects = Vec::new();

@@ -1,4 +1,4 @@
-//! The state that a mirror stores about its source and its earlier syncs (decision 0048).
+//! What a mirror remembers about its source cluster and about earlier *syncs*, its periodic comparisons with the source (decision 0048).
 //!
 //! The types are part of format version 16 of the metadata, so their fields keep their order.
 
@@ -7,22 +7,25 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::acl::Acl;
 use crate::quota::{QuotaEntity, QuotaKey};
 
-/// A mirror's record of earlier syncs. A reversal uses it to distinguish items deleted in this cluster from items that were never copied.
+/// What a mirror remembers from its earlier comparisons (syncs) with the source cluster. When the mirroring direction is reversed, the
+/// history shows whether a missing topic, ACL or quota was deleted in this cluster or was never copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirrorHistory {
-    /// The incarnation of an ottla source, which changes with every recovery and restore.
+    /// If the source is an ottla cluster: its incarnation id, which changes with every quorum recovery and every restore from a backup.
     pub source_incarnation: Option<String>,
-    /// Whether a reversal has created the mirror.
+    /// Whether this mirror was created by reversing the direction of an earlier mirror.
     pub is_reversal: bool,
-    /// The mirror's ACLs that an earlier release copied or that a reversal took over, sorted. They are never narrowed.
+    /// The ACLs that the mirror copied under an earlier release, or took over when the direction was reversed, sorted. The mirror does
+    /// not narrow the patterns of these ACLs to the resources that it copies.
     pub inherited_acls: Vec<Acl>,
     /// The source's ACLs that were also in effect in this cluster at the last sync, sorted.
     pub shared_acls: Vec<Acl>,
     /// The quotas that both clusters had at the last sync.
     pub shared_quotas: Vec<(QuotaEntity, QuotaKey)>,
-    /// The group settings that follow the source, as `((group, key), value)`. The value is the one that both clusters had.
+    /// The group settings that the mirror keeps equal to the source's, as `((group, key), value)`. `value` is the last value that both
+    /// clusters had.
     pub group_settings: Vec<((String, String), String)>,
-    /// The topics that the mirror had when it was promoted as a whole.
+    /// The mirror's topics at the time when the whole mirror was promoted (made writable).
     pub promoted_topics: Vec<PromotedTopic>,
     /// The offsets that the source deleted before they were copied, with at most one range for each partition.
     pub missed: Vec<MissedRecords>,

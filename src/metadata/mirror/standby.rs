@@ -10,11 +10,12 @@ use super::MirrorState;
 use crate::MetadataImage;
 use crate::record::{Record, Resource};
 
-/// This constant and `USERS_SCOPE` are the values of `scope` in `DescribeMirrors` for which the response depends on the principal.
+/// The `scope` of a `DescribeMirrors` request that asks for the cluster's inventory. For this scope and for `USERS_SCOPE`, the response
+/// depends on the caller's principal.
 pub const INVENTORY_SCOPE: i8 = 4;
 pub const USERS_SCOPE: i8 = 5;
 
-/// The state that this cluster keeps in its role as a source for mirrors.
+/// The state that this cluster keeps because other clusters may mirror it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Site {
     /// A random id, generated when a mirror first asks for it. A recreated cluster gets a different id.
@@ -25,14 +26,15 @@ pub struct Site {
     pub user_export: Option<String>,
 }
 
-/// Records whether a mirror is a standby, and the state of the source that the mirror last observed.
+/// Whether a mirror makes this cluster a standby (an exact, read-only copy), and what the mirror last saw of its source cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Standing {
     pub is_standby: bool,
-    /// Whether the source's history has contradicted the copy (invariant X8). The flag stays set until an operator accepts the source.
+    /// Whether the source cluster's metadata history conflicts with what the mirror saw earlier, as after a rollback (invariant X8). The
+    /// flag stays set until an operator accepts the source's new history.
     pub is_contradicted: bool,
     pub position: Option<SourcePosition>,
-    /// The users that both clusters have, sorted by name. It is empty while the mirror copies the users.
+    /// One entry for each user that exists in both clusters, sorted by name. The list is empty if the mirror copies users from the source.
     pub passwords: Vec<PasswordPair>,
 }
 
@@ -57,8 +59,8 @@ pub struct SourcePosition {
     pub starts: Vec<BrokerStart>,
 }
 
-/// One registration of a source broker. Each start uses a new random id, so two copies of a cluster never share a registration that was
-/// made after they diverged.
+/// One registration of a broker in the source cluster. Every start of a broker uses a new random `process` id. Two copies of a cluster
+/// therefore never share a registration that was made after the copies diverged.
 #[derive(
     Clone,
     Copy,
@@ -78,8 +80,8 @@ pub struct BrokerStart {
     pub process: [u8; 16],
 }
 
-/// Hashes of a user's salts in both clusters, used to detect a password change in only one of them. They date from the last time at which
-/// neither password was known to be newer.
+/// Hashes of a user's SCRAM salts in the source cluster (`there`) and in this cluster (`here`). The mirror compares later salts with
+/// these hashes, to detect that the password was changed in only one cluster. The hashes are not updated while that is the case.
 #[derive(
     Clone,
     Debug,
@@ -97,7 +99,7 @@ pub struct PasswordPair {
     pub here: u64,
 }
 
-/// The part of a change that needs feature level 20.
+/// The fields of a `MirrorChange` that concern standby clusters. They need feature level 20.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct StandbyChange {
     pub site: Option<Site>,
@@ -107,7 +109,7 @@ pub struct StandbyChange {
 }
 
 impl Record {
-    /// Whether this record may be among [`StandbyChange::facts`].
+    /// Whether a standby copies this kind of record from its source, so that the record is allowed in [`StandbyChange::facts`].
     pub fn is_copied_by_standby(&self) -> bool {
         match self {
             Self::Acl { .. }
@@ -168,8 +170,8 @@ impl crate::image::MirrorsImage {
         self.standing(name).is_some_and(|it| it.is_standby)
     }
 
-    /// The name of the mirror that makes this cluster a standby. The cluster stops being a standby as soon as the first topic is promoted,
-    /// because a forced promotion may have to leave some topics for later.
+    /// The name of the mirror that makes this cluster a standby, if any. Returns `None` as soon as one topic is promoted (made writable),
+    /// because a forced promotion may be unable to promote all topics at once.
     pub fn standby(&self) -> Option<&str> {
         let mut standbys = self.standings().filter(|(_, it)| it.is_standby);
         let (name, _) = standbys.find(|(name, _)| {

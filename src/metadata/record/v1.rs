@@ -1,7 +1,7 @@
 //! Format version 1 of entries and snapshots. These types never change.
 //!
-//! They reuse the parent module's types for registrations and partitions, which are the same in all versions so far. A future version that
-//! needs different fields must define new types instead of changing those.
+//! Version 1 reuses the parent module's types for broker registrations and partitions, which are the same in all versions so far. A
+//! future version that needs different fields must define new types, and leave the shared types unchanged.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use super::{
     Record as Newest, Resource as Any,
 };
 
-/// See [`super::Record`].
+/// A [`super::Record`] as stored in format version 1.
 #[derive(Archive, Serialize, Deserialize)]
 pub(crate) enum Record {
     FeatureLevel {
@@ -48,7 +48,7 @@ pub(crate) enum Record {
     },
 }
 
-/// See [`super::Resource`].
+/// A [`super::Resource`] as stored in format version 1.
 #[derive(Archive, Serialize, Deserialize)]
 pub(crate) enum Resource {
     Topic([u8; 16]),
@@ -56,7 +56,7 @@ pub(crate) enum Resource {
     Cluster,
 }
 
-/// See [`super::Entry`].
+/// A [`super::Entry`] as stored in format version 1.
 #[derive(Archive, Serialize, Deserialize)]
 pub(super) struct Entry {
     decided_on: u64,
