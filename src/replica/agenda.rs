@@ -40,12 +40,12 @@ impl Chore {
 
 /// The scheduled replicas, by due time and then by a unique number. A `ReplicaKey` would not be unique, because a replica can be deleted
 /// and created again.
-type List = BTreeMap<(WallMillis, u64), Weak<Replica>>;
+type ReplicasByDueTime = BTreeMap<(WallMillis, u64), Weak<Replica>>;
 
 /// The schedule of periodic work for all replicas of one broker.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
-    lists: [Mutex<List>; Chore::ALL.len()],
+    lists: [Mutex<ReplicasByDueTime>; Chore::ALL.len()],
     next_number: AtomicU64,
 }
 
@@ -61,38 +61,38 @@ impl Agenda {
         due.values().filter_map(Weak::upgrade).collect()
     }
 
-    fn list(&self, chore: Chore) -> MutexGuard<'_, List> {
+    fn list(&self, chore: Chore) -> MutexGuard<'_, ReplicasByDueTime> {
         self.lists[chore as usize].lock()
     }
 }
 
 /// One replica's entries in the broker's schedule of periodic work.
 #[derive(Debug)]
-pub(crate) struct Entries {
+pub(crate) struct AgendaEntries {
     agenda: Arc<Agenda>,
     replica: Weak<Replica>,
     number: u64,
     /// The due time of each chore. A due time stays set here after a round of housekeeping has removed the entry from the agenda, because
     /// that round is about to run the chore.
-    moments: [WallMillis; Chore::ALL.len()],
+    due_times: [WallMillis; Chore::ALL.len()],
 }
 
-impl Entries {
+impl AgendaEntries {
     pub(crate) fn new(agenda: Arc<Agenda>, replica: Weak<Replica>) -> Self {
         Self {
             number: agenda.next_number.fetch_add(1, Ordering::Relaxed),
             agenda,
             replica,
-            moments: [NEVER; Chore::ALL.len()],
+            due_times: [NEVER; Chore::ALL.len()],
         }
     }
 
     pub(crate) fn is_in_next_round(&self, chore: Chore) -> bool {
-        self.moments[chore as usize] == NEXT_ROUND
+        self.due_times[chore as usize] == NEXT_ROUND
     }
 
     /// Schedules the chore for the next round of housekeeping. Repeated calls before that round do not take the agenda's lock.
-    pub(crate) fn join_next_round(&mut self, chore: Chore) {
+    pub(crate) fn schedule_for_next_round(&mut self, chore: Chore) {
         if !self.is_in_next_round(chore) {
             self.set(chore, NEXT_ROUND);
         }
@@ -100,7 +100,7 @@ impl Entries {
 
     /// Schedules the chore for `moment`, replacing any previous entry in the agenda. `NEVER` cancels the chore.
     pub(crate) fn set(&mut self, chore: Chore, moment: WallMillis) {
-        let before = std::mem::replace(&mut self.moments[chore as usize], moment);
+        let before = std::mem::replace(&mut self.due_times[chore as usize], moment);
         let mut list = self.agenda.list(chore);
         list.remove(&(before, self.number));
         if moment != NEVER {

@@ -171,35 +171,35 @@ impl<E, W: Writer<E>> Combining<E, W> {
     /// Processes events until the queue is empty, or holds only requests that the writer does not accept yet. Returns at once if another
     /// thread holds the lock.
     pub fn run(&self) {
-        while self.work(true, usize::MAX) {}
+        while self.try_run_turns(true, usize::MAX) {}
     }
 
     /// Processes at most `turn_count` groups of events. Returns `true` if the caller must arrange for a thread to process the rest.
     #[must_use]
     pub fn run_for(&self, turn_count: usize) -> bool {
-        self.work(true, turn_count)
+        self.try_run_turns(true, turn_count)
     }
 
     /// Processes the queued events other than clients' requests, unless another thread holds the lock. Returns `true` if the caller must
     /// arrange for a thread to process the remaining events.
     #[must_use]
     pub fn run_completions(&self) -> bool {
-        self.work(false, 1)
+        self.try_run_turns(false, 1)
     }
 
     /// Like [`Self::run_completions`], but waits for the lock. On return, the previously queued completions have been processed.
     #[cfg(not(loom))]
     #[must_use]
     pub(crate) fn finish_completions(&self) -> bool {
-        self.work_with(lock(&self.writer.0), false, 1)
+        self.run_turns_locked(lock(&self.writer.0), false, 1)
     }
 
-    fn work(&self, requests_too: bool, turn_count: usize) -> bool {
+    fn try_run_turns(&self, requests_too: bool, turn_count: usize) -> bool {
         let locked = self.writer.try_lock();
-        locked.is_some_and(|locked| self.work_with(locked, requests_too, turn_count))
+        locked.is_some_and(|locked| self.run_turns_locked(locked, requests_too, turn_count))
     }
 
-    fn work_with(
+    fn run_turns_locked(
         &self,
         mut locked: impl std::ops::DerefMut<Target = Locked<E, W>>,
         requests_too: bool,
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn one_request_above_the_byte_limit_passes_alone() {
+    fn an_empty_queue_accepts_a_request_above_the_byte_limit() {
         let combining = combining(false);
         combining.submit(1000, 1).unwrap();
         assert_eq!(combining.submit(1, 2), Err(2));
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn bounded_work_says_that_something_is_left() {
+    fn run_for_returns_true_while_events_remain() {
         let combining = combining(false);
         combining.submit(40, 1).unwrap();
         combining.submit(40, 2).unwrap();

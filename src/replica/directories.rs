@@ -6,7 +6,7 @@
 //! - A log is created on its first write, and uses no disk space until then. Reading a partition creates no files.
 //! - If a replica may be in a directory that this process cannot use, its log is neither created nor assumed to be empty. The empty log
 //!   would be mistaken for the real one.
-//! - Only `reopen` and `wait_for` wait for an I/O thread. Otherwise the replica receives the result of opening its log as an event, even
+//! - Only `reopen` and `wait_for_io` wait for an I/O thread. Otherwise the replica receives the result of opening its log as an event, even
 //!   after a failure. A caller that still needs the log must then ask again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ use super::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 pub(crate) struct Directories {
     dirs: Vec<Arc<LogDir>>,
     in_doubt: Arc<InDoubt>,
-    planned: Mutex<Planned>,
+    planned: Mutex<PlannedLogs>,
     /// The directories that `AlterReplicaLogDirs` has requested for replicas that this broker did not have yet.
     requested: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
@@ -57,12 +57,12 @@ pub(crate) enum Opening {
 
 /// The directories chosen for logs that have not been created yet. Placement includes these planned logs in a directory's log count.
 #[derive(Debug, Default)]
-struct Planned {
+struct PlannedLogs {
     homes: BTreeMap<ReplicaKey, DirectoryId>,
     counts: BTreeMap<DirectoryId, usize>,
 }
 
-impl Planned {
+impl PlannedLogs {
     fn insert(&mut self, key: ReplicaKey, home: DirectoryId) {
         self.remove(key);
         self.homes.insert(key, home);
@@ -99,7 +99,7 @@ pub(crate) fn replica_key(log: LogKey) -> Option<ReplicaKey> {
 }
 
 /// Sends a request to a directory's I/O thread and waits for the result. Returns `None` if that thread has exited.
-pub(crate) fn wait_for<T: Send + 'static>(ask: impl FnOnce(Done<T>)) -> Option<T> {
+pub(crate) fn wait_for_io<T: Send + 'static>(ask: impl FnOnce(Done<T>)) -> Option<T> {
     let (result, answer) = mpsc::sync_channel(1);
     ask(Box::new(move |outcome| {
         // The send cannot fail, because the caller is waiting for the result.
@@ -378,7 +378,7 @@ impl Directories {
                     directories.open_in(&home, replica, settings);
                 }
                 Err(error) => {
-                    let failure = failure_of(&error);
+                    let failure = to_open_failure(&error);
                     // Do not warn of `Unrecovered` or `Busy`. Both only mean that the log cannot be opened yet, which is normal after
                     // a large node has restarted.
                     if !matches!(error, OpenError::Unrecovered | OpenError::Busy(_)) {
@@ -414,10 +414,10 @@ impl Directories {
         replica: &Replica,
         config: Arc<LogConfig>,
     ) -> Result<OpenedLog, OpenFailure> {
-        match wait_for(|done| home.open(log_key(replica.key()), config, done)) {
+        match wait_for_io(|done| home.open(log_key(replica.key()), config, done)) {
             Some(Ok(log)) => Ok(self.on_opened(home, replica, log)),
             Some(Err(error)) => {
-                let failure = failure_of(&error);
+                let failure = to_open_failure(&error);
                 let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
                 tracing::warn!(%log, error, "could not open a log during its move to another directory");
                 Err(failure)
@@ -499,7 +499,7 @@ impl Directories {
     }
 }
 
-fn failure_of(error: &OpenError) -> OpenFailure {
+fn to_open_failure(error: &OpenError) -> OpenFailure {
     match error {
         OpenError::Unrecovered => OpenFailure::Unrecovered,
         OpenError::AlreadyOpen

@@ -48,7 +48,7 @@ struct Moves {
     /// The number of moves that have been requested so far.
     count: u64,
     /// Set when the node shuts down, to stop all moves.
-    is_over: bool,
+    is_shutting_down: bool,
 }
 
 /// The copy of a moving replica in its destination directory.
@@ -90,7 +90,7 @@ struct Move {
 }
 
 impl Moves {
-    fn future_of(&mut self, wanted: Move) -> Option<&mut FutureReplica> {
+    fn future_replica_mut(&mut self, wanted: Move) -> Option<&mut FutureReplica> {
         self.wanted
             .get_mut(&wanted.key)
             .filter(|future| future.number == wanted.number)
@@ -124,7 +124,7 @@ impl DirectoryMoves {
 
     /// Makes the copying thread exit after its current step. Unfinished moves keep their files.
     pub fn stop(&self) {
-        self.moves.lock().is_over = true;
+        self.moves.lock().is_shutting_down = true;
         self.changed.notify_all();
     }
 
@@ -164,20 +164,20 @@ impl DirectoryMoves {
     /// Removes a move that has ended, unless a newer move of the replica has replaced it.
     fn end(&self, wanted: Move) {
         let mut moves = self.moves.lock();
-        if moves.future_of(wanted).is_some() {
+        if moves.future_replica_mut(wanted).is_some() {
             moves.remove(wanted.key);
         }
     }
 
     fn is_wanted(&self, wanted: Move) -> bool {
         let mut moves = self.moves.lock();
-        !moves.is_over && moves.future_of(wanted).is_some()
+        !moves.is_shutting_down && moves.future_replica_mut(wanted).is_some()
     }
 
     /// Records that the move's copy is about to replace the original log. Returns false if the move has been cancelled or replaced.
     fn begin_switch(&self, wanted: Move) -> bool {
         let mut moves = self.moves.lock();
-        moves.switching = moves.future_of(wanted).map(|_| wanted);
+        moves.switching = moves.future_replica_mut(wanted).map(|_| wanted);
         moves.switching.is_some()
     }
 
@@ -203,17 +203,17 @@ impl DirectoryMoves {
         drop(self.changed.wait_timeout(self.moves.lock(), at_most));
     }
 
-    fn is_over(&self) -> bool {
-        self.moves.lock().is_over
+    fn is_shutting_down(&self) -> bool {
+        self.moves.lock().is_shutting_down
     }
 
     /// Waits until there is work, and returns the current moves. Returns `None` when the node shuts down.
     fn wait_for_moves(&self, has_waiting: bool) -> Option<Vec<Move>> {
         let mut moves = self.moves.lock();
-        if has_waiting && !moves.is_over {
+        if has_waiting && !moves.is_shutting_down {
             moves = self.changed.wait_timeout(moves, RETRY_PAUSE);
         }
-        while !moves.is_over && moves.wanted.is_empty() && moves.changed.is_empty() {
+        while !moves.is_shutting_down && moves.wanted.is_empty() && moves.changed.is_empty() {
             moves = self.changed.wait(moves);
         }
         let wanted = moves.wanted.iter();
@@ -224,12 +224,12 @@ impl DirectoryMoves {
                 number: future.number,
             })
             .collect();
-        (!moves.is_over).then_some(wanted)
+        (!moves.is_shutting_down).then_some(wanted)
     }
 
     /// Records the progress of a move.
     fn record_progress(&self, wanted: Move, size_bytes: u64, copied_end: Offset) {
-        if let Some(future) = self.moves.lock().future_of(wanted) {
+        if let Some(future) = self.moves.lock().future_replica_mut(wanted) {
             (future.size_bytes, future.copied_end) = (size_bytes, copied_end);
         }
     }

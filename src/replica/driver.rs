@@ -18,7 +18,7 @@ use ottla_telemetry::counters::Counters;
 use ottla_telemetry::traffic::ReplicaTraffic;
 use tokio::sync::oneshot;
 
-use super::agenda::{Chore, Entries};
+use super::agenda::{AgendaEntries, Chore};
 use super::combining;
 use super::core::effect::{
     self, Effect, Effects, FollowerFetch, Following, Leadership, Outcome, Refusal, Ticket,
@@ -48,7 +48,7 @@ mod repair;
 mod tiered;
 mod waiting;
 
-use append::ToAppend;
+use append::PendingAppend;
 use log::{Disposal, Log, bounds};
 use waiting::Waiting;
 
@@ -110,7 +110,7 @@ pub(crate) enum Event {
 impl Event {
     /// Whether the followers' fetch offsets must be reported again after this event. An unchanged offset may now lead to a different
     /// decision, such as adding the follower to the ISR. A fetch session reports an unchanged offset only after a new view is published.
-    fn outdates_reports(&self) -> bool {
+    fn outdates_follower_positions(&self) -> bool {
         matches!(
             self,
             Self::IsrAnswered(..) | Self::FollowerGone(..) | Self::Configure(_)
@@ -171,16 +171,16 @@ pub(crate) struct Driver {
     /// The log's start and end offsets in the last view that this replica published as leader.
     published_bounds: (Offset, Offset),
     /// The last stable offset in the last view that this replica published as leader.
-    published_stable: Offset,
+    published_last_stable: Offset,
     damage: repair::Damage,
     /// When the state machine requested the flush that acknowledgements are waiting for.
-    flush_asked: Option<MonoMillis>,
+    flush_requested_at: Option<MonoMillis>,
     /// Whether the log's producer state may include producers from a mirror's source cluster.
     may_have_foreign_producers: bool,
     /// The producer state of the records in tiered storage. A follower adds this state to its log once the log starts after those records.
     earlier_producers: Option<Box<ProducerStates>>,
     producer_holds: ProducerHolds,
-    entries: Entries,
+    entries: AgendaEntries,
     last_fetches: Arc<LastFetches>,
 }
 
@@ -188,7 +188,7 @@ pub(crate) struct Driver {
 #[derive(Debug, Default)]
 struct Turn {
     effects: Effects,
-    appends: Vec<ToAppend>,
+    appends: Vec<PendingAppend>,
     answers: Vec<(Ticket, Result<Outcome, RequestError>)>,
     appended_bytes: u64,
     is_changed: bool,
@@ -207,7 +207,7 @@ impl combining::Writer<Event> for Driver {
                 self.append_group(now);
             }
             self.turn.may_have_changed_log |= event.may_change_log();
-            self.turn.is_changed |= event.outdates_reports();
+            self.turn.is_changed |= event.outdates_follower_positions();
             self.handle_event(now, event);
         }
         self.append_group(now);
@@ -217,7 +217,7 @@ impl combining::Writer<Event> for Driver {
         self.publish();
         self.answer_requests();
         self.resume_later();
-        self.plan_chores();
+        self.schedule_chores();
     }
 }
 
@@ -229,7 +229,7 @@ impl Driver {
         core: Partition,
         config: Arc<PartitionConfig>,
         traffic: Arc<ReplicaTraffic>,
-        (entries, last_fetches): (Entries, Arc<LastFetches>),
+        (entries, last_fetches): (AgendaEntries, Arc<LastFetches>),
         outbound: &Outbound,
     ) -> Self {
         Self {
@@ -251,9 +251,9 @@ impl Driver {
             turn: Turn::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
-            published_stable: Offset::ZERO,
+            published_last_stable: Offset::ZERO,
             damage: repair::Damage::default(),
-            flush_asked: None,
+            flush_requested_at: None,
             may_have_foreign_producers: true,
             earlier_producers: None,
             producer_holds: ProducerHolds::default(),
@@ -445,7 +445,7 @@ impl Driver {
             } => {
                 let asked = self.asked.get_mut(&ticket);
                 if let Some(batch) = asked.and_then(|asked| asked.batch.take()) {
-                    self.turn.appends.push(ToAppend {
+                    self.turn.appends.push(PendingAppend {
                         ticket,
                         acks,
                         deadline,
@@ -485,7 +485,7 @@ impl Driver {
                 });
             }
             Effect::Flush => {
-                self.flush_asked = Some(now);
+                self.flush_requested_at = Some(now);
                 self.with_log(PartitionLog::request_flush);
             }
         }
@@ -503,7 +503,7 @@ impl Driver {
         if let Log::Open(log) = &self.log {
             let bounds = bounds(log);
             self.core
-                .before_growth(bounds.end, |follower| self.last_fetches.of(follower));
+                .before_log_grows(bounds.end, |follower| self.last_fetches.of(follower));
             self.run_core(now, effect::Event::Moved(bounds));
         }
     }
@@ -542,7 +542,7 @@ impl Driver {
             return;
         };
         if let AssignedRole::Follow(following) = &part {
-            self.carry_alignment(following);
+            self.keep_prefix_confirmation(following);
         }
         let (bounds, high_watermark) = (self.bounds(), self.opened_high_watermark);
         let event = match part {

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invented_ids_displace_only_the_followers_that_are_silent() {
+    fn too_many_follower_ids_evict_the_longest_silent_followers() {
         let (id, at) = (
             |id| BrokerId::from_wire(id).unwrap(),
             MonoMillis::from_millis,

@@ -47,7 +47,7 @@ use ottla_storage::validate::Policy;
 use ottla_storage::{Clock, DirectoryId, LogEvent, Offset};
 use ottla_telemetry::traffic::ReplicaTraffic;
 
-use agenda::{Agenda, Entries};
+use agenda::{Agenda, AgendaEntries};
 use combining::{Combining, Limits};
 use core::effect::FollowerFetch;
 use core::judge::Eviction;
@@ -114,9 +114,9 @@ pub struct Replica {
     clock: Arc<dyn Clock>,
     /// Whether this replica is already in the worker thread's queue.
     is_queued_for_worker: AtomicBool,
-    is_open_asked: AtomicBool,
+    is_open_requested: AtomicBool,
     /// Whether the expiry of producers has been requested and may be unfinished.
-    is_expiring: AtomicBool,
+    is_expiring_producers: AtomicBool,
     /// The earliest time for another attempt to open the log, in monotonic milliseconds.
     no_open_before: AtomicU64,
     /// The data directory that the metadata assign to this replica.
@@ -151,7 +151,7 @@ impl Replica {
                 core,
                 config.clone(),
                 traffic.clone(),
-                (Entries::new(agenda, replica.clone()), last_fetches),
+                (AgendaEntries::new(agenda, replica.clone()), last_fetches),
                 outbound,
             );
             Self {
@@ -166,8 +166,8 @@ impl Replica {
                 work: outbound.work.clone(),
                 clock: outbound.clock.clone(),
                 is_queued_for_worker: AtomicBool::new(false),
-                is_open_asked: AtomicBool::new(false),
-                is_expiring: AtomicBool::new(false),
+                is_open_requested: AtomicBool::new(false),
+                is_expiring_producers: AtomicBool::new(false),
                 no_open_before: AtomicU64::new(0),
                 assigned_directory: Mutex::new(assigned_directory),
                 directory: Mutex::default(),
@@ -228,21 +228,21 @@ impl Replica {
     /// Starts opening the log if it is closed. A new view is published on success, but not after a temporary failure, so a waiting caller
     /// must call this again periodically.
     pub fn ask_open(&self) {
-        if self.is_open_asked.load(Ordering::Acquire)
+        if self.is_open_requested.load(Ordering::Acquire)
             || self.clock.mono().as_millis() < self.no_open_before.load(Ordering::Relaxed)
         {
             return;
         }
-        if !self.is_open_asked.swap(true, Ordering::AcqRel) {
+        if !self.is_open_requested.swap(true, Ordering::AcqRel) {
             self.post_event(Event::Open);
         }
     }
 
     /// Allows `ask_open` to make another attempt from the time `then` on.
-    pub(crate) fn may_ask_open_again(&self, then: MonoMillis) {
+    pub(crate) fn allow_open_retry_at(&self, then: MonoMillis) {
         self.no_open_before
             .store(then.as_millis(), Ordering::Relaxed);
-        self.is_open_asked.store(false, Ordering::Release);
+        self.is_open_requested.store(false, Ordering::Release);
     }
 
     /// Queues a `Resume` event, which makes the driver process the requests that have been waiting for the log.
@@ -333,14 +333,14 @@ impl Replica {
     /// Does the periodic work for which [`Replicas::take_due`] has returned this replica.
     pub fn attend(&self, chore: Chore) {
         if chore == Chore::ExpireProducers {
-            self.is_expiring.store(true, Ordering::Release);
+            self.is_expiring_producers.store(true, Ordering::Release);
         }
         self.post_event(Event::Chore(chore));
     }
 
     /// Whether [`Self::attend`] may have done only part of the chore, and should be called again after a pause.
     pub fn has_more_of(&self, chore: Chore) -> bool {
-        chore == Chore::ExpireProducers && self.is_expiring.load(Ordering::Acquire)
+        chore == Chore::ExpireProducers && self.is_expiring_producers.load(Ordering::Acquire)
     }
 
     /// Proposes removing lagging followers from the ISR, if this broker leads the partition.
@@ -393,14 +393,14 @@ impl Replica {
     /// Returns the state of the log's producers, or `None` if the log is closed or not ready.
     pub async fn producers(&self) -> Option<Producers> {
         /// How many producers are copied before this task yields to the thread's other tasks.
-        const SLICE_COUNT: usize = 4096;
+        const PRODUCERS_PER_YIELD: usize = 4096;
         let (to, states) = tokio::sync::oneshot::channel();
         self.post_event(Event::Producers(to));
         let states = states.await.ok()?;
         let mut producers = Vec::with_capacity(states.len());
         for (id, entry) in states.iter() {
             producers.push((id, entry.clone()));
-            if producers.len().is_multiple_of(SLICE_COUNT) {
+            if producers.len().is_multiple_of(PRODUCERS_PER_YIELD) {
                 tokio::task::yield_now().await;
             }
         }

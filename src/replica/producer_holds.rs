@@ -16,7 +16,7 @@ use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Refusal, Size};
 /// The estimated memory use of one producer's state in one partition.
 const PRODUCER_BYTES: u64 = 200;
 /// The number of intervals into which `producer.id.expiration.ms` is divided. A client's new ids are counted per interval.
-const SLICE_COUNT: u32 = 8;
+const INTERVALS_PER_EXPIRATION: u32 = 8;
 /// The number of recent entries in `shares` that `add` searches for the same client and interval, before it creates a new entry.
 const SEARCHED_SHARES_MAX: usize = 64;
 /// The maximum number of entries that one call of `expire` removes from `shares`.
@@ -39,7 +39,7 @@ fn size_of_ids(count: u64) -> Size {
 struct Share {
     holder: Holder,
     hold: Hold,
-    slice_end: WallMillis,
+    interval_end: WallMillis,
 }
 
 #[derive(Debug, Default)]
@@ -47,26 +47,26 @@ pub(crate) struct ProducerHolds {
     /// The numbers of new producer ids per client and time interval, oldest first.
     shares: VecDeque<Share>,
     /// The total number of ids in `shares`.
-    attributed: u64,
+    attributed_id_count: u64,
     rest: Option<Hold>,
 }
 
 impl ProducerHolds {
     /// The number of producer ids that this partition has charged in `Holdings`, including ids whose client is unknown.
     pub(crate) fn total(&self) -> u64 {
-        self.attributed + self.rest.as_ref().map_or(0, |rest| rest.size().count)
+        self.attributed_id_count + self.rest.as_ref().map_or(0, |rest| rest.size().count)
     }
 
     /// Charges a new producer id to the client `holder`.
     pub(crate) fn add(&mut self, holder: &Holder, now: WallMillis, expiration: Duration) {
-        self.attributed += 1;
+        self.attributed_id_count += 1;
         let mut latest = self.shares.iter_mut().rev().take(SEARCHED_SHARES_MAX);
-        match latest.find(|share| share.holder == *holder && now < share.slice_end) {
+        match latest.find(|share| share.holder == *holder && now < share.interval_end) {
             Some(share) => share.hold.resize(size_of_ids(share.hold.size().count + 1)),
             None => self.shares.push_back(Share {
                 holder: holder.clone(),
                 hold: holder.hold(Kind::ProducerIds, size_of_ids(1)),
-                slice_end: now.saturating_add(expiration / SLICE_COUNT),
+                interval_end: now.saturating_add(expiration / INTERVALS_PER_EXPIRATION),
             }),
         }
     }
@@ -74,24 +74,24 @@ impl ProducerHolds {
     /// Stops charging clients for producer ids created more than `expiration` ago. Call [`Self::set_total`] afterwards, to account for
     /// the ids that are still in use.
     pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) {
-        let is_over = |share: &&Share| share.slice_end.saturating_add(expiration) <= now;
+        let is_over = |share: &&Share| share.interval_end.saturating_add(expiration) <= now;
         let oldest = self.shares.iter().take(EXPIRED_SHARES_MAX);
         let count = oldest.take_while(is_over).count();
         for share in self.shares.drain(..count) {
-            self.attributed -= share.hold.size().count;
+            self.attributed_id_count -= share.hold.size().count;
         }
     }
 
     /// Sets the total number of charged producer ids to `count`. If known clients are charged for more ids than that, the oldest charges
     /// are dropped, because the oldest ids expire first.
     pub(crate) fn set_total(&mut self, count: u64, holdings: &Arc<Holdings>) {
-        while self.attributed > count
+        while self.attributed_id_count > count
             && let Some(oldest) = self.shares.front_mut()
         {
             let held = oldest.hold.size().count;
-            let gone = held.min(self.attributed - count);
+            let gone = held.min(self.attributed_id_count - count);
             oldest.hold.resize(size_of_ids(held - gone));
-            self.attributed -= gone;
+            self.attributed_id_count -= gone;
             if gone == held {
                 self.shares.pop_front();
             }
@@ -99,7 +99,7 @@ impl ProducerHolds {
         if self.shares.len() < self.shares.capacity() / 4 || self.shares.is_empty() {
             self.shares.shrink_to_fit();
         }
-        let rest = size_of_ids(count - self.attributed);
+        let rest = size_of_ids(count - self.attributed_id_count);
         match &mut self.rest {
             Some(hold) => hold.resize(rest),
             None if rest == Size::ZERO => {}

@@ -24,13 +24,17 @@ impl Replicas {
         };
         // Count the unscanned logs first. A scan adds a damaged log to `salvaged` before removing the log from `unrecovered`. In this
         // order, a log whose scan finishes between the two counts is not missed.
-        let unscanned = self.listed_by(LogDir::unrecovered).count();
-        unscanned + self.listed_by(LogDir::salvaged).filter(is_pending).count()
+        let unscanned = self.replicas_listed_by(LogDir::unrecovered).count();
+        unscanned
+            + self
+                .replicas_listed_by(LogDir::salvaged)
+                .filter(is_pending)
+                .count()
     }
 
     /// The replicas that may have lost synced records at the ends of their logs, and have not been in sync since the possible loss.
     pub fn with_logs_in_doubt(&self) -> impl Iterator<Item = Arc<Replica>> {
-        self.listed_by(LogDir::logs_in_doubt)
+        self.replicas_listed_by(LogDir::logs_in_doubt)
     }
 
     /// The partitions that may have lost their last records and have no other replica, each with the first offset that may be lost.
@@ -48,7 +52,10 @@ impl Replicas {
     }
 
     /// Calls `list` on each directory that has not failed, and returns the replicas of the listed logs.
-    fn listed_by(&self, list: fn(&LogDir) -> Vec<LogKey>) -> impl Iterator<Item = Arc<Replica>> {
+    fn replicas_listed_by(
+        &self,
+        list: fn(&LogDir) -> Vec<LogKey>,
+    ) -> impl Iterator<Item = Arc<Replica>> {
         let working = self
             .directories()
             .iter()

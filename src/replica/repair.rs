@@ -24,7 +24,7 @@ use super::view::View;
 use super::{Replica, ReplicaKey, Replicas};
 
 /// A [`Condition`] lists at most this many leader epochs.
-const EPOCHS_MAX: usize = 16;
+const REPORTED_EPOCHS_MAX: usize = 16;
 
 /// The state of an open replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,7 +154,7 @@ impl Replica {
             View::Closed | View::Refused(_) => return None,
         };
         let trouble = self.damage_state().clone();
-        let epochs = log.epoch_starts().rchunks(EPOCHS_MAX).next();
+        let epochs = log.epoch_starts().rchunks(REPORTED_EPOCHS_MAX).next();
         Some(Condition {
             leader_epoch,
             last_epoch: log.last_epoch(),

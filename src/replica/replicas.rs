@@ -341,7 +341,7 @@ impl Replicas {
             // Open the possibly damaged log now, because only an open log can be repaired or reported as intact.
             replica.ask_open();
         }
-        if replica.directory().is_none() && self.holds_up_recovery(partition) {
+        if replica.directory().is_none() && self.may_block_unclean_recovery(partition) {
             // Opening gives the replica a new directory. The replica can then report an empty log, so that the election can proceed.
             replica.ask_open();
         }
@@ -379,7 +379,7 @@ impl Replicas {
 
     /// Whether the controller may be waiting for this broker's log state in order to elect a leader (unclean recovery). Returns false if
     /// only this replica is known to have had every record, because the partition must then wait for the missing disk or for an operator.
-    fn holds_up_recovery(&self, partition: &PartitionImage) -> bool {
+    fn may_block_unclean_recovery(&self, partition: &PartitionImage) -> bool {
         partition.leader.is_none()
             && partition.replicas.len() > 1
             && partition.last_known_elr != [self.me]
@@ -556,7 +556,7 @@ impl Replicas {
     }
 
     fn partition_config(&self, topic: &TopicConfig, key: ReplicaKey) -> Arc<PartitionConfig> {
-        let config = PartitionConfig::new(topic, &self.storage, self.lag_max, jitter_of(key));
+        let config = PartitionConfig::new(topic, &self.storage, self.lag_max, jitter_seed(key));
         let mut last = self.last_config.lock();
         let same = last.upgrade().filter(|last| **last == config);
         let config = same.unwrap_or_else(|| Arc::new(config));
@@ -602,7 +602,7 @@ fn leadership(partition: &PartitionImage) -> Leadership {
 }
 
 /// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between partitions.
-fn jitter_of(key: ReplicaKey) -> u64 {
+fn jitter_seed(key: ReplicaKey) -> u64 {
     let [.., a, b, c, d] = key.topic.to_bytes();
     let topic = u64::from(u32::from_be_bytes([a, b, c, d]));
     topic

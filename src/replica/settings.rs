@@ -222,7 +222,7 @@ mod tests {
 
     /// Regression: the broker accepted batches that were too large for the cleaner. One such batch stopped the partition's compaction.
     #[test]
-    fn a_compacted_topic_takes_only_what_can_be_cleaned() {
+    fn a_compacted_topic_limits_batches_to_the_cleaners_maximum_size() {
         for (policy_of, accepted) in [
             ("compact", 256 << 20),
             ("compact,delete", 256 << 20),

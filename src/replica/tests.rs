@@ -193,14 +193,14 @@ impl World {
     }
 
     fn lead(&self) {
-        self.follow_metadata(key(), Some(ME));
+        self.apply_leader(key(), Some(ME));
     }
 
-    fn follow_metadata(&self, key: ReplicaKey, leader: Option<BrokerId>) {
-        self.follow_metadata_of(key, leader, (&[ME], &[ME]));
+    fn apply_leader(&self, key: ReplicaKey, leader: Option<BrokerId>) {
+        self.apply_leader_and_replicas(key, leader, (&[ME], &[ME]));
     }
 
-    fn follow_metadata_of(
+    fn apply_leader_and_replicas(
         &self,
         key: ReplicaKey,
         leader: Option<BrokerId>,
@@ -314,7 +314,7 @@ impl World {
     }
 
     fn delete_before(&self, before: Option<Offset>) -> usize {
-        let deadline = clock::mono().saturating_add(LONG);
+        let deadline = clock::mono().saturating_add(LONG_TIMEOUT);
         self.submit_request(|by| {
             Request::DeleteRecords(DeleteRecords {
                 before,
@@ -365,8 +365,8 @@ impl World {
 }
 
 /// A timeout that tests exceed by advancing the clock. It is long enough not to expire by itself between two lines of a test.
-const SHORT: Duration = Duration::from_secs(10);
-const LONG: Duration = Duration::from_mins(1);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
+const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 
 fn batch(count: usize, size: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
@@ -395,7 +395,7 @@ fn some_text(text: &str) -> Option<String> {
 fn a_log_is_made_when_something_is_written_to_it() {
     let world = World::new(&[]);
     assert!(matches!(**world.replica().view(), View::Closed));
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     assert_eq!(world.result_of(part), None, "there is none yet");
     world.run_io();
     assert_eq!(world.result_of(part), some_text("at 0 from 0"));
@@ -425,7 +425,7 @@ fn reading_an_unwritten_partition_creates_no_files() {
     world.run_io();
     assert_eq!((world.disk.counts(), world.dir.log_count()), (before, 0));
     // The first record gets the leader epoch that began while the log had no files.
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     assert_eq!(world.result_of(part), some_text("at 0 from 0"));
     assert_eq!(world.visible_batches(), [(0, 3)]);
@@ -435,12 +435,12 @@ fn reading_an_unwritten_partition_creates_no_files() {
 
 /// Regression: if the disk was full when a follower had to truncate its log, the replica stayed offline until the next start.
 #[test]
-fn a_follower_that_can_not_cut_its_log_yet_cuts_it_later() {
+fn a_follower_retries_a_truncation_that_failed_on_a_full_disk() {
     let mut world = World::new(&[]);
-    world.produce(Acks::All, LONG);
+    world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     world.leader_epoch = 1;
-    world.follow_metadata(key(), BrokerId::from_wire(2));
+    world.apply_leader(key(), BrokerId::from_wire(2));
     let end = || match &**world.replica().view() {
         View::Followed(followed) => followed.log.log_end(),
         other => panic!("not followed: {other:?}"),
@@ -472,7 +472,7 @@ fn a_follower_discards_its_log_if_the_leader_cannot_detect_a_divergence() {
             [(3, 0_u32, records, committed), (epoch, 1, Vec::new(), 1)]
         {
             world.leader_epoch = epoch;
-            world.follow_metadata(key(), BrokerId::from_wire(2));
+            world.apply_leader(key(), BrokerId::from_wire(2));
             world.replica().leader_said(FromLeader {
                 leader_epoch: LeaderEpoch::from(epoch),
                 offset: Offset::from(at),
@@ -498,7 +498,7 @@ fn a_follower_discards_its_log_if_the_leader_cannot_detect_a_divergence() {
 fn a_follower_makes_its_log_for_the_first_record() {
     let mut world = World::new(&[]);
     world.leader_epoch = 1;
-    world.follow_metadata(key(), BrokerId::from_wire(2));
+    world.apply_leader(key(), BrokerId::from_wire(2));
     world.replica().ask_open();
     let goes_on_at = || match &**world.replica().view() {
         View::Followed(followed) => (followed.is_fetchable, followed.goes_on_at()),
@@ -544,10 +544,10 @@ fn a_follower_makes_its_log_for_the_first_record() {
 #[test]
 fn a_request_waiting_for_its_log_times_out() {
     let world = World::new(&[]);
-    let in_time = world.produce(Acks::All, LONG);
+    let in_time = world.produce(Acks::All, LONG_TIMEOUT);
     // Submit the request with the short timeout last, because any later submission could time it out too early.
-    let late = world.produce(Acks::All, SHORT);
-    world.clock.skip(SHORT * 2);
+    let late = world.produce(Acks::All, SHORT_TIMEOUT);
+    world.clock.skip(SHORT_TIMEOUT * 2);
     assert_eq!(world.result_of(late), None);
     world.replica().tick();
     assert!(world.result_of(late).is_some());
@@ -559,17 +559,17 @@ fn a_request_waiting_for_its_log_times_out() {
 
 /// A waiting batch counts against the memory budget, even if its request has been answered or its connection has closed.
 #[test]
-fn a_batch_holds_its_share_until_it_is_appended_or_dropped() {
+fn a_batch_holds_its_memory_budget_until_appended_or_dropped() {
     let world = World::new(&[("flush.on.ack", "true")]);
     let holding: Holding = Arc::new("a share");
     let produce = |wait| {
         let holding = Some(holding.clone());
         world.produce_holding(holding, Acks::All, wait, &batch(1, 10))
     };
-    let appended = produce(LONG);
-    let dropped = produce(SHORT);
+    let appended = produce(LONG_TIMEOUT);
+    let dropped = produce(SHORT_TIMEOUT);
     assert_eq!(Arc::strong_count(&holding), 3);
-    world.clock.skip(SHORT * 2);
+    world.clock.skip(SHORT_TIMEOUT * 2);
     world.replica().tick();
     assert!(world.result_of(dropped).is_some());
     assert_eq!(Arc::strong_count(&holding), 2);
@@ -583,9 +583,9 @@ fn a_batch_holds_its_share_until_it_is_appended_or_dropped() {
 #[test]
 fn requests_waiting_for_a_log_run_in_order() {
     let world = World::new(&[]);
-    let first = world.produce(Acks::None, LONG);
+    let first = world.produce(Acks::None, LONG_TIMEOUT);
     let delete = world.delete_before(None);
-    let second = world.produce(Acks::All, LONG);
+    let second = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     assert_eq!(world.result_of(first), some_text("at 0 from 0"));
     assert_eq!(world.result_of(delete), some_text("at 0 from 1"));
@@ -598,20 +598,23 @@ fn a_failed_log_creation_is_retried_after_a_pause() {
     let world = World::new(&[]);
     world.disk.limit_space(Some(0));
     let start = clock::mono();
-    let refused = world.produce(Acks::All, LONG);
+    let refused = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     let offline = some_text("the partition's directory is offline");
     assert_eq!(world.result_of(refused), offline);
     assert_eq!(world.led().log.log_end(), Offset::ZERO, "it can be read");
     world.disk.limit_space(None);
     let is_refused = || {
-        let part = world.produce(Acks::All, LONG);
+        let part = world.produce(Acks::All, LONG_TIMEOUT);
         world.run_io();
         world.result_of(part) == offline
     };
     assert!(is_refused() || clock::mono().since(start) >= OPEN_PAUSE);
     while is_refused() {
-        assert!(clock::mono().since(start) < LONG, "it is never made");
+        assert!(
+            clock::mono().since(start) < LONG_TIMEOUT,
+            "it is never made"
+        );
         std::thread::park_timeout(Duration::from_millis(20));
     }
     assert_eq!(world.led().log.log_end(), Offset::from(1_u32));
@@ -627,7 +630,7 @@ fn a_log_with_an_occupied_path_is_retried_and_does_not_block_shutdown() {
         let text = ottla_storage::partition_metadata::encode(earlier);
         let path = PathBuf::from("/data/t-0/partition.metadata");
         world.disk.plant(&path, text.into_bytes());
-        let refused = world.produce(Acks::All, LONG);
+        let refused = world.produce(Acks::All, LONG_TIMEOUT);
         world.run_io();
         assert!(world.result_of(refused).is_some());
         (world, path)
@@ -639,12 +642,15 @@ fn a_log_with_an_occupied_path_is_retried_and_does_not_block_shutdown() {
     let start = clock::mono();
     ottla_storage::fs::Fs::remove(&world.disk.mount(), &path).unwrap();
     loop {
-        let served = world.produce(Acks::All, LONG);
+        let served = world.produce(Acks::All, LONG_TIMEOUT);
         world.run_io();
         if world.result_of(served) == some_text("at 0 from 0") {
             return;
         }
-        assert!(clock::mono().since(start) < LONG, "it is never made");
+        assert!(
+            clock::mono().since(start) < LONG_TIMEOUT,
+            "it is never made"
+        );
         std::thread::park_timeout(Duration::from_millis(20));
     }
 }
@@ -657,14 +663,14 @@ fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
         partition: PartitionIndex::from_wire(1).unwrap(),
         ..key()
     };
-    world.follow_metadata(key, None);
+    world.apply_leader(key, None);
     let replica = world.replicas.find(key.topic, key.partition).unwrap();
     replica.tick();
     assert!(matches!(
         **replica.view(),
         View::Refused(Refusal::NotLeader)
     ));
-    world.follow_metadata(key, Some(ME));
+    world.apply_leader(key, Some(ME));
     assert!(matches!(**replica.view(), View::Closed));
 }
 
@@ -673,7 +679,7 @@ fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
 fn appends_are_visible_when_they_are_acknowledged() {
     let world = World::opened(&[]);
     for (count, at) in [(3, 0), (1, 3), (2, 4)] {
-        let part = world.produce_bytes(Acks::All, LONG, &batch(count, 5));
+        let part = world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(count, 5));
         assert_eq!(world.result_of(part), some_text(&format!("at {at} from 0")));
     }
     assert_eq!(world.visible_batches(), [(0, 0), (3, 0), (4, 0)]);
@@ -684,9 +690,9 @@ fn appends_are_visible_when_they_are_acknowledged() {
 #[test]
 fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
     let world = World::opened(&[("flush.on.ack", "true")]);
-    let all = world.produce(Acks::All, LONG);
-    let leader = world.produce(Acks::Leader, LONG);
-    let none = world.produce(Acks::None, LONG);
+    let all = world.produce(Acks::All, LONG_TIMEOUT);
+    let leader = world.produce(Acks::Leader, LONG_TIMEOUT);
+    let none = world.produce(Acks::None, LONG_TIMEOUT);
     assert_eq!(
         (world.result_of(all), world.result_of(leader)),
         (None, None)
@@ -705,7 +711,7 @@ fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
 fn only_a_flush_after_each_message_delays_the_acknowledgement() {
     for (count, before_flush) in [("1", None), ("2", some_text("at 0 from 0"))] {
         let world = World::opened(&[("log.flush.interval.messages", count)]);
-        let part = world.produce(Acks::Leader, LONG);
+        let part = world.produce(Acks::Leader, LONG_TIMEOUT);
         assert_eq!(world.result_of(part), before_flush);
         world.run_io();
         assert_eq!(world.result_of(part), some_text("at 0 from 0"));
@@ -717,13 +723,13 @@ fn only_a_flush_after_each_message_delays_the_acknowledgement() {
 fn a_failed_flush_is_never_a_success() {
     let world = World::opened(&[("flush.on.ack", "true")]);
     world.disk.fail_next_syncs(1);
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     assert_eq!(
         world.result_of(part),
         some_text("the partition's directory is offline")
     );
-    let later = world.produce(Acks::Leader, LONG);
+    let later = world.produce(Acks::Leader, LONG_TIMEOUT);
     assert_eq!(
         world.result_of(later),
         some_text("the partition's directory is offline")
@@ -738,15 +744,15 @@ fn a_failed_flush_is_never_a_success() {
 #[test]
 fn a_full_disk_refuses_appends_and_stays_readable() {
     let world = World::opened(&[]);
-    let first = world.produce(Acks::All, LONG);
+    let first = world.produce(Acks::All, LONG_TIMEOUT);
     world.disk.limit_space(Some(20));
-    let refused = world.produce_bytes(Acks::All, LONG, &batch(1, 5000));
+    let refused = world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(1, 5000));
     assert_eq!(world.result_of(first), some_text("at 0 from 0"));
     assert_eq!(
         world.result_of(refused),
         some_text("the write failed: no space left on the disk")
     );
-    let refused = world.produce(Acks::Leader, LONG);
+    let refused = world.produce(Acks::Leader, LONG_TIMEOUT);
     assert_eq!(
         world.result_of(refused),
         some_text("no space left on the disk")
@@ -757,12 +763,12 @@ fn a_full_disk_refuses_appends_and_stays_readable() {
 #[test]
 fn an_invalid_batch_does_not_fail_the_others_in_its_write() {
     let world = World::new(&[]);
-    let good = world.produce(Acks::All, LONG);
+    let good = world.produce(Acks::All, LONG_TIMEOUT);
     let mut damaged = batch(1, 10);
     *damaged.last_mut().unwrap() ^= 1;
-    let bad = world.produce_bytes(Acks::All, LONG, &damaged);
-    let none = world.produce_bytes(Acks::All, LONG, b"");
-    let also_good = world.produce(Acks::All, LONG);
+    let bad = world.produce_bytes(Acks::All, LONG_TIMEOUT, &damaged);
+    let none = world.produce_bytes(Acks::All, LONG_TIMEOUT, b"");
+    let also_good = world.produce(Acks::All, LONG_TIMEOUT);
     // All four requests wait for the log to be created, and are then processed together.
     world.run_io();
     assert_eq!(world.result_of(good), some_text("at 0 from 0"));
@@ -780,7 +786,7 @@ fn an_invalid_batch_does_not_fail_the_others_in_its_write() {
 fn appends_larger_than_one_group_use_several_writes() {
     let world = World::new(&[]);
     let parts: Vec<_> = (0..5)
-        .map(|_| world.produce_bytes(Acks::All, LONG, &batch(1, 600_000)))
+        .map(|_| world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(1, 600_000)))
         .collect();
     world.run_io();
     for (at, part) in parts.into_iter().enumerate() {
@@ -802,16 +808,16 @@ fn a_deadline_ends_the_wait_for_a_flush() {
 }
 
 #[test]
-fn a_new_epoch_is_stamped_and_what_waited_under_the_old_one_is_refused() {
+fn a_new_leader_epoch_refuses_pending_writes_and_stamps_new_batches() {
     let mut world = World::opened(&[("flush.on.ack", "true")]);
-    let old = world.produce(Acks::All, LONG);
+    let old = world.produce(Acks::All, LONG_TIMEOUT);
     world.leader_epoch = 1;
     world.lead();
     assert_eq!(
         world.result_of(old),
         some_text("this broker does not lead the partition")
     );
-    let new = world.produce(Acks::All, LONG);
+    let new = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     assert_eq!(world.result_of(new), some_text("at 1 from 0"));
     assert_eq!(world.visible_batches(), [(0, 0), (1, 1)]);
@@ -822,7 +828,7 @@ fn a_new_epoch_is_stamped_and_what_waited_under_the_old_one_is_refused() {
 fn deleted_records_are_gone_for_readers() {
     let world = World::opened(&[]);
     for _ in 0..5 {
-        world.produce(Acks::All, LONG);
+        world.produce(Acks::All, LONG_TIMEOUT);
     }
     let part = world.delete_before(Some(Offset::from(3_u32)));
     assert_eq!(world.result_of(part), some_text("at 0 from 3"));
@@ -842,7 +848,7 @@ fn watchers_hear_how_many_bytes_became_visible() {
     let seen = Arc::new(RecordedChanges::default());
     let watching = world.replica().watch(seen.clone());
     let bytes = batch(2, 30);
-    world.produce_bytes(Acks::Leader, LONG, &bytes);
+    world.produce_bytes(Acks::Leader, LONG_TIMEOUT, &bytes);
     let expected = Change {
         visible_bytes: u64::try_from(bytes.len()).unwrap(),
         appended_bytes: u64::try_from(bytes.len()).unwrap(),
@@ -850,7 +856,7 @@ fn watchers_hear_how_many_bytes_became_visible() {
     };
     assert_eq!(*seen.0.lock(), [expected]);
     drop(watching);
-    world.produce(Acks::Leader, LONG);
+    world.produce(Acks::Leader, LONG_TIMEOUT);
     assert_eq!(seen.0.lock().len(), 1);
 }
 
@@ -858,7 +864,7 @@ fn watchers_hear_how_many_bytes_became_visible() {
 #[test]
 fn a_deleted_partition_refuses_and_its_log_is_removed() {
     let world = World::opened(&[]);
-    world.produce(Acks::All, LONG);
+    world.produce(Acks::All, LONG_TIMEOUT);
     let replica = world.replica();
     world.replicas.delete(&[key()], Refusal::Gone);
     assert!(world.replicas.find(key().topic, key().partition).is_none());
@@ -870,7 +876,7 @@ fn a_deleted_partition_refuses_and_its_log_is_removed() {
 #[test]
 fn a_partition_deleted_while_it_is_opened_is_removed_too() {
     let world = World::new(&[]);
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     let replica = world.replica();
     world.replicas.delete(&[key()], Refusal::Gone);
     world.run_io();
@@ -891,12 +897,12 @@ fn what_was_flushed_survives_a_power_cut() {
         let world = World::opened(&flags);
         let mut acknowledged = 0;
         for _ in 0..4 {
-            let part = world.produce(Acks::All, LONG);
+            let part = world.produce(Acks::All, LONG_TIMEOUT);
             world.run_io();
             assert!(world.result_of(part).unwrap().starts_with("at"));
             acknowledged += 1;
         }
-        world.produce(Acks::All, LONG);
+        world.produce(Acks::All, LONG_TIMEOUT);
         let (disk, flags) = (world.disk.clone(), world.flags.clone());
         disk.crash(seed);
         drop(world);
@@ -915,14 +921,14 @@ fn what_was_flushed_survives_a_power_cut() {
 #[test]
 fn a_log_that_waits_for_its_scan_is_opened_after_it() {
     let world = World::opened(&[("flush.on.ack", "true")]);
-    world.produce(Acks::All, LONG);
+    world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
-    world.produce(Acks::All, LONG);
+    world.produce(Acks::All, LONG_TIMEOUT);
     let (disk, flags) = (world.disk.clone(), world.flags.clone());
     disk.crash(3);
     drop(world);
     let world = World::unrecovered_on(disk, flags);
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     assert_eq!(world.result_of(part), None);
     assert!(matches!(**world.replica().view(), View::Closed));
@@ -947,7 +953,7 @@ fn retention_applies_to_a_closed_log() {
     };
     let mut world = World::opened(&flags("1"));
     for _ in 0..3 {
-        world.produce_bytes(Acks::All, LONG, &batch(1, 900_000));
+        world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(1, 900_000));
         world.run_io();
     }
     let log_start = |world: &World| {
@@ -957,14 +963,14 @@ fn retention_applies_to_a_closed_log() {
         let log = world.dir.log(Replicas::log_key(key()));
         log.unwrap().log_start
     };
-    world = world.stopped_and_started();
+    world = world.restarted_cleanly();
     // Regression: after one failed attempt to open a log, retention skipped that log permanently.
     world.disk.spend_descriptors(true);
     world.replica().ask_open();
     world.run_io();
     world.disk.spend_descriptors(false);
     let replica = world.replica();
-    replica.may_ask_open_again(MonoMillis::from_millis(0));
+    replica.allow_open_retry_at(MonoMillis::from_millis(0));
     drop(replica);
     assert_eq!(log_start(&world), Offset::from(2_u32));
     let flags = flags("0").map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -973,13 +979,13 @@ fn retention_applies_to_a_closed_log() {
     assert_eq!(log_start(&world), Offset::from(3_u32));
     world.replica().ask_open();
     world.run_io();
-    let next = world.produce(Acks::All, LONG);
+    let next = world.produce(Acks::All, LONG_TIMEOUT);
     assert_eq!(world.result_of(next), some_text("at 3 from 3"));
 }
 
 impl World {
     /// Shuts down cleanly with broker epoch 3, and starts again on the same disk.
-    fn stopped_and_started(self) -> Self {
+    fn restarted_cleanly(self) -> Self {
         self.close();
         let Self {
             disk,
@@ -1011,20 +1017,20 @@ impl World {
 fn a_leader_that_cannot_create_its_log_reports_a_storage_error() {
     let world = World::new(&[]);
     world.disk.limit_space(Some(0));
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     let offline = some_text("the partition's directory is offline");
     assert_eq!(world.result_of(part), offline);
-    let again = world.produce(Acks::All, LONG);
+    let again = world.produce(Acks::All, LONG_TIMEOUT);
     assert_eq!(world.result_of(again), offline);
 }
 
 /// A shutdown waits only for the logs that can be closed.
 #[test]
-fn a_stop_does_not_wait_for_what_can_not_be_closed() {
+fn a_shutdown_does_not_wait_for_logs_that_cannot_be_closed() {
     let offline = World::opened(&[("flush.on.ack", "true")]);
     offline.disk.fail_next_syncs(1);
-    offline.produce(Acks::All, LONG);
+    offline.produce(Acks::All, LONG_TIMEOUT);
     offline.run_io();
     offline.close();
 
@@ -1032,11 +1038,11 @@ fn a_stop_does_not_wait_for_what_can_not_be_closed() {
     closed.close();
 
     let opening = World::new(&[]);
-    opening.produce(Acks::All, LONG);
+    opening.produce(Acks::All, LONG_TIMEOUT);
     opening.close();
 
     let dirty = World::opened(&[]);
-    dirty.produce(Acks::All, LONG);
+    dirty.produce(Acks::All, LONG_TIMEOUT);
     let (disk, flags) = (dirty.disk.clone(), dirty.flags.clone());
     disk.crash(1);
     drop(dirty);
@@ -1049,8 +1055,8 @@ fn a_stop_does_not_wait_for_what_can_not_be_closed() {
 #[test]
 fn a_clean_stop_closes_every_log() {
     let world = World::opened(&[]);
-    world.produce(Acks::All, LONG);
-    let again = world.stopped_and_started();
+    world.produce(Acks::All, LONG_TIMEOUT);
+    let again = world.restarted_cleanly();
     assert_eq!(again.dir.clean_broker_epoch(), Some(3));
     again.replica().ask_open();
     again.run_io();
@@ -1061,7 +1067,7 @@ fn a_clean_stop_closes_every_log() {
 #[test]
 fn a_leader_knows_where_its_epoch_begins_before_it_writes() {
     let mut world = World::opened(&[]);
-    world.produce(Acks::Leader, LONG);
+    world.produce(Acks::Leader, LONG_TIMEOUT);
     world.leader_epoch = 2;
     world.lead();
     let end_of = |world: &World, epoch: u16| {
@@ -1077,7 +1083,7 @@ fn a_leader_knows_where_its_epoch_begins_before_it_writes() {
 fn an_answer_without_records_leaves_the_last_epoch_as_it_was() {
     let mut world = World::opened(&[]);
     world.leader_epoch = 3;
-    world.follow_metadata(key(), BrokerId::from_wire(2));
+    world.apply_leader(key(), BrokerId::from_wire(2));
     let goes_on_at = || match &**world.replica().view() {
         View::Followed(followed) => followed.goes_on_at(),
         other => panic!("not followed: {other:?}"),

@@ -15,7 +15,7 @@ use std::thread;
 use super::Replica;
 
 /// The maximum number of event groups (turns) that the worker processes for one partition before it moves on to the next partition.
-const TURN_COUNT: usize = 16;
+const TURNS_PER_PARTITION_MAX: usize = 16;
 
 /// The queue of partitions with unfinished work. It is bounded, because it holds each partition at most once.
 pub type WorkQueue = Sender<Arc<Replica>>;
@@ -32,12 +32,12 @@ pub fn start() -> io::Result<WorkQueue> {
     let (queue, line) = std::sync::mpsc::channel();
     thread::Builder::new()
         .name("replica-worker".to_owned())
-        .spawn(move || work(&line))?;
+        .spawn(move || run_worker(&line))?;
     Ok(queue)
 }
 
-fn work(line: &Receiver<Arc<Replica>>) {
+fn run_worker(line: &Receiver<Arc<Replica>>) {
     while let Ok(replica) = line.recv() {
-        replica.work_for(TURN_COUNT);
+        replica.work_for(TURNS_PER_PARTITION_MAX);
     }
 }

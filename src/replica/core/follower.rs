@@ -91,7 +91,7 @@ impl Follower {
     ///
     /// If the leader's log starts where the follower's log ends, the leader has deleted the epochs that would reveal a divergence. Moving
     /// the follower's log start would only hide diverged records: their producer state would remain, and a crash could bring them back.
-    pub(crate) fn must_restart(
+    pub(crate) fn must_discard_log(
         &self,
         leader_start: Offset,
         last_epoch: Option<LeaderEpoch>,

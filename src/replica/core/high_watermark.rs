@@ -49,7 +49,7 @@ mod tests {
     proptest! {
         /// Invariants R2 and R4: the high watermark never decreases, and it advances only to an offset that every replica has reached.
         #[test]
-        fn it_is_monotone_and_bounded_by_every_replica(
+        fn the_high_watermark_is_monotone_and_bounded_by_every_replica(
             now in offset(),
             own_end in offset(),
             followers in prop::collection::vec(offset(), 0..4),
@@ -65,7 +65,7 @@ mod tests {
 
         /// Invariant R1: at the start of an epoch the high watermark is within the log, even if the stored high watermark is not.
         #[test]
-        fn it_starts_inside_the_log(known in offset(), start in offset(), length in 0_u64..1000) {
+        fn the_high_watermark_starts_inside_the_log(known in offset(), start in offset(), length in 0_u64..1000) {
             let end = start.saturating_add(length);
             let bounds = LogBounds { start, end, flushed_end: start };
             let mark = HighWatermark::at_start_of_epoch(known, &bounds).offset();

@@ -33,7 +33,7 @@ impl Isr {
         &self.committed
     }
 
-    pub(crate) fn is_changing(&self) -> bool {
+    pub(crate) fn has_pending_proposal(&self) -> bool {
         self.pending.is_some()
     }
 
@@ -53,7 +53,7 @@ impl Isr {
     }
 
     /// Drops a proposal that the controller has certainly not applied. Returns the replicas that the proposal would have added.
-    pub(crate) fn revert(&mut self) -> BTreeSet<BrokerId> {
+    pub(crate) fn discard_proposal(&mut self) -> BTreeSet<BrokerId> {
         let asked_for = self.pending.take().map(|(_, members)| members);
         &asked_for.unwrap_or_default() - &self.committed
     }
@@ -95,7 +95,7 @@ mod tests {
         let mut isr = Isr::new(set(&[1, 2]), 3);
         isr.propose(epoch, set(&[1, 2, 3]));
         assert!(isr.may_contain(third));
-        assert_eq!(isr.revert(), set(&[3]));
+        assert_eq!(isr.discard_proposal(), set(&[3]));
         assert!(!isr.may_contain(third));
         isr.commit(set(&[1, 2, 3]));
         isr.propose(epoch, set(&[1]));
@@ -106,7 +106,7 @@ mod tests {
 
     /// Regression: after a topic grew to three replicas, its leader kept a minimum ISR size of one, while the controller assumed two.
     #[test]
-    fn the_minimum_follows_the_replicas_that_count_now() {
+    fn the_minimum_isr_size_follows_the_current_replica_count() {
         for (settled, is_enough) in [(1, true), (2, true), (3, false), (5, false)] {
             let alone = Isr::new(set(&[1]), settled);
             assert_eq!(alone.meets_minimum(MinInsyncReplicas::Derived), is_enough);

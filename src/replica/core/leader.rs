@@ -30,9 +30,9 @@ use crate::isr_change::IsrAnswer;
 
 /// The deadlines of pending requests, ordered by the offset that each request waits for.
 #[derive(Clone, Debug, Default)]
-struct Waiting(BTreeMap<(Offset, Ticket), MonoMillis>);
+struct PendingRequests(BTreeMap<(Offset, Ticket), MonoMillis>);
 
-impl Waiting {
+impl PendingRequests {
     fn add(&mut self, end: Offset, ticket: Ticket, deadline: MonoMillis) {
         self.0.insert((end, ticket), deadline);
     }
@@ -77,9 +77,9 @@ pub(crate) struct Leader {
     /// The end offset of the last `acks=1` write that did not wait for replication. The followers must reach this offset before the
     /// leadership is handed over.
     leader_only_acked_end: Offset,
-    for_high_watermark: Waiting,
-    for_flush: Waiting,
-    for_log_start: Waiting,
+    awaiting_high_watermark: PendingRequests,
+    awaiting_flush: PendingRequests,
+    awaiting_log_start: PendingRequests,
 }
 
 impl Leader {
@@ -112,9 +112,9 @@ impl Leader {
             flush_in_flight: false,
             is_handing_over: leadership.is_handing_over,
             leader_only_acked_end: Offset::ZERO,
-            for_high_watermark: Waiting::default(),
-            for_flush: Waiting::default(),
-            for_log_start: Waiting::default(),
+            awaiting_high_watermark: PendingRequests::default(),
+            awaiting_flush: PendingRequests::default(),
+            awaiting_log_start: PendingRequests::default(),
         }
     }
 
@@ -135,7 +135,7 @@ impl Leader {
         for (id, progress) in &mut next.followers {
             if let Some(known) = self.followers.get(id).filter(|_| is_next) {
                 let is_in_sync = next.isr.committed().contains(id);
-                **progress = known.carried_over(now, is_in_sync, bounds.end);
+                **progress = known.for_next_epoch(now, is_in_sync, bounds.end);
             }
         }
         next
@@ -211,7 +211,7 @@ impl Leader {
     /// Called before the log end grows to `end`. Each ISR member that has the whole log is marked as caught up at the time of its last
     /// fetch. A fetch of any partition counts, because a fetch session omits idle partitions. Followers outside the ISR are not marked, so
     /// that they do not delay commits.
-    pub(crate) fn before_growth(
+    pub(crate) fn before_log_grows(
         &mut self,
         end: Offset,
         last_fetch_of: impl Fn(BrokerId) -> Option<MonoMillis>,
@@ -228,7 +228,7 @@ impl Leader {
 
     /// Whether the passing of time alone can change the leader's state. That is so while an ISR member lags, records are uncommitted, or a
     /// request is pending.
-    pub(crate) fn depends_on_time(&self) -> bool {
+    pub(crate) fn needs_isr_checks(&self) -> bool {
         let lags = |id: &BrokerId| {
             let end = self
                 .followers
@@ -237,9 +237,9 @@ impl Leader {
             *id != self.me && end != Some(self.bounds.end)
         };
         let waiting = [
-            &self.for_high_watermark,
-            &self.for_flush,
-            &self.for_log_start,
+            &self.awaiting_high_watermark,
+            &self.awaiting_flush,
+            &self.awaiting_log_start,
         ];
         self.high_watermark() < self.bounds.end
             || waiting.iter().any(|waiting| !waiting.0.is_empty())
@@ -267,7 +267,7 @@ impl Leader {
             return;
         };
         let has_all = |end| end >= self.high_watermark() && end >= self.epoch_start;
-        if !self.isr.is_changing()
+        if !self.isr.has_pending_proposal()
             && !self.isr.may_contain(follower)
             && progress.is_eligible()
             && progress.log_end().is_some_and(has_all)
@@ -281,7 +281,7 @@ impl Leader {
 
     /// Proposes removing from the ISR the followers that have lagged for longer than `lag_max`.
     pub(crate) fn check_isr(&mut self, now: MonoMillis, settings: Settings, effects: &mut Effects) {
-        if self.isr.is_changing() {
+        if self.isr.has_pending_proposal() {
             return;
         }
         let keeps_up = |id: &BrokerId| {
@@ -345,7 +345,7 @@ impl Leader {
             // The controller may have applied the change, so it stays pending until the metadata show the result.
             IsrAnswer::Ambiguous => {}
             IsrAnswer::NotApplied => {
-                for id in self.isr.revert() {
+                for id in self.isr.discard_proposal() {
                     if let Some(progress) = self.followers.get_mut(&id) {
                         progress.mark_rejected();
                     }
@@ -404,8 +404,8 @@ impl Leader {
             self.leader_only_acked_end = self.leader_only_acked_end.max(end);
         }
         match acks {
-            Acks::All => self.for_high_watermark.add(end, ticket, deadline),
-            Acks::Leader if settings.flush_on_ack => self.for_flush.add(end, ticket, deadline),
+            Acks::All => self.awaiting_high_watermark.add(end, ticket, deadline),
+            Acks::Leader if settings.flush_on_ack => self.awaiting_flush.add(end, ticket, deadline),
             Acks::None | Acks::Leader => {
                 effects.push(Effect::Answer {
                     ticket,
@@ -430,7 +430,7 @@ impl Leader {
         if to > self.bounds.start {
             effects.push(Effect::Remove(Removal::DeleteRecords(to)));
         }
-        self.for_log_start.add(to, ticket, deadline);
+        self.awaiting_log_start.add(to, ticket, deadline);
         self.complete_requests(effects);
     }
 
@@ -489,9 +489,9 @@ impl Leader {
 
     pub(crate) fn expire(&mut self, now: MonoMillis, effects: &mut Effects) {
         for waiting in [
-            &mut self.for_high_watermark,
-            &mut self.for_flush,
-            &mut self.for_log_start,
+            &mut self.awaiting_high_watermark,
+            &mut self.awaiting_flush,
+            &mut self.awaiting_log_start,
         ] {
             waiting.expire(now, effects);
         }
@@ -500,21 +500,21 @@ impl Leader {
     /// Refuses all pending requests at the end of the leader epoch, because this broker can no longer complete them.
     pub(crate) fn end(&mut self, refusal: Refusal, effects: &mut Effects) {
         for waiting in [
-            &mut self.for_high_watermark,
-            &mut self.for_flush,
-            &mut self.for_log_start,
+            &mut self.awaiting_high_watermark,
+            &mut self.awaiting_flush,
+            &mut self.awaiting_log_start,
         ] {
             waiting.complete_requests(Offset::MAX, Outcome::Refused(refusal), effects);
         }
     }
 
     fn complete_requests(&mut self, effects: &mut Effects) {
-        self.for_high_watermark.complete_requests(
+        self.awaiting_high_watermark.complete_requests(
             self.high_watermark.offset(),
             Outcome::Done,
             effects,
         );
-        self.for_flush
+        self.awaiting_flush
             .complete_requests(self.bounds.flushed_end, Outcome::Done, effects);
         // A deletion is complete once it has reached every possible ISR member, and every eligible follower that has fetched.
         let log_start = self
@@ -526,7 +526,10 @@ impl Leader {
             })
             .map(|(_, progress)| progress.log_start())
             .fold(self.bounds.start, Ord::min);
-        self.for_log_start
-            .complete_requests(log_start, Outcome::Deleted { log_start }, effects);
+        self.awaiting_log_start.complete_requests(
+            log_start,
+            Outcome::Deleted { log_start },
+            effects,
+        );
     }
 }

@@ -132,8 +132,8 @@ impl Partition {
     }
 
     /// Whether the partition needs periodic [`Event::CheckIsr`] events. While this is false, such an event would have no effect.
-    pub(crate) fn depends_on_time(&self) -> bool {
-        matches!(&self.role, Role::Leader(leader) if leader.depends_on_time())
+    pub(crate) fn needs_isr_checks(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.needs_isr_checks())
     }
 
     /// Whether this replica leads, and `fetch` reports less progress than is already recorded for its follower.
@@ -142,12 +142,12 @@ impl Partition {
     }
 
     /// Tells a leader when each follower last fetched any partition. Call this before [`Event::Moved`].
-    pub(crate) fn before_growth(
+    pub(crate) fn before_log_grows(
         &mut self,
         end: Offset,
         last_fetch_of: impl Fn(BrokerId) -> Option<MonoMillis>,
     ) {
-        self.with_leader(|leader| leader.before_growth(end, last_fetch_of));
+        self.with_leader(|leader| leader.before_log_grows(end, last_fetch_of));
     }
 
     /// Handles metadata that make this broker the leader while its log is not ready. If the controller asks for a leadership handover and

@@ -17,7 +17,7 @@ pub(crate) struct Progress {
     is_eligible: bool,
     /// The metadata version that last made the follower ineligible for the ISR. A fetch that was checked against older metadata cannot
     /// make the follower eligible again.
-    gone_since: ImageVersion,
+    ineligible_since: ImageVersion,
     /// When the follower last counted as having the leader's whole log. `None` if it has not caught up in this leader epoch.
     caught_up_at: Option<MonoMillis>,
     /// The time of a recent fetch, and the leader's log end offset at that time. A follower that reaches this offset counts as caught up
@@ -35,7 +35,7 @@ impl Progress {
     }
 
     /// Carries the progress over to the same leader's next epoch. The follower's offsets remain valid.
-    pub(crate) fn carried_over(
+    pub(crate) fn for_next_epoch(
         self,
         now: MonoMillis,
         is_in_sync: bool,
@@ -62,11 +62,11 @@ impl Progress {
             self.caught_up_at = self.caught_up_at.max(Some(at));
         }
         // Keep the old `last_fetch` while the records up to its offset are in flight to the follower. A later fetch will acknowledge them.
-        let is_on_its_way =
+        let is_in_flight =
             |(_, end): &(MonoMillis, Offset)| fetch.offset < *end && fetch.sent_end >= Some(*end);
         self.last_fetch = self
             .last_fetch
-            .filter(is_on_its_way)
+            .filter(is_in_flight)
             .or(Some((now, fetch.leader_end)));
         self.log_end = Some(fetch.offset);
         self.log_start = fetch.log_start;
@@ -82,7 +82,7 @@ impl Progress {
     }
 
     fn is_eligible_fetch(&self, fetch: &FollowerFetch) -> bool {
-        fetch.is_eligible && fetch.judged_by >= self.gone_since
+        fetch.is_eligible && fetch.judged_by >= self.ineligible_since
     }
 
     /// Records that the follower still had the leader's whole log at the time `at`.
@@ -93,7 +93,7 @@ impl Progress {
     /// Marks the follower as ineligible for the ISR as of the metadata version `since`.
     pub(crate) fn mark_ineligible(&mut self, since: ImageVersion) {
         self.is_eligible = false;
-        self.gone_since = self.gone_since.max(since);
+        self.ineligible_since = self.ineligible_since.max(since);
     }
 
     /// Records that the controller has kept the follower out of the ISR or removed it. The follower is ineligible until it fetches again.

@@ -15,7 +15,7 @@ use ottla_storage::{DirectoryId, LogView, Offset};
 
 use super::{DirectoryMoves, Move};
 use crate::core::judge::Eviction;
-use crate::directories::{log_key, wait_for};
+use crate::directories::{log_key, wait_for_io};
 use crate::driver::evict;
 use crate::replicas::Replicas;
 use crate::view::View;
@@ -26,9 +26,9 @@ use crate::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 const LAST_ROUND_BYTES: u64 = 1 << 20;
 const LAST_ROUND_TIME: Duration = Duration::from_millis(50);
 /// The maximum number of consecutive rounds of copying for one log. The limit keeps a fast-growing log from blocking other moves.
-const ROUNDS_MAX: usize = 4;
+const COPY_ROUNDS_MAX: usize = 4;
 /// The longest time that the copying thread sleeps during a move before it checks for a shutdown or a deleted replica.
-const WAIT_MAX: Duration = Duration::from_millis(100);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the last step of a move checks whether the metadata name the new directory. Writes are blocked during this step.
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -183,7 +183,7 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(MoveStatus::Copying(Box::new(copy)))
     }
 
-    /// Copies for at most `ROUNDS_MAX` rounds. Returns whether the copy has nearly caught up.
+    /// Copies for at most `COPY_ROUNDS_MAX` rounds. Returns whether the copy has nearly caught up.
     fn catch_up(
         &self,
         replica: &Replica,
@@ -191,7 +191,7 @@ impl<C: Fn() -> bool> Mover<C> {
         copy: &mut FutureLog,
     ) -> Result<bool, MoveError> {
         let moves = self.moves();
-        for _ in 0..ROUNDS_MAX {
+        for _ in 0..COPY_ROUNDS_MAX {
             let Some(view) = log_of(replica) else { break };
             let (began, mut size) = (moves.clock.mono(), copy.size_bytes());
             let copied = copy.catch_up(&view, &mut |bytes, end: Offset| {
@@ -216,7 +216,7 @@ impl<C: Fn() -> bool> Mover<C> {
             let Some(wait) = moves.throttle.closed_for(moves.clock.mono()) else {
                 return true;
             };
-            moves.wait(wait.min(WAIT_MAX));
+            moves.wait(wait.min(STOP_CHECK_INTERVAL));
         }
         false
     }
@@ -231,7 +231,7 @@ impl<C: Fn() -> bool> Mover<C> {
 
     /// Whether the replica is neither deleted nor offline, and the node is not shutting down.
     fn is_served(&self, replica: &Replica) -> bool {
-        !self.moves().is_over() && !matches!(**replica.view(), View::Refused(_))
+        !self.moves().is_shutting_down() && !matches!(**replica.view(), View::Refused(_))
     }
 
     /// Replaces the log with its copy. On every path, the replica receives either a reopened log or an error.
@@ -286,7 +286,7 @@ impl<C: Fn() -> bool> Mover<C> {
             has_copy: to.log(log_key(key)).is_some(),
         };
         evict((from, log_key(key)), None, eviction, Duration::ZERO, alive);
-        while ended.recv_timeout(WAIT_MAX) == Err(RecvTimeoutError::Timeout)
+        while ended.recv_timeout(STOP_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout)
             && self.is_healthy(from)
             && !from.is_disk_full()
         {}
@@ -315,7 +315,7 @@ impl<C: Fn() -> bool> Mover<C> {
                 let scanned = home.recover(&config);
                 scanned.map_err(|_| OpenFailure::Offline)?;
             }
-            self.moves().wait(WAIT_MAX);
+            self.moves().wait(STOP_CHECK_INTERVAL);
         }
     }
 }
@@ -330,7 +330,7 @@ fn log_of(replica: &Replica) -> Option<Arc<LogView>> {
 }
 
 fn close(dir: &LogDir, log: PartitionLog) -> Result<(), MoveError> {
-    match wait_for(|done| dir.close(log, done)) {
+    match wait_for_io(|done| dir.close(log, done)) {
         Some(Ok(())) => Ok(()),
         _ if dir.failure().is_some() => Err(MoveError::Offline),
         _ => Err(MoveError::Shortage),

@@ -23,7 +23,7 @@ use super::{Driver, Log, PendingRequest, Turn};
 
 /// A batch that the state machine has accepted for appending. Consecutive batches are written to the log together.
 #[derive(Debug)]
-pub(super) struct ToAppend {
+pub(super) struct PendingAppend {
     pub(super) ticket: Ticket,
     pub(super) acks: Acks,
     pub(super) deadline: MonoMillis,
@@ -40,7 +40,11 @@ struct NewProducers<'a> {
 
 impl NewProducers<'_> {
     /// If the batch's producer id is new to the log, checks the client's limit on producer ids, and adds the id to `admitted`.
-    fn admit(&mut self, log: &mut PartitionLog, append: &ToAppend) -> Result<(), RequestError> {
+    fn admit(
+        &mut self,
+        log: &mut PartitionLog,
+        append: &PendingAppend,
+    ) -> Result<(), RequestError> {
         let batch = BatchView::parse(&append.batch.bytes).ok();
         let Some(id) = batch.and_then(|batch| batch.header().producer_id()) else {
             return Ok(());
@@ -110,7 +114,7 @@ impl Driver {
     }
 
     /// Puts unwritten batches back among the waiting requests. They are checked again later, because this broker may no longer lead then.
-    fn requeue_appends(&mut self, now: MonoMillis, appends: Vec<ToAppend>) {
+    fn requeue_appends(&mut self, now: MonoMillis, appends: Vec<PendingAppend>) {
         let requests = appends.into_iter().filter_map(|append| {
             Some(Request::Produce(Produce {
                 by: self.asked.remove(&append.ticket)?.by,
@@ -122,7 +126,7 @@ impl Driver {
         self.waiting.put_back(now, requests.collect());
     }
 
-    fn finish_append(&mut self, now: MonoMillis, append: &mut ToAppend, log_start: Offset) {
+    fn finish_append(&mut self, now: MonoMillis, append: &mut PendingAppend, log_start: Offset) {
         let (ticket, acks, deadline) = (append.ticket, append.acks, append.deadline);
         let (at, log_append_time) = match append.result.take() {
             Some(Ok(Prepared::Append {
@@ -180,7 +184,7 @@ fn is_retry(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
 /// Returns the number of batches handled, each of which now has a result. Returns 0 if the first batch has to wait for the disk.
 fn append_one_group(
     log: &mut PartitionLog,
-    appends: &mut [ToAppend],
+    appends: &mut [PendingAppend],
     newcomers: &mut NewProducers<'_>,
     now: WallMillis,
     policy: &Policy,

@@ -32,7 +32,7 @@ impl Driver {
         let next = match chore {
             Chore::CheckIsr => {
                 self.run_core(now, effect::Event::CheckIsr);
-                // At the end of the turn, `plan_chores` schedules another check if one is needed.
+                // At the end of the turn, `schedule_chores` schedules another check if one is needed.
                 Some(NEVER)
             }
             Chore::Retain => self.apply_retention(now),
@@ -56,7 +56,9 @@ impl Driver {
         };
         if let Some(replica) = self.replica.upgrade() {
             let has_more = due.is_some_and(|due| due <= now);
-            replica.is_expiring.store(has_more, Ordering::Release);
+            replica
+                .is_expiring_producers
+                .store(has_more, Ordering::Release);
         }
         due
     }
@@ -91,9 +93,9 @@ impl Driver {
     }
 
     /// Schedules the periodic work (ISR check, retention, producer expiry) that the events just handled have made necessary.
-    pub(super) fn plan_chores(&mut self) {
+    pub(super) fn schedule_chores(&mut self) {
         if !self.entries.is_in_next_round(Chore::CheckIsr)
-            && (self.core.depends_on_time()
+            && (self.core.needs_isr_checks()
                 || self.awaits_remote_log_alignment()
                 || self.damage.trouble.is_damage())
         {
@@ -104,12 +106,12 @@ impl Driver {
         }
         match &self.log {
             Log::Open(log) => {
-                self.entries.join_next_round(Chore::Retain);
+                self.entries.schedule_for_next_round(Chore::Retain);
                 if !log.producers().is_empty() {
-                    self.entries.join_next_round(Chore::ExpireProducers);
+                    self.entries.schedule_for_next_round(Chore::ExpireProducers);
                 }
             }
-            Log::Closed | Log::Unavailable => self.entries.join_next_round(Chore::Retain),
+            Log::Closed | Log::Unavailable => self.entries.schedule_for_next_round(Chore::Retain),
             Log::Doomed(_) | Log::Gone => {
                 for chore in Chore::ALL {
                     self.entries.set(chore, NEVER);

@@ -18,7 +18,7 @@ use super::Driver;
 use super::log::{Log, bounds};
 
 /// No producer is expected to retry a batch that is more than this many records below the high watermark.
-const RECENT_RECORDS_MAX: u64 = 100_000;
+const PRODUCER_RETRY_WINDOW_RECORDS: u64 = 100_000;
 
 impl Driver {
     pub(super) fn apply_fetch_response(&mut self, now: MonoMillis, from: FromLeader) {
@@ -40,13 +40,13 @@ impl Driver {
         }
         let event = match from.answer {
             Answer::Records { records, state } => {
-                if follower.must_restart(state.log_start, log.view().last_epoch()) {
+                if follower.must_discard_log(state.log_start, log.view().last_epoch()) {
                     return drop(self.remove(now, &Removal::BehindLeader(state.log_start)));
                 }
                 if shares_start && state.log_start < log.log_start() {
                     return self.start_earlier(now, state.log_start);
                 }
-                self.damage.short_since = None;
+                self.damage.starts_after_leader_since = None;
                 let trouble = &mut self.damage.trouble;
                 if trouble.aligned != Some(leader_epoch) || trouble.conflict.is_some() {
                     (trouble.aligned, trouble.conflict) = (Some(leader_epoch), None);
@@ -57,7 +57,8 @@ impl Driver {
                 // Do not append if damage has left a hole at the end of the log. The log is about to be truncated at the hole's start.
                 if !records.is_empty() && !has_hole_at_end {
                     let behind = state.high_watermark.since(log.log_end());
-                    let is_catching_up = behind.is_some_and(|it| it > RECENT_RECORDS_MAX);
+                    let is_catching_up =
+                        behind.is_some_and(|it| it > PRODUCER_RETRY_WINDOW_RECORDS);
                     let appended = if is_catching_up {
                         log.append_history(&records, self.clock.wall())
                     } else {
@@ -136,7 +137,7 @@ impl Driver {
 
     /// Keeps the confirmation that this follower's log is a prefix of the leader's log, if the same leader begins the very next epoch.
     /// An idle partition would get no new confirmation, because fetch responses omit idle partitions.
-    pub(super) fn carry_alignment(&mut self, next: &Following) {
+    pub(super) fn keep_prefix_confirmation(&mut self, next: &Following) {
         let before = self.core.follower().map(Follower::following);
         let goes_on = before.is_some_and(|before| {
             before.leader == next.leader

@@ -85,7 +85,7 @@ impl Driver {
         let replica = self.replica.upgrade()?;
         let compaction = &self.config.log.compaction;
         if !compaction.is_enabled || !self.directories.holds_records(&replica) {
-            return self.expire_closed(now, replica);
+            return self.expire_closed_log(now, replica);
         }
         let has_work =
             compaction.lag_max.is_some() || self.directories.holds_inactive_segments(&replica);
@@ -98,7 +98,7 @@ impl Driver {
             self.open(now);
             return None;
         };
-        Some(self.expire_closed(now, replica)?.min(idle_at))
+        Some(self.expire_closed_log(now, replica)?.min(idle_at))
     }
 
     fn start_opening(&mut self, now: MonoMillis) {
@@ -236,7 +236,7 @@ impl Driver {
             Err(OpenFailure::Unavailable) => {
                 self.log = Log::Unavailable;
                 if let Some(replica) = self.replica.upgrade() {
-                    replica.may_ask_open_again(now.saturating_add(OPEN_PAUSE));
+                    replica.allow_open_retry_at(now.saturating_add(OPEN_PAUSE));
                 }
             }
             Err(OpenFailure::Offline) => {
@@ -248,7 +248,7 @@ impl Driver {
     pub(super) fn log_event(&mut self, now: MonoMillis, event: LogEvent) {
         match event {
             LogEvent::Flushed { .. } => {
-                if let Some(asked) = self.flush_asked.take() {
+                if let Some(asked) = self.flush_requested_at.take() {
                     self.counters
                         .awaited_flush_millis
                         .add(now.as_millis().saturating_sub(asked.as_millis()));

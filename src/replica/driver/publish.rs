@@ -125,7 +125,8 @@ impl Driver {
         };
         let bounds = (led.log.log_start(), led.log.log_end());
         let was = std::mem::replace(&mut self.published_bounds, bounds);
-        let was_stable = std::mem::replace(&mut self.published_stable, led.last_stable_offset());
+        let was_stable =
+            std::mem::replace(&mut self.published_last_stable, led.last_stable_offset());
         let (Some(RoleState::Leads(before)), after) = (self.published_state, led.state) else {
             return other;
         };
@@ -134,7 +135,7 @@ impl Driver {
         }
         // The end of a transaction can make all its records visible to `read_committed` consumers, which is more than the appended bytes.
         let ends_transaction =
-            was_stable < before.high_watermark && was_stable != self.published_stable;
+            was_stable < before.high_watermark && was_stable != self.published_last_stable;
         // If the high watermark is at the log's end in both views, exactly the appended bytes have become visible.
         let is_level = before.high_watermark == was.1 && after.high_watermark == bounds.1;
         let visible_bytes = if ends_transaction {

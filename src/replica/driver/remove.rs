@@ -224,7 +224,7 @@ impl Driver {
     }
 
     /// Applies retention to a closed log that this broker leads. Returns when retention is next due, or `None` if that is not known yet.
-    pub(super) fn expire_closed(
+    pub(super) fn expire_closed_log(
         &mut self,
         now: MonoMillis,
         replica: Arc<Replica>,

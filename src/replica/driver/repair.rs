@@ -23,11 +23,11 @@ use super::{Driver, Log};
 /// its log for the repair anyway.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before retrying a failed rewrite of a damaged segment, for example on a full disk.
-const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
+const SALVAGE_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// If a follower's log starts after the leader's log, the follower waits this long for the leader to advance its log start too. After
 /// this time, the follower copies the missing records.
-const LATER_START_TIMEOUT: Duration = Duration::from_secs(1);
+const LOG_START_MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request for a repair, with the channel for its result.
 #[derive(Debug)]
@@ -51,18 +51,18 @@ pub(super) struct Damage {
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
     /// When this follower first found that its log starts after its leader's.
-    pub(super) short_since: Option<MonoMillis>,
+    pub(super) starts_after_leader_since: Option<MonoMillis>,
     no_salvage_before: MonoMillis,
     /// The log start offset before it was lowered to the leader's log start. The records below this offset are being copied again.
-    refills_below: Offset,
+    recopy_below: Offset,
     running: Option<Order>,
 }
 
 impl Damage {
     pub(super) fn reported_start(&self, log: &LogView) -> Offset {
-        let is_refilling = log.log_start() < self.refills_below && log.holes().next().is_some();
+        let is_refilling = log.log_start() < self.recopy_below && log.holes().next().is_some();
         if is_refilling {
-            self.refills_below
+            self.recopy_below
         } else {
             log.log_start()
         }
@@ -106,8 +106,8 @@ impl Driver {
             Log::Open(log) => {
                 let view = log.view();
                 let holes: Vec<_> = view.holes().collect();
-                if holes.is_empty() && view.log_start() < self.damage.refills_below {
-                    self.damage.refills_below = Offset::ZERO;
+                if holes.is_empty() && view.log_start() < self.damage.recopy_below {
+                    self.damage.recopy_below = Offset::ZERO;
                 }
                 let is_known = |hole: &Range<Offset>| {
                     trouble
@@ -187,15 +187,16 @@ impl Driver {
         }
     }
 
-    /// Lowers this follower's log start to the leader's log start `start`, after `LATER_START_TIMEOUT`. The offsets in between then count
-    /// as missing, and the repair copies them from another replica.
+    /// Lowers this follower's log start to the leader's log start `start`, after `LOG_START_MISMATCH_TIMEOUT`. The offsets in between
+    /// then count as missing, and the repair copies them from another replica.
     pub(super) fn start_earlier(&mut self, now: MonoMillis, start: Offset) {
         // Clear the confirmation that this log matches the leader's log. The fetcher keeps delivering responses to an unconfirmed
         // follower, so this function will be called again.
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
         let end = self.bounds().start;
-        self.damage.refills_below = self.damage.refills_below.max(end);
-        if now.since(*self.damage.short_since.get_or_insert(now)) >= LATER_START_TIMEOUT
+        self.damage.recopy_below = self.damage.recopy_below.max(end);
+        if now.since(*self.damage.starts_after_leader_since.get_or_insert(now))
+            >= LOG_START_MISMATCH_TIMEOUT
             && now >= self.damage.no_salvage_before
             && self.begin_repair(Repair::StartEarlier(start))
             && let Some(replica) = self.replica.upgrade()
@@ -276,7 +277,7 @@ impl Driver {
         match self.damage.running.take() {
             Some(order) => self.finish_repair(order, is_done),
             None if !is_done => {
-                self.damage.no_salvage_before = now.saturating_add(SALVAGE_PAUSE);
+                self.damage.no_salvage_before = now.saturating_add(SALVAGE_RETRY_PAUSE);
                 if let Some(replica) = self.replica.upgrade() {
                     tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, "a \
                         damaged segment cannot be salvaged now; the disk needs room for a copy of \

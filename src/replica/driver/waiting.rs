@@ -23,7 +23,7 @@ pub(super) struct Waiting {
     /// Whether a `Resume` event is already queued.
     is_resuming: bool,
     /// Whether the oldest request waits because the log cannot roll another segment until its disk has caught up.
-    is_held_back: bool,
+    is_waiting_for_disk: bool,
 }
 
 impl Waiting {
@@ -40,7 +40,7 @@ impl Waiting {
 
     /// Puts the requests in `earlier` back at the front of the queue, because they must wait for the disk to catch up.
     pub(super) fn put_back(&mut self, now: MonoMillis, earlier: Vec<Request>) {
-        self.is_held_back = true;
+        self.is_waiting_for_disk = true;
         let later = std::mem::take(&mut self.requests);
         self.bytes = 0;
         for request in earlier.into_iter().chain(later) {
@@ -104,7 +104,9 @@ impl Driver {
     /// Whether the waiting requests cannot be processed yet. A slow disk blocks only a leader, because other replicas refuse the requests.
     fn is_blocked(&self) -> bool {
         match &self.log {
-            Log::Open(log) => self.waiting.is_held_back && self.leads() && log.is_backlogged(),
+            Log::Open(log) => {
+                self.waiting.is_waiting_for_disk && self.leads() && log.is_backlogged()
+            }
             log => log.is_awaited(),
         }
     }
@@ -130,7 +132,7 @@ impl Driver {
         if self.is_blocked() {
             return;
         }
-        self.waiting.is_held_back = false;
+        self.waiting.is_waiting_for_disk = false;
         for request in self.waiting.take_turn(now) {
             self.start_request(now, request);
         }
@@ -152,9 +154,9 @@ mod tests {
 
     /// Records the `part` of each answered request, in order.
     #[derive(Debug, Default)]
-    struct Told(Mutex<Vec<usize>>);
+    struct AnsweredParts(Mutex<Vec<usize>>);
 
-    impl Asker for Told {
+    impl Asker for AnsweredParts {
         fn decided(&self, part: usize, outcome: Result<Done, RequestError>) {
             assert!(outcome.is_err());
             self.0.lock().push(part);
@@ -165,7 +167,7 @@ mod tests {
         MonoMillis::from_millis(millis)
     }
 
-    fn request(told: &Arc<Told>, part: usize, deadline: u64) -> Request {
+    fn request(told: &Arc<AnsweredParts>, part: usize, deadline: u64) -> Request {
         let asker = told.clone();
         Request::DeleteRecords(DeleteRecords {
             before: None,
@@ -175,8 +177,8 @@ mod tests {
     }
 
     #[test]
-    fn requests_leave_in_order_and_each_is_over_at_its_deadline() {
-        let told = Arc::new(Told::default());
+    fn waiting_requests_keep_their_order_and_time_out_at_their_deadlines() {
+        let told = Arc::new(AnsweredParts::default());
         let mut waiting = Waiting::default();
         for (part, deadline) in [(0, 50), (1, 10), (2, 40), (3, 60)] {
             waiting.add(at(0), request(&told, part, deadline));
@@ -193,7 +195,7 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded_by_request_count() {
-        let told = Arc::new(Told::default());
+        let told = Arc::new(AnsweredParts::default());
         let mut waiting = Waiting::default();
         for part in 0..Limits::default().request_count {
             assert!(waiting.has_room());
@@ -206,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_request_is_not_resumed_after_its_deadline() {
-        let told = Arc::new(Told::default());
+        let told = Arc::new(AnsweredParts::default());
         let mut waiting = Waiting::default();
         waiting.add(at(0), request(&told, 0, 10));
         waiting.add(at(0), request(&told, 1, 11));

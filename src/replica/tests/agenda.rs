@@ -46,7 +46,7 @@ impl World {
     fn replicated(isr: &[BrokerId], flags: &[(&str, &str)]) -> Self {
         let mut world = Self::opened(&[flags, &[("replica.lag.time.max.ms", "600000")]].concat());
         world.leader_epoch = 1;
-        world.follow_metadata_of(key(), Some(ME), (&[ME, OTHER], isr));
+        world.apply_leader_and_replicas(key(), Some(ME), (&[ME, OTHER], isr));
         world
     }
 
@@ -85,7 +85,7 @@ impl World {
 }
 
 #[test]
-fn an_idle_partition_is_not_visited_and_has_no_news() {
+fn an_idle_partition_runs_no_chores_and_notifies_no_watchers() {
     let world = World::replicated(&[ME, OTHER], &[]);
     world.append(&batch(1, 10));
     world.follower_catches_up();
@@ -137,7 +137,7 @@ fn events_that_outdate_a_followers_position_publish_a_view() {
 }
 
 #[test]
-fn a_follower_of_an_idle_partition_lags_from_its_last_fetch_of_any() {
+fn lag_on_an_idle_partition_counts_from_the_last_fetch_of_any_partition() {
     let world = World::replicated(&[ME, OTHER], &[]);
     world.follower_catches_up();
     world.run_chores_until_idle();
@@ -197,7 +197,7 @@ fn records_expire_by_the_wall_clock_however_it_jumps() {
         let mut world = World::opened(&[("log.retention.hours", "2")]);
         world.append(&batch(1, 10));
         if is_closed {
-            world = world.stopped_and_started();
+            world = world.restarted_cleanly();
         }
         world.run_chores_until_idle();
         for ahead in [-9 * HOUR, HOUR] {
@@ -212,12 +212,12 @@ fn records_expire_by_the_wall_clock_however_it_jumps() {
 }
 
 #[test]
-fn a_shorter_retention_reaches_a_log_at_rest() {
+fn a_shortened_retention_applies_to_an_idle_log() {
     for is_closed in [false, true] {
         let mut world = World::opened(&[]);
         world.append(&batch(1, 10));
         if is_closed {
-            world = world.stopped_and_started();
+            world = world.restarted_cleanly();
         }
         world.run_chores_until_idle();
         world.flags = vec![("log.retention.bytes".to_owned(), "0".to_owned())];

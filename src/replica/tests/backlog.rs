@@ -25,9 +25,9 @@ fn world() -> World {
 #[test]
 fn batches_wait_in_order_until_the_disk_has_caught_up() {
     let world = world();
-    let batches = produce_rolling(&world, LONG);
+    let batches = produce_rolling(&world, LONG_TIMEOUT);
     let delete = world.delete_before(None);
-    let last = world.produce(Acks::Leader, LONG);
+    let last = world.produce(Acks::Leader, LONG_TIMEOUT);
     assert_eq!(world.result_of(batches[BATCH_COUNT - 1]), None);
     world.run_io();
     for (offset, part) in batches.into_iter().enumerate() {
@@ -43,9 +43,9 @@ fn batches_wait_in_order_until_the_disk_has_caught_up() {
 #[test]
 fn a_batch_that_timed_out_waiting_for_the_disk_is_never_appended() {
     let world = world();
-    let batches = produce_rolling(&world, LONG);
+    let batches = produce_rolling(&world, LONG_TIMEOUT);
     let end = world.led().log.log_end();
-    world.clock.skip(LONG * 2);
+    world.clock.skip(LONG_TIMEOUT * 2);
     world.replica().tick();
     let timed_out = RequestError::from(Refusal::TimedOut).to_string();
     assert_eq!(world.result_of(batches[BATCH_COUNT - 1]), Some(timed_out));

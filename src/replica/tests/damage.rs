@@ -15,7 +15,7 @@ impl World {
     fn with_three_records() -> Self {
         let world = Self::opened(&[]);
         for _ in 0..3 {
-            world.produce(Acks::All, LONG);
+            world.produce(Acks::All, LONG_TIMEOUT);
         }
         world.run_io();
         world.replicas.set_feature_level(REPAIR_SINCE);
@@ -224,7 +224,7 @@ fn with_log_ahead_of_metadata() -> World {
     let mut world = World::opened(&[]);
     world.leader_epoch = 7;
     world.lead();
-    world.produce(Acks::All, LONG);
+    world.produce(Acks::All, LONG_TIMEOUT);
     let _closed = world.replicas.begin_to_close();
     world.run_io();
     world.replicas.forget();
@@ -237,7 +237,7 @@ fn with_log_ahead_of_metadata() -> World {
 #[test]
 fn r5_a_log_that_is_ahead_of_the_metadata_stops_its_replica_until_it_is_moved_away() {
     let world = with_log_ahead_of_metadata();
-    let part = world.produce(Acks::All, LONG);
+    let part = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     assert_eq!(world.result_of(part), Some(Refusal::Offline.to_string()));
     assert_eq!(

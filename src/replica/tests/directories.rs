@@ -136,7 +136,7 @@ impl TwoDiskBroker {
                     holding: None,
                 },
                 acks: Acks::Leader,
-                deadline: clock::mono().saturating_add(LONG),
+                deadline: clock::mono().saturating_add(LONG_TIMEOUT),
                 by: AskedBy {
                     asker: heard,
                     part: 0,
@@ -246,7 +246,7 @@ fn no_log_is_made_for_a_replica_that_may_lie_in_a_failed_directory() {
 
 /// Regression: a new replica stayed offline until the next start because a disk was briefly full.
 #[test]
-fn a_new_replica_that_no_directory_takes_just_now_is_made_when_one_does() {
+fn a_new_log_is_created_once_a_directory_becomes_usable() {
     let pair = TwoDiskBroker::new();
     pair.disks[0].fail_next_syncs(1);
     let lost = pair.apply_metadata(partition(0), OTHER, pair.id(0));
@@ -257,7 +257,7 @@ fn a_new_replica_that_no_directory_takes_just_now_is_made_when_one_does() {
     pair.write(&new);
     assert!(matches!(**new.view(), View::Closed), "{:?}", new.view());
     pair.replicas.set_hanging(BTreeSet::new());
-    new.may_ask_open_again(MonoMillis::from_millis(0));
+    new.allow_open_retry_at(MonoMillis::from_millis(0));
     pair.write(&new);
     assert!(pair.has_log(1, partition(1)));
     // A replica that the metadata mark as lost may be in the failed directory, so it must go offline.
@@ -304,7 +304,7 @@ fn a_log_that_cannot_be_opened_is_reported_as_lost() {
 }
 
 #[test]
-fn a_directory_that_hangs_has_lost_its_replicas_until_it_answers() {
+fn replicas_are_reported_as_lost_while_their_directory_hangs() {
     let pair = TwoDiskBroker::new();
     for number in 0..2 {
         pair.apply_metadata(partition(number), ME, pair.id(0));

@@ -18,9 +18,9 @@ struct TwoDiskBroker {
 
 /// Sends the result of one request to a channel.
 #[derive(Debug)]
-struct Told(SyncSender<Result<Offset, String>>);
+struct ResultSender(SyncSender<Result<Offset, String>>);
 
-impl Asker for Told {
+impl Asker for ResultSender {
     fn decided(&self, _part: usize, outcome: Result<Done, RequestError>) {
         let outcome = outcome.map(|done| done.base_offset);
         self.0
@@ -124,7 +124,7 @@ impl TwoDiskBroker {
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = clock::mono();
     while !is_so() {
-        assert!(clock::mono().since(begun) < LONG, "never: {what}");
+        assert!(clock::mono().since(begun) < LONG_TIMEOUT, "never: {what}");
         std::thread::yield_now();
     }
 }
@@ -141,9 +141,9 @@ fn produce(replica: &Arc<Replica>, size: usize) -> Receiver<Result<Offset, Strin
             holding: None,
         },
         acks: Acks::All,
-        deadline: clock::mono().saturating_add(LONG),
+        deadline: clock::mono().saturating_add(LONG_TIMEOUT),
         by: AskedBy {
-            asker: Arc::new(Told(tell)),
+            asker: Arc::new(ResultSender(tell)),
             part: 0,
         },
     };
@@ -178,7 +178,7 @@ fn offsets(replica: &Replica) -> Vec<i64> {
 }
 
 #[test]
-fn a_replica_is_written_to_while_it_moves_to_and_fro() {
+fn writes_succeed_while_a_replica_moves_between_directories() {
     let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     produce(&replica, 10).recv().unwrap().unwrap();
@@ -213,7 +213,7 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
 }
 
 #[test]
-fn a_move_goes_on_after_a_restart_and_can_be_taken_back() {
+fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     let pair = TwoDiskBroker::on([SimDisk::new(), SimDisk::new()]);
     let replica = pair.lead(pair.id(0));
     for _ in 0..3 {
@@ -320,7 +320,7 @@ fn a_directory_that_fails_during_the_copy_does_not_get_the_log() {
     wait_until("something to be copied", || {
         moves.futures()[&key()].size_bytes > 0
     });
-    pair.dirs[1].give_up(LONG);
+    pair.dirs[1].give_up(LONG_TIMEOUT);
     moves.set_rate(None);
     wait_until("the end of the move", || pair.confirm_directory());
     assert!(pair.has_log(0) && !pair.has_log(1));

@@ -14,7 +14,7 @@ use crate::core::progress::Progress;
 
 /// While a leader prepares to hand its leadership over, `acks=1` writes wait for replication only if every in-sync follower has fetched
 /// within this time. A follower that has been silent for longer is unlikely to catch up soon.
-const FETCHING_WITHIN: Duration = Duration::from_secs(2);
+const RECENT_FETCH_WINDOW: Duration = Duration::from_secs(2);
 
 impl Leader {
     fn successors(&self) -> impl Iterator<Item = BrokerId> {
@@ -22,7 +22,7 @@ impl Leader {
         members.filter(|id| *id != self.me)
     }
 
-    fn all_successors(&self, is_so: impl Fn(&Progress) -> bool) -> bool {
+    fn all_isr_followers_satisfy(&self, is_so: impl Fn(&Progress) -> bool) -> bool {
         self.successors()
             .all(|id| self.followers.get(&id).is_some_and(|it| is_so(it)))
     }
@@ -33,17 +33,18 @@ impl Leader {
             return false;
         }
         self.isr.is_proposed_without(self.me)
-            || self.all_successors(|it| it.has_fetched_within(now, FETCHING_WITHIN))
+            || self.all_isr_followers_satisfy(|it| it.has_fetched_within(now, RECENT_FETCH_WINDOW))
     }
 
     pub(super) fn grant_handover_if_safe(&mut self, effects: &mut Effects) {
-        if !self.is_handing_over || self.isr.is_changing() {
+        if !self.is_handing_over || self.isr.has_pending_proposal() {
             return;
         }
         // If no follower is in sync, the next leader is one of the eligible leader replicas (ELR), which may lack uncommitted records.
         let is_committed = self.leader_only_acked_end <= self.high_watermark();
         let is_copied = self.successors().next().is_some()
-            && self.all_successors(|it| it.log_end() >= Some(self.leader_only_acked_end));
+            && self
+                .all_isr_followers_satisfy(|it| it.log_end() >= Some(self.leader_only_acked_end));
         if is_committed || is_copied {
             self.propose_isr(self.successors().collect(), effects);
         }

@@ -125,9 +125,9 @@ impl World {
         }
     }
 
-    /// Checks that `CheckIsr` has no effect while `depends_on_time` is false. The driver relies on this to skip the ISR check.
+    /// Checks that `CheckIsr` has no effect while `needs_isr_checks` is false. The driver relies on this to skip the ISR check.
     fn check_that_time_changes_nothing(&self) {
-        if self.partition.depends_on_time() {
+        if self.partition.needs_isr_checks() {
             return;
         }
         let (mut later, mut effects) = (self.partition.clone(), Effects::new());
@@ -719,7 +719,7 @@ fn a_shrink_counts_only_once_it_is_committed() {
 
 /// Newer metadata resolve a pending ISR proposal. If the controller's answer to the proposal arrives afterwards, it is ignored.
 #[test]
-fn the_metadata_decides_a_pending_change() {
+fn newer_metadata_resolve_a_pending_isr_proposal() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[2]));
     world.produce(Acks::Leader, 10);
@@ -821,7 +821,7 @@ fn an_ineligible_follower_is_not_proposed_for_the_isr() {
 /// KIP-497: the controller may have applied a proposal despite an ambiguous answer. If the leader treated the proposal as rejected, the
 /// high watermark could pass a member of the committed ISR.
 #[test]
-fn an_unclear_answer_leaves_a_change_pending() {
+fn an_ambiguous_answer_leaves_the_isr_proposal_pending() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.fetch(2, offset(0), true);
@@ -839,7 +839,7 @@ fn an_unclear_answer_leaves_a_change_pending() {
 /// KAFKA-13790: the controller's answer to an ISR proposal can reach the leader before older metadata do. The older metadata must not undo
 /// the ISR change. The leader must still apply newer metadata, or its ISR would never change again.
 #[test]
-fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
+fn only_metadata_newer_than_the_isr_answer_change_the_isr() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.fetch(2, offset(0), true);
@@ -896,7 +896,7 @@ fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
 
 /// Covers the truncation rules of KIP-279 and KAFKA-14704.
 #[test]
-fn a_follower_truncates_to_where_the_logs_part() {
+fn a_follower_truncates_to_where_the_logs_diverge() {
     let mut world = World::new(settings(1, false));
     world.follow(3);
     world.replicated(3, 30, 30);
@@ -922,7 +922,7 @@ fn a_follower_truncates_to_where_the_logs_part() {
 
 /// Invariant R5: a leader becomes a follower only in a later epoch, and then refuses its pending requests.
 #[test]
-fn a_deposed_leader_follows_and_refuses_what_waited() {
+fn a_replaced_leader_follows_and_refuses_its_pending_requests() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[2]));
     let ticket = world.produce(Acks::All, 10);
@@ -944,7 +944,7 @@ fn a_deposed_leader_follows_and_refuses_what_waited() {
 
 /// With `flush.on.ack`, a follower acknowledges only flushed records. It therefore flushes all new records, with one flush at a time.
 #[test]
-fn with_flush_on_ack_a_follower_flushes_what_it_got() {
+fn with_flush_on_ack_a_follower_flushes_fetched_records() {
     let mut world = World::new(settings(1, true));
     world.bounds.end = offset(5);
     world.follow(1);

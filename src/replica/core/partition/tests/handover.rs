@@ -56,7 +56,7 @@ fn without_acks_1_writes_a_handover_is_granted_at_once_and_later_writes_wait() {
 }
 
 #[test]
-fn a_leader_whose_followers_do_not_fetch_goes_on_acknowledging_and_does_not_grant() {
+fn silent_followers_delay_a_handover_but_not_acks_1_writes() {
     let mut world = leader_ahead_of_followers(1, &[2]);
     world.now = 5_000;
     world.lead(handover_request(2, &[2]));
@@ -69,7 +69,7 @@ fn a_leader_whose_followers_do_not_fetch_goes_on_acknowledging_and_does_not_gran
 }
 
 #[test]
-fn a_leader_without_a_follower_in_sync_grants_only_what_is_committed() {
+fn a_leader_alone_in_the_isr_hands_over_only_if_its_writes_are_committed() {
     let mut world = leader_ahead_of_followers(2, &[]);
     world.lead(handover_request(2, &[]));
     assert!(world.proposals.is_empty());
@@ -114,7 +114,7 @@ fn a_handover_request_applies_after_the_isr_answer_of_the_same_epoch() {
 }
 
 #[test]
-fn only_a_replica_that_has_not_led_grants_without_its_log() {
+fn only_a_replica_that_has_not_led_hands_over_before_its_log_is_ready() {
     for (world, count) in [
         (World::new(settings(1, false)), 1),
         (leader_ahead_of_followers(1, &[2]), 0),
