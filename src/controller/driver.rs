@@ -47,10 +47,10 @@ use watch::FailureDetector;
 /// The size limit for the records of one group, in bytes as estimated before encoding.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
 /// The size limit of an entry without [`Feature::LargeEntries`]. Older releases must replicate an entry within one heartbeat interval.
-pub(crate) const EARLY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
+pub(crate) const LEGACY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
 /// The maximum number of attempts to commit a group whose entry is rejected as stale.
-const ATTEMPTS_MAX: usize = 3;
-const ACTIVATION_PAUSE: Duration = Duration::from_millis(10);
+const COMMIT_ATTEMPTS_MAX: usize = 3;
+const ACTIVATION_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The controller of one node.
 #[derive(Debug)]
@@ -72,13 +72,13 @@ pub struct Driver<Q, P> {
     /// The term in which the brokers' sessions were last initialised.
     sessions_term: Option<u64>,
     /// When to check next for expired broker sessions. A heartbeat can only extend a session, so heartbeats need not update this time.
-    expire_at: MonoMillis,
+    next_expiry_check_at: MonoMillis,
     /// The version of the image with which the sessions were last updated.
-    observed: Option<ImageVersion>,
+    observed_version: Option<ImageVersion>,
     /// The time of the next balancing check.
-    balance_at: MonoMillis,
+    next_balance_at: MonoMillis,
     /// The image version and log sizes that the last balancing used. The driver skips balancing while both are unchanged.
-    balanced: Option<(ImageVersion, Option<LogSizes>)>,
+    last_balance_inputs: Option<(ImageVersion, Option<LogSizes>)>,
     /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
     decommission_error: Option<String>,
     follow_ups: FollowUps,
@@ -108,10 +108,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             unfinished: None,
             active_term: None,
             sessions_term: None,
-            expire_at: MonoMillis::ZERO,
-            observed: None,
-            balance_at: MonoMillis::ZERO,
-            balanced: None,
+            next_expiry_check_at: MonoMillis::ZERO,
+            observed_version: None,
+            next_balance_at: MonoMillis::ZERO,
+            last_balance_inputs: None,
             decommission_error: None,
             follow_ups: FollowUps::default(),
             counters: Arc::default(),
@@ -145,7 +145,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                     return;
                 }
                 // Pause before the retry, because the cause of the failure is unlikely to disappear immediately.
-                tokio::time::sleep(ACTIVATION_PAUSE).await;
+                tokio::time::sleep(ACTIVATION_RETRY_PAUSE).await;
                 continue;
             }
             self.hold_conflicting_registrations();
@@ -153,11 +153,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 self.process_group().await;
             }
             let image = self.publisher.image();
-            if self.observed.replace(image.version()) != Some(image.version()) {
+            if self.observed_version.replace(image.version()) != Some(image.version()) {
                 self.watch.sessions.observe(clock::mono(), &image);
                 self.follow_ups
                     .observe(clock::mono(), &self.settings, &image);
-                self.expire_at = MonoMillis::ZERO;
+                self.next_expiry_check_at = MonoMillis::ZERO;
             }
         }
     }
@@ -188,11 +188,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     fn start_sessions(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
-        self.balance_at = now.saturating_add(self.balance_interval(&image));
+        self.next_balance_at = now.saturating_add(self.balance_interval(&image));
         self.watch.activate(now, &image);
         self.follow_ups = FollowUps::default();
         self.follow_ups.observe(now, &self.settings, &image);
-        self.expire_at = MonoMillis::ZERO;
+        self.next_expiry_check_at = MonoMillis::ZERO;
         for request in &self.waiting {
             if let Command::Heartbeat(heartbeat) = &request.command {
                 self.watch.sessions.touch(now, heartbeat);
@@ -202,7 +202,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Decides, commits and answers one group of commands.
     async fn process_group(&mut self) {
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..COMMIT_ATTEMPTS_MAX {
             let image = self.publisher.image();
             let waiting = std::mem::take(&mut self.waiting);
             let (mut group, waiting) = self.decide(&image, waiting).await;
@@ -213,7 +213,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             match result {
                 Ok(Applied::Done(_)) => return self.finish_group(&image, taken, group).await,
                 // Another entry was applied first, so decide the commands again on the new image.
-                Ok(Applied::Stale) => self.put_back(taken),
+                Ok(Applied::Stale) => self.requeue_at_front(taken),
                 Ok(Applied::Invalid) => return refuse(taken, ControllerError::Internal),
                 Err(ControllerError::TooLarge { .. }) if taken.len() > 1 => {
                     // The group is too large, but each command may fit on its own.
@@ -244,12 +244,12 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             let alone = Vec::from(alone);
             match self.commit_group(&image, &mut group).await {
                 Ok(Applied::Done(_)) => self.finish_group(&image, alone, group).await,
-                Ok(Applied::Stale) => self.put_back(alone),
+                Ok(Applied::Stale) => self.requeue_at_front(alone),
                 Ok(Applied::Invalid) => refuse(alone, ControllerError::Internal),
                 Err(error) => refuse(alone, error),
             }
         }
-        self.put_back(requests.collect());
+        self.requeue_at_front(requests.collect());
     }
 
     /// Decides commands from the front of `requests` until the group for one Raft entry is full. Returns the group, and `requests` intact.
@@ -293,11 +293,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             self.follow_ups
                 .postpone_throttle_check(now, image, &request.command);
             if let Command::Balance(sizes) = &request.command {
-                self.balanced = Some((image.version(), sizes.clone()));
+                self.last_balance_inputs = Some((image.version(), sizes.clone()));
                 is_balanced = true;
             }
         }
-        self.answer(requests, group.decisions);
+        self.answer_or_requeue(requests, group.decisions);
         if is_balanced {
             self.log_decommission_error(image).await;
         }
@@ -350,7 +350,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         if Feature::LargeEntries.exists_at(feature_level) {
             max
         } else {
-            max.min(EARLY_ENTRY_SIZE_MAX)
+            max.min(LEGACY_ENTRY_SIZE_MAX)
         }
     }
 
@@ -358,7 +358,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         &self,
         feature_level: u16,
         decided_on: ImageVersion,
-        part: entries::Part,
+        part: entries::EntryRecords,
     ) -> Result<Applied, ControllerError> {
         let entry = Entry {
             decided_on: decided_on.0,
@@ -378,7 +378,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         Applied::decode(&answer).ok_or(ControllerError::Internal)
     }
 
-    fn answer(&mut self, requests: Vec<Request>, decisions: Vec<group::Decided>) {
+    fn answer_or_requeue(&mut self, requests: Vec<Request>, decisions: Vec<group::Decided>) {
         for (request, decision) in requests.into_iter().zip(decisions) {
             match decision {
                 group::Decided::Last(outcome) => {
@@ -394,7 +394,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    fn put_back(&mut self, requests: Vec<Request>) {
+    fn requeue_at_front(&mut self, requests: Vec<Request>) {
         for request in requests.into_iter().rev() {
             self.waiting.push_front(request);
         }
@@ -402,7 +402,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     fn refuse_all(&mut self, error: ControllerError) {
         self.drain_request_queues();
-        refuse(self.watch.take_parked(), error);
+        refuse(self.watch.take_parked_registrations(), error);
         refuse(self.waiting.drain(..).collect(), error);
     }
 }

@@ -10,33 +10,33 @@ use ottla_metadata::image::{Assignments, Vacancy};
 use ottla_metadata::{BrokerId, BrokerImage, MetadataImage};
 use ottla_storage::time::MonoMillis;
 
-use crate::decide::throttles::is_marked;
+use crate::decide::throttles::sets_marker_to;
 use crate::{Command, Settings};
 
 /// How long the controller waits before it removes unneeded throttles. A client that has set a throttle has this long to start its moves.
-const THROTTLE_DELAY: Duration = Duration::from_secs(5);
+const THROTTLE_REMOVAL_DELAY: Duration = Duration::from_secs(5);
 
 /// The times at which the `ReturnLeaders` and `EndThrottles` commands are due.
 #[derive(Debug, Default)]
 pub(crate) struct FollowUps {
-    return_at: BTreeMap<BrokerId, MonoMillis>,
-    throttles_at: Option<MonoMillis>,
+    return_leaders_at: BTreeMap<BrokerId, MonoMillis>,
+    end_throttles_at: Option<MonoMillis>,
 }
 
 impl FollowUps {
     /// Starts and cancels timers after a change of the metadata.
     pub(crate) fn observe(&mut self, now: MonoMillis, settings: &Settings, image: &MetadataImage) {
-        if self.throttles_at.is_none() && image.move_throttles().next().is_some() {
-            self.throttles_at = Some(now.saturating_add(THROTTLE_DELAY));
+        if self.end_throttles_at.is_none() && image.move_throttles().next().is_some() {
+            self.end_throttles_at = Some(now.saturating_add(THROTTLE_REMOVAL_DELAY));
         }
         let Some(delay) = settings.return_delay else {
             return;
         };
-        let running = std::mem::take(&mut self.return_at);
+        let running = std::mem::take(&mut self.return_leaders_at);
         for broker in image.brokers().iter() {
             if awaits_leaderships(image, broker) {
                 let at = running.get(&broker.id).copied();
-                self.return_at
+                self.return_leaders_at
                     .insert(broker.id, at.unwrap_or_else(|| now.saturating_add(delay)));
             }
         }
@@ -53,23 +53,27 @@ impl FollowUps {
             && command
                 .resources
                 .iter()
-                .any(|it| is_marked(image, &it.change, BEGIN))
+                .any(|it| sets_marker_to(image, &it.change, BEGIN))
         {
-            self.throttles_at = Some(now.saturating_add(THROTTLE_DELAY));
+            self.end_throttles_at = Some(now.saturating_add(THROTTLE_REMOVAL_DELAY));
         }
     }
 
     /// When the next command is due.
     pub(crate) fn next_deadline(&self) -> MonoMillis {
-        let deadlines = self.return_at.values().copied().chain(self.throttles_at);
+        let deadlines = self
+            .return_leaders_at
+            .values()
+            .copied()
+            .chain(self.end_throttles_at);
         deadlines.min().unwrap_or(MonoMillis::MAX)
     }
 
     /// Returns the commands that are due, and clears their timers. If a command is still needed later, `observe` restarts its timer.
     pub(crate) fn take_due(&mut self, now: MonoMillis) -> Vec<Command> {
-        let brokers = self.return_at.extract_if(.., |_, at| *at <= now);
+        let brokers = self.return_leaders_at.extract_if(.., |_, at| *at <= now);
         let mut due: Vec<_> = brokers.map(|(id, _)| Command::ReturnLeaders(id)).collect();
-        if self.throttles_at.take_if(|at| *at <= now).is_some() {
+        if self.end_throttles_at.take_if(|at| *at <= now).is_some() {
             due.push(Command::EndThrottles);
         }
         due

@@ -59,7 +59,7 @@ pub enum ControllerError {
 }
 
 fn upgrade_advice(entry_size_max: usize) -> &'static str {
-    if entry_size_max == crate::driver::EARLY_ENTRY_SIZE_MAX {
+    if entry_size_max == crate::driver::LEGACY_ENTRY_SIZE_MAX {
         "raise the feature level with `ottla cluster upgrade`, or "
     } else {
         ""
@@ -81,7 +81,7 @@ impl AsRef<Command> for Request {
 
 impl Request {
     /// Wraps a command that the driver issues itself. Its outcome is discarded.
-    pub(super) fn own(command: Command) -> Self {
+    pub(super) fn from_driver(command: Command) -> Self {
         let (answer, _) = oneshot::channel();
         Self { command, answer }
     }

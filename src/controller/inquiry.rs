@@ -21,7 +21,7 @@ use crate::decide::recovery::{Policy, available_replicas, current_report, replic
 pub type PartitionKey = (TopicId, PartitionIndex);
 
 /// The maximum number of partitions in one request or command. Each election produces up to two records.
-const PARTITIONS_MAX: usize = STEP_RECORDS_MAX / 2;
+const REQUEST_PARTITIONS_MAX: usize = STEP_RECORDS_MAX / 2;
 
 /// The partitions that may need an unclean recovery.
 #[derive(Debug, Default)]
@@ -30,11 +30,11 @@ pub struct Inquiry {
     /// The partitions for which an operator has requested an unclean election. `None` means automatic recovery, which covers all
     /// partitions and obeys each topic's recovery settings.
     chosen: Option<BTreeSet<PartitionKey>>,
-    leaderless: BTreeMap<PartitionKey, Leaderless>,
+    leaderless: BTreeMap<PartitionKey, LeaderlessPartition>,
 }
 
 #[derive(Debug)]
-struct Leaderless {
+struct LeaderlessPartition {
     partition: Arc<PartitionImage>,
     policy: Policy,
     reports: Vec<LogReport>,
@@ -91,11 +91,11 @@ impl Inquiry {
             }
         }
         for key in changed {
-            self.update(settings, image, key);
+            self.update_partition(settings, image, key);
         }
     }
 
-    fn update(&mut self, settings: &Settings, image: &MetadataImage, key: PartitionKey) {
+    fn update_partition(&mut self, settings: &Settings, image: &MetadataImage, key: PartitionKey) {
         let old = self.leaderless.remove(&key);
         let topic = image.topics().by_id(key.0);
         let found = topic.and_then(|topic| Some((topic, topic.partition(key.1)?)));
@@ -109,7 +109,7 @@ impl Inquiry {
         let (reports, since) = old.map_or((Vec::new(), MonoMillis::ZERO), |old| {
             (old.reports, old.since)
         });
-        let entry = Leaderless {
+        let entry = LeaderlessPartition {
             partition: partition.clone(),
             policy: Policy::of(settings, image, topic, partition, self.chosen.is_some()),
             reports,
@@ -125,7 +125,9 @@ impl Inquiry {
         let Some(image) = &self.image else {
             return questions;
         };
-        let first = round.wrapping_mul(PARTITIONS_MAX).checked_rem(self.len());
+        let first = round
+            .wrapping_mul(REQUEST_PARTITIONS_MAX)
+            .checked_rem(self.len());
         let first = first.unwrap_or(0);
         let all = self.leaderless.iter();
         let mut is_full = false;
@@ -137,7 +139,7 @@ impl Inquiry {
                 if current_report(image, &one.partition, &one.reports, broker).is_none() {
                     let keys = questions.entry(broker).or_default();
                     keys.push(*key);
-                    is_full |= keys.len() == PARTITIONS_MAX;
+                    is_full |= keys.len() == REQUEST_PARTITIONS_MAX;
                 }
             }
             if is_full {
@@ -185,7 +187,7 @@ impl Inquiry {
                 waited,
             })
         });
-        let partitions: Vec<_> = ready.take(PARTITIONS_MAX).collect();
+        let partitions: Vec<_> = ready.take(REQUEST_PARTITIONS_MAX).collect();
         (!partitions.is_empty()).then_some(RecoverPartitions {
             partitions,
             is_chosen: self.chosen.is_some(),

@@ -220,7 +220,7 @@ mod tests {
         )
     }
 
-    fn feature(level: u16) -> Record {
+    fn feature_level_record(level: u16) -> Record {
         Record::FeatureLevel {
             name: FEATURE.to_owned(),
             level,
@@ -240,12 +240,12 @@ mod tests {
     #[test]
     fn a_snapshot_carries_the_whole_state() {
         let (mut first, publisher, _) = machine();
-        let answer = first.apply(LogIndex(1), &entry(0, vec![feature(1)]));
+        let answer = first.apply(LogIndex(1), &entry(0, vec![feature_level_record(1)]));
         assert_eq!(
             Applied::decode(&answer),
             Some(Applied::Done(ImageVersion(1)))
         );
-        let answer = first.apply(LogIndex(2), &entry(0, vec![feature(1)]));
+        let answer = first.apply(LogIndex(2), &entry(0, vec![feature_level_record(1)]));
         assert_eq!(Applied::decode(&answer), Some(Applied::Stale));
         let (mut second, other, _) = machine();
         second.restore(LogIndex(2), &first.snapshot()).unwrap();
@@ -267,10 +267,10 @@ mod tests {
 
     /// Regression: a node that learned of a feature downgrade from a snapshot never reported that it was ready for the older release.
     #[test]
-    fn a_snapshot_can_lower_the_level() {
+    fn restoring_a_snapshot_reports_a_lowered_feature_level() {
         let at_level = |level| {
             let (mut machine, ..) = machine();
-            machine.apply(LogIndex(1), &entry(0, vec![feature(level)]));
+            machine.apply(LogIndex(1), &entry(0, vec![feature_level_record(level)]));
             machine
         };
         let mut absent = at_level(2);
@@ -300,13 +300,13 @@ mod tests {
                 bytes[4] = 99;
                 bytes
             },
-            entry(0, vec![feature(99)]),
+            entry(0, vec![feature_level_record(99)]),
         ] {
             let (mut machine, publisher, fatal) = machine();
             machine.apply(LogIndex(7), &bytes);
             assert_eq!(fatal.lock().unwrap().len(), 1);
             assert!(fatal.lock().unwrap()[0].to_string().contains("upgrade me"));
-            machine.apply(LogIndex(8), &entry(0, vec![feature(1)]));
+            machine.apply(LogIndex(8), &entry(0, vec![feature_level_record(1)]));
             assert_eq!(
                 publisher.image().version(),
                 ImageVersion(0),
@@ -317,10 +317,10 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "cannot encode a snapshot")]
-    fn an_image_that_cannot_be_encoded_gives_no_snapshot() {
+    fn snapshotting_an_image_that_cannot_be_encoded_panics() {
         let (mut machine, ..) = machine();
         let user = Some("admin".to_owned());
-        let records = vec![feature(1), Record::Administrator { user }];
+        let records = vec![feature_level_record(1), Record::Administrator { user }];
         machine.apply(LogIndex(1), &entry(0, records));
         machine.snapshot();
     }

@@ -22,9 +22,9 @@ use crate::Command;
 use crate::command::{Checkup, Heartbeat, RegisterBroker};
 
 /// The delay before the controller retries a fencing that did not take effect.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const FENCE_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The nodes' health checks report a broker as silent only after it has not responded for at least this long.
-const SILENT_FOR: Duration = Duration::from_secs(1);
+const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions during one term of the controller.
 #[derive(Clone, Debug, Default)]
@@ -134,7 +134,7 @@ impl Sessions {
     }
 
     fn note_silence(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
-        let end = now.saturating_add(self.timeout.saturating_sub(SILENT_FOR));
+        let end = now.saturating_add(self.timeout.saturating_sub(SILENCE_BEFORE_REPORT));
         let Some(session) = self.find_mut(broker, epoch) else {
             return;
         };
@@ -187,18 +187,18 @@ impl Sessions {
         Some(session)
     }
 
-    /// Returns the unfenced broker whose session expired first, if any. If it stays unfenced, it is returned again after `RETRY_PAUSE`.
+    /// Returns the unfenced broker whose session expired first. A broker that stays unfenced is returned again after `FENCE_RETRY_PAUSE`.
     pub fn take_expired(
         &mut self,
         now: MonoMillis,
         image: &MetadataImage,
     ) -> Option<(BrokerId, BrokerEpoch)> {
-        let (id, deadline) = self.first_to_end(image)?;
+        let (id, deadline) = self.next_session_to_expire(image)?;
         if deadline > now {
             return None;
         }
         let session = self.by_broker.get_mut(&id)?;
-        session.deadline = now.saturating_add(RETRY_PAUSE);
+        session.deadline = now.saturating_add(FENCE_RETRY_PAUSE);
         Some((id, session.epoch))
     }
 
@@ -209,10 +209,11 @@ impl Sessions {
 
     /// The earliest time at which the session of an unfenced broker expires.
     pub fn next_deadline(&self, image: &MetadataImage) -> Option<MonoMillis> {
-        self.first_to_end(image).map(|(_, deadline)| deadline)
+        self.next_session_to_expire(image)
+            .map(|(_, deadline)| deadline)
     }
 
-    fn first_to_end(&self, image: &MetadataImage) -> Option<(BrokerId, MonoMillis)> {
+    fn next_session_to_expire(&self, image: &MetadataImage) -> Option<(BrokerId, MonoMillis)> {
         let unfenced = image.brokers().iter().filter(|broker| !broker.is_fenced);
         let ends = unfenced.filter_map(|broker| {
             let session = self.find(broker.id, broker.epoch)?;
@@ -276,7 +277,7 @@ impl Sessions {
     pub fn fenced_by_probe(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.find_mut(broker, epoch) {
             session.probe = ProbeFence::Done;
-            session.deadline = now.saturating_add(RETRY_PAUSE);
+            session.deadline = now.saturating_add(FENCE_RETRY_PAUSE);
         }
     }
 

@@ -120,12 +120,12 @@ fn alter_one(
     change: &AlterResource,
 ) -> Result<Vec<Record>, AlterConfigsError> {
     let resource = resolve_resource(image, &change.resource)?;
-    if throttles::is_marked(image, &change.change, END) {
+    if throttles::sets_marker_to(image, &change.change, END) {
         if matches!(&change.change, ConfigChange::Incremental(ops) if ops.len() > 1) {
             let problem = format!("{MARKER}={END} cannot be combined with other keys.");
             return Err(AlterConfigsError::Conflict(problem));
         }
-        return Ok(throttles::end(image, &resource));
+        return Ok(throttles::end_on_request(image, &resource));
     }
     let old = image.configs().find(&resource).cloned().unwrap_or_default();
     let mut new = match &change.change {
@@ -150,7 +150,7 @@ fn alter_one(
             new
         }
     };
-    let is_for_move = throttles::is_marked(image, &change.change, BEGIN);
+    let is_for_move = throttles::sets_marker_to(image, &change.change, BEGIN);
     if is_for_move {
         new.remove(MARKER);
     }
@@ -214,7 +214,12 @@ fn alter_one(
     }
     let mut facts = change_records(&resource, &old, &new);
     if is_for_move {
-        facts.extend(throttles::begin(image, &resource, &change.change, &new));
+        facts.extend(throttles::mark_for_removal(
+            image,
+            &resource,
+            &change.change,
+            &new,
+        ));
     }
     if let ConfigResource::Topic(id) = resource
         && let Some(mirror) = image.mirrors().writer_of(id)

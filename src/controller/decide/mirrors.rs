@@ -297,7 +297,7 @@ impl Plan<'_> {
             let too_large = OperationTooLarge {
                 max: self.settings.operation_records_max,
             };
-            let added = topics::add_to_one(
+            let added = topics::add_partitions_to_topic(
                 &self.image,
                 &more,
                 self.remaining_record_budget(),

@@ -16,7 +16,7 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, TopicId
 use crate::command::{ConfigChange, ConfigOp};
 
 /// Whether the change sets the key `MARKER` to `value`. Always false without `Feature::MoveThrottles`, because the key is then unknown.
-pub(crate) fn is_marked(image: &MetadataImage, change: &ConfigChange, value: &str) -> bool {
+pub(crate) fn sets_marker_to(image: &MetadataImage, change: &ConfigChange, value: &str) -> bool {
     let mut assigned = assigned_values(change);
     image.supports(Feature::MoveThrottles) && assigned.any(|it| it == (MARKER, value))
 }
@@ -34,7 +34,7 @@ fn assigned_values(change: &ConfigChange) -> impl Iterator<Item = (&str, &str)> 
 }
 
 /// Returns the records that mark the throttles in `change` for removal when the moves end. `new` holds the configs after the change.
-pub(super) fn begin(
+pub(super) fn mark_for_removal(
     image: &MetadataImage,
     resource: &ConfigResource,
     change: &ConfigChange,
@@ -58,7 +58,7 @@ pub(super) fn begin(
 
 /// Returns the records that remove move throttles on request. For the cluster, they remove the throttles of all finished moves.
 /// For a broker, they remove the rate limit for moves between data directories.
-pub(super) fn end(image: &MetadataImage, resource: &ConfigResource) -> Vec<Record> {
+pub(super) fn end_on_request(image: &MetadataImage, resource: &ConfigResource) -> Vec<Record> {
     if *resource == ConfigResource::Cluster {
         end_finished(image)
     } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {

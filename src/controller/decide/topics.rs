@@ -21,7 +21,7 @@ use crate::decide::{Decision, Draw, Settings, configs, kept};
 
 const NAME_LENGTH_MAX: usize = 249;
 /// The topic name under which Kafka exposes its quorum's log.
-const CLUSTER_METADATA: &str = "__cluster_metadata";
+const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) fn create(
     settings: &Settings,
@@ -74,7 +74,7 @@ pub(super) fn create_one(
     draw: &mut Draw,
 ) -> Result<(CreatedTopic, Vec<Record>), CreateTopicError> {
     check_new_name(image, &topic.name)?;
-    let given = given_configs(&topic.configs)?;
+    let given = require_config_values(&topic.configs)?;
     let overrides =
         configs::check_topic_values(settings, image, &topic.name, &Overrides::new(), &given)?;
     let replicas = if topic.assignments.is_empty() {
@@ -88,7 +88,7 @@ pub(super) fn create_one(
     if replicas.len() + overrides.len() + 1 > budget {
         return Err(too_large.into());
     }
-    let id = fresh_id(image, draw);
+    let id = unused_topic_id(image, draw);
     let mut records = vec![Record::Topic {
         id: id.to_bytes(),
         name: topic.name.clone(),
@@ -119,7 +119,7 @@ pub(super) fn create_one(
 }
 
 pub(super) fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), CreateTopicError> {
-    if name == CLUSTER_METADATA {
+    if name == CLUSTER_METADATA_TOPIC {
         return Err(CreateTopicError::Reserved);
     }
     check_name(name).map_err(CreateTopicError::Name)?;
@@ -158,7 +158,9 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-fn given_configs(configs: &[(String, Option<String>)]) -> Result<Overrides, CreateTopicError> {
+fn require_config_values(
+    configs: &[(String, Option<String>)],
+) -> Result<Overrides, CreateTopicError> {
     let null = configs.iter().filter(|(_, value)| value.is_none());
     let keys: Vec<String> = null.map(|(key, _)| key.clone()).collect();
     if !keys.is_empty() {
@@ -313,7 +315,7 @@ fn check_assignment(
     Ok(replicas)
 }
 
-fn fresh_id(image: &MetadataImage, draw: &mut Draw) -> TopicId {
+fn unused_topic_id(image: &MetadataImage, draw: &mut Draw) -> TopicId {
     let is_free =
         |id: &TopicId| image.topics().by_id(*id).is_none() && image.deletions().find(*id).is_none();
     loop {
@@ -459,7 +461,7 @@ pub(super) fn add_partitions(
         {
             Err(Mirrored(mirror.to_owned()).into())
         } else {
-            add_to_one(image, more, budget, too_large, draw)
+            add_partitions_to_topic(image, more, budget, too_large, draw)
         };
         outcome.push(result.map(|facts| records.extend(facts)));
     }
@@ -476,7 +478,7 @@ pub(super) fn add_partitions(
     Decision::last(records, outcome)
 }
 
-pub(super) fn add_to_one(
+pub(super) fn add_partitions_to_topic(
     image: &MetadataImage,
     more: &MorePartitions,
     budget: usize,

@@ -28,7 +28,7 @@ use crate::{Command, PartitionKey};
 pub(super) struct Consequences {
     shrunk: Listing,
     /// Whether a replica has left an ISR for a reason other than its broker being sidelined (marked as slow or unreachable).
-    has_other_departure: bool,
+    has_unsidelined_isr_removal: bool,
     grown: Listing,
     clean: Listing,
     from_elr: Listing,
@@ -70,7 +70,7 @@ enum Cause {
 }
 
 /// Formats partitions as a field of a log message. An empty list yields `None`, which omits the field.
-fn field(partitions: &Listing) -> Option<tracing::field::DisplayValue<&Listing>> {
+fn optional_log_field(partitions: &Listing) -> Option<tracing::field::DisplayValue<&Listing>> {
     (partitions.count() > 0).then(|| tracing::field::display(partitions))
 }
 
@@ -107,7 +107,7 @@ impl Consequences {
                         let is_lossless = is_best && !(old.awaits_survivors() && *has_lost_brokers);
                         let name = format_args!("{}-{index}", after.name());
                         found.note_partition_change(name, old, new, is_lossless);
-                        found.has_other_departure |= old
+                        found.has_unsidelined_isr_removal |= old
                             .isr
                             .iter()
                             .any(|id| !new.isr.contains(id) && !is_only_sidelined(*id, new));
@@ -161,7 +161,7 @@ impl Consequences {
 
     /// Sets `restored` if `command` registers a broker that started from an older copy of its data. Such a start needs its own warning,
     /// because the elections in the broker's single-replica partitions look like harmless elections after a crash.
-    pub(super) fn note_restored(
+    pub(super) fn note_restored_broker(
         &mut self,
         before: &MetadataImage,
         after: &MetadataImage,
@@ -192,8 +192,8 @@ impl Consequences {
     ) {
         let left = old.isr.iter().any(|member| !new.isr.contains(member));
         let joined = new.isr.iter().any(|member| !old.isr.contains(member));
-        let isr = Ids(&new.isr);
-        let replicas = Ids(&new.replicas);
+        let isr = BrokerIdList(&new.isr);
+        let replicas = BrokerIdList(&new.replicas);
         if old.is_reassigning() && !new.is_reassigning() {
             self.moved.add(format_args!("{name} {replicas}"));
         }
@@ -314,17 +314,17 @@ impl Consequences {
             why = self.describe_cause(why),
             broker,
             epoch,
-            isr_shrunk = field(&self.shrunk),
-            isr_grown = field(&self.grown),
-            elected = field(&self.clean),
-            elected_from_elr = field(&self.from_elr),
-            elected_unclean = field(&self.unclean),
-            leaderless = field(&self.leaderless),
-            moved = field(&self.moved),
-            handing_over = field(&self.asked),
+            isr_shrunk = optional_log_field(&self.shrunk),
+            isr_grown = optional_log_field(&self.grown),
+            elected = optional_log_field(&self.clean),
+            elected_from_elr = optional_log_field(&self.from_elr),
+            elected_unclean = optional_log_field(&self.unclean),
+            leaderless = optional_log_field(&self.leaderless),
+            moved = optional_log_field(&self.moved),
+            handing_over = optional_log_field(&self.asked),
             "{message}"
         );
-        if let Some(partitions) = field(&self.unclean) {
+        if let Some(partitions) = optional_log_field(&self.unclean) {
             tracing::warn!(
                 partitions,
                 "unclean leader election: these partitions are now led by replicas that may lack acknowledged records"
@@ -359,7 +359,7 @@ impl Consequences {
             Cause::Unfenced => "a broker is ready and was unfenced",
             // Any change to a partition, even a directory assignment, also removes sidelined (slow or unreachable) brokers from the ISR.
             // If no other replica has left, report the sidelining as the cause.
-            Cause::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
+            Cause::Replica if self.shrunk.count() > 0 && !self.has_unsidelined_isr_removal => {
                 self.describe_cause(Cause::Sidelined)
             }
             Cause::Directory | Cause::Replica => {
@@ -475,9 +475,9 @@ fn has_sole_replica_returned(old: &PartitionImage, new: &PartitionImage) -> bool
 }
 
 /// Formats broker ids as `[1, 2, 3]`.
-struct Ids<'a>(&'a [BrokerId]);
+struct BrokerIdList<'a>(&'a [BrokerId]);
 
-impl fmt::Display for Ids<'_> {
+impl fmt::Display for BrokerIdList<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[")?;
         for (at, id) in self.0.iter().enumerate() {
@@ -529,7 +529,7 @@ mod tests {
         image
     }
 
-    fn change(partition: i32, isr: &[i32], elr: &[i32], leader: Option<i32>) -> Record {
+    fn isr_change_record(partition: i32, isr: &[i32], elr: &[i32], leader: Option<i32>) -> Record {
         Record::PartitionChange(PartitionChange {
             topic: TOPIC,
             partition,
@@ -566,35 +566,39 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_leaves_or_joins_is_no_election() {
-        let (found, counts) =
-            apply_and_count(&image(1, &[1, 2, 3], &[]), &[change(0, &[1, 3], &[], None)]);
+    fn an_isr_shrink_or_expansion_is_not_counted_as_an_election() {
+        let (found, counts) = apply_and_count(
+            &image(1, &[1, 2, 3], &[]),
+            &[isr_change_record(0, &[1, 3], &[], None)],
+        );
         assert_eq!(counts, [1, 0, 0, 0, 0, 0]);
         assert_eq!(found.shrunk.to_string(), "t-0 [1, 3]");
-        let (found, counts) =
-            apply_and_count(&image(1, &[1], &[]), &[change(0, &[1, 2], &[], None)]);
+        let (found, counts) = apply_and_count(
+            &image(1, &[1], &[]),
+            &[isr_change_record(0, &[1, 2], &[], None)],
+        );
         assert_eq!(counts, [0, 1, 0, 0, 0, 0]);
         assert_eq!(found.grown.to_string(), "t-0 [1, 2]");
     }
 
     #[test]
     fn an_election_is_classified_by_the_winners_isr_or_elr_membership() {
-        let clean = [change(0, &[2, 3], &[], Some(2))];
+        let clean = [isr_change_record(0, &[2, 3], &[], Some(2))];
         assert_eq!(
             apply_and_count(&image(1, &[1, 2, 3], &[]), &clean).1,
             [1, 0, 1, 0, 0, 0]
         );
-        let nobody = [change(0, &[], &[1, 2], Some(-1))];
+        let nobody = [isr_change_record(0, &[], &[1, 2], Some(-1))];
         assert_eq!(
             apply_and_count(&image(1, &[1], &[2]), &nobody).1,
             [1, 0, 0, 0, 0, 1]
         );
-        let eligible = [change(0, &[2], &[1], Some(2))];
+        let eligible = [isr_change_record(0, &[2], &[1], Some(2))];
         assert_eq!(
             apply_and_count(&image(1, &[], &[1, 2]), &eligible).1,
             [0, 0, 0, 1, 0, 0]
         );
-        let mut unclean = change(0, &[3], &[], Some(3));
+        let mut unclean = isr_change_record(0, &[3], &[], Some(3));
         if let Record::PartitionChange(change) = &mut unclean {
             change.recovering = Some(true);
         }
@@ -606,7 +610,7 @@ mod tests {
     /// Regression: every `kill -9` of the last in-sync replicas, or of a single node, raised the alert for lost records.
     #[test]
     fn an_election_after_a_crash_is_unclean_only_if_it_can_lose_records() {
-        let mut records = [change(0, &[1], &[], Some(1))];
+        let mut records = [isr_change_record(0, &[1], &[], Some(1))];
         if let [Record::PartitionChange(change)] = &mut records {
             change.recovering = Some(true);
             change.last_known_elr = Some(Vec::new());
@@ -619,7 +623,7 @@ mod tests {
             (vec![1], vec![1], BTreeSet::new(), 0),
             (vec![1], vec![], BTreeSet::new(), 1),
         ] {
-            let mut crash = change(0, &[], &[], None);
+            let mut crash = isr_change_record(0, &[], &[], None);
             if let Record::PartitionChange(change) = &mut crash {
                 change.directories = Some(vec![DIRECTORY; replicas.len()]);
                 change.replicas = Some(replicas);
@@ -640,7 +644,7 @@ mod tests {
     /// Regression: the election that completed a reassignment was reported as unclean.
     #[test]
     fn an_election_that_completes_a_move_is_clean() {
-        let moved = [change(0, &[3], &[], Some(3))];
+        let moved = [isr_change_record(0, &[3], &[], Some(3))];
         assert_eq!(
             apply_and_count(&image(1, &[1], &[]), &moved).1,
             [1, 0, 1, 0, 0, 0]
@@ -649,7 +653,9 @@ mod tests {
 
     #[test]
     fn a_log_line_lists_the_first_partitions_and_counts_the_rest() {
-        let records: Vec<_> = (0..8).map(|p| change(p, &[2, 3], &[], Some(2))).collect();
+        let records: Vec<_> = (0..8)
+            .map(|p| isr_change_record(p, &[2, 3], &[], Some(2)))
+            .collect();
         let (found, counts) = apply_and_count(&image(8, &[1, 2, 3], &[]), &records);
         assert_eq!(counts, [8, 0, 8, 0, 0, 0]);
         let said = found.clean.to_string();
@@ -704,17 +710,17 @@ mod tests {
                 ..crate::testing::registration(2)
             });
             let mut found = Consequences::default();
-            found.note_restored(&before, &after, &command);
+            found.note_restored_broker(&before, &after, &command);
             assert_eq!(found.restored.is_some(), is_named, "{stopped}");
         }
     }
 
     #[test]
-    fn the_failed_disk_of_a_sidelined_broker_is_blamed() {
+    fn a_failed_disk_is_logged_as_the_cause_even_on_a_sidelined_broker() {
         let before = with_sidelined_broker();
         let offline = [0x91; 16];
         for (directory, cause) in [(DIRECTORY, "sidelined"), (offline, "data directory")] {
-            let mut record = change(0, &[1, 3], &[], None);
+            let mut record = isr_change_record(0, &[1, 3], &[], None);
             if let Record::PartitionChange(change) = &mut record {
                 change.directories = Some(vec![directory; 3]);
             }
@@ -740,7 +746,7 @@ mod tests {
             (&[1, 2], "data directory"),
             (&[1], "data directory"),
         ] {
-            let (found, _) = apply_and_count(&before, &[change(0, isr, &[], None)]);
+            let (found, _) = apply_and_count(&before, &[isr_change_record(0, isr, &[], None)]);
             assert!(
                 found.describe_cause(Cause::Replica).contains(cause),
                 "{isr:?}"

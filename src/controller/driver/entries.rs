@@ -16,19 +16,19 @@ use crate::driver::GROUP_SIZE_MAX;
 
 /// The records of one entry and their estimated size.
 #[derive(Debug, Default)]
-pub(super) struct Part {
+pub(super) struct EntryRecords {
     pub(super) records: Vec<Record>,
     pub(super) size: usize,
 }
 
 /// Splits records into entries, preserving their order. Records that must be atomic stay together, even if they exceed the size limit.
-pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<Part> {
+pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<EntryRecords> {
     let mut parts = Vec::new();
-    let mut open = Part::default();
-    let mut whole = Part::default();
+    let mut open = EntryRecords::default();
+    let mut whole = EntryRecords::default();
     for record in records {
         let first = whole.records.first();
-        if first.is_some_and(|first| !is_part_of(first, &record)) {
+        if first.is_some_and(|first| !is_in_same_atomic_unit(first, &record)) {
             add_atomic_unit(&mut parts, &mut open, std::mem::take(&mut whole));
         }
         whole.size += estimated_size(&record);
@@ -42,7 +42,7 @@ pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<Part> {
 }
 
 /// Appends `whole`, a run of records that must stay together, to the entry `open`. Starts a new entry first if `open` has no room left.
-fn add_atomic_unit(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
+fn add_atomic_unit(parts: &mut Vec<EntryRecords>, open: &mut EntryRecords, whole: EntryRecords) {
     if !open.records.is_empty() && open.size + whole.size > GROUP_SIZE_MAX {
         parts.push(std::mem::take(open));
     }
@@ -51,7 +51,7 @@ fn add_atomic_unit(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
 }
 
 /// Whether `record` belongs to the atomic unit that starts with `first`.
-fn is_part_of(first: &Record, record: &Record) -> bool {
+fn is_in_same_atomic_unit(first: &Record, record: &Record) -> bool {
     match (first, record) {
         (
             Record::Topic { id, .. },
@@ -102,7 +102,7 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
 /// Estimates the encoded size of a record in bytes.
 pub(super) fn estimated_size(record: &Record) -> usize {
     // Every record occupies the size of the largest variant, plus its strings and lists.
-    const FIXED: usize = 112;
+    const FIXED_RECORD_SIZE: usize = 112;
     let variable = match record {
         Record::FeatureLevel { name, .. }
         | Record::Topic { name, .. }
@@ -172,7 +172,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         | Record::UncleanElection { .. }
         | Record::Handover { .. } => 0,
     };
-    FIXED + variable
+    FIXED_RECORD_SIZE + variable
 }
 
 fn state_size(state: &PartitionState) -> usize {
@@ -215,7 +215,7 @@ mod tests {
     use crate::decide::STEP_RECORDS_MAX;
 
     /// The bytes that an entry may have beyond `GROUP_SIZE_MAX`, for the header and for errors of the estimate.
-    const SLACK: usize = 64 << 10;
+    const ENTRY_SLACK_BYTES: usize = 64 << 10;
 
     fn encoded_size(record: &Record, count: usize) -> usize {
         let records = vec![record.clone(); count];
@@ -258,7 +258,7 @@ mod tests {
             recovering: Some(true),
         };
         let size = encoded_size(&Record::PartitionChange(change), STEP_RECORDS_MAX + 1);
-        assert!(size <= GROUP_SIZE_MAX + SLACK, "{size}");
+        assert!(size <= GROUP_SIZE_MAX + ENTRY_SLACK_BYTES, "{size}");
     }
 
     fn partition(topic: u8, partition: i32) -> Record {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_topic_is_never_cut_and_partitions_that_are_added_may_be() {
+    fn a_new_topic_stays_in_one_entry_but_added_partitions_may_span_several() {
         let count = |records| -> Vec<usize> {
             let parts = split_into_entries(records).into_iter();
             parts.map(|part| part.records.len()).collect()

@@ -24,7 +24,7 @@ use crate::probe::Prober;
 /// The interval between balancing checks while a broker is being decommissioned.
 const DECOMMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between balancing checks while `balance.enable` is set or an internal topic needs more replicas.
-const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
+const REPLICA_BALANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An event that wakes the driver.
 enum Event {
@@ -51,7 +51,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             self.fence_expired_broker();
             self.queue_balance_if_due();
             self.queue_due_follow_ups();
-            if !self.waiting.is_empty() || self.is_leader_unactivated() {
+            if !self.waiting.is_empty() || self.needs_activation() {
                 return true;
             }
             match self.next_event().await {
@@ -95,8 +95,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     fn next_deadline(&self) -> Option<MonoMillis> {
         self.is_active().then(|| {
-            self.expire_at
-                .min(self.balance_at)
+            self.next_expiry_check_at
+                .min(self.next_balance_at)
                 .min(self.follow_ups.next_deadline())
         })
     }
@@ -105,7 +105,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     fn queue_due_follow_ups(&mut self) {
         if self.is_active() {
             let due = self.follow_ups.take_due(clock::mono());
-            self.waiting.extend(due.into_iter().map(Request::own));
+            self.waiting
+                .extend(due.into_iter().map(Request::from_driver));
         }
     }
 
@@ -113,15 +114,15 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// the unregistration of each broker whose decommissioning is complete.
     fn queue_balance_if_due(&mut self) {
         let now = clock::mono();
-        if !self.is_active() || self.balance_at > now {
+        if !self.is_active() || self.next_balance_at > now {
             return;
         }
         let image = self.publisher.image();
-        self.balance_at = now.saturating_add(self.balance_interval(&image));
+        self.next_balance_at = now.saturating_add(self.balance_interval(&image));
         let sizes = self.sizes.borrow().clone();
-        if self.balanced != Some((image.version(), sizes.clone())) {
+        if self.last_balance_inputs != Some((image.version(), sizes.clone())) {
             self.waiting
-                .push_back(Request::own(Command::Balance(sizes)));
+                .push_back(Request::from_driver(Command::Balance(sizes)));
         }
         for broker in image.leaving().filter_map(|id| image.brokers().find(id)) {
             if !image.has_any_replica(broker.id) && !self.quorum.has_vote(broker.id) {
@@ -160,7 +161,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let interval = if !image.leaving().all(has_left) {
             DECOMMISSION_CHECK_INTERVAL
         } else if may_grow || spreads_replicas(&self.settings, image) {
-            SPREAD_INTERVAL
+            REPLICA_BALANCE_INTERVAL
         } else {
             Duration::MAX
         };
@@ -170,20 +171,20 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// Brings the next balancing check forward after a command that may require one, such as a change to broker configs.
     pub(super) fn schedule_balance(&mut self, command: &Command) {
         if matches!(command, Command::AlterConfigs(command) if command.is_about_brokers()) {
-            self.balance_at = MonoMillis::ZERO;
+            self.next_balance_at = MonoMillis::ZERO;
         } else if matches!(
             command,
             Command::RegisterBroker(_) | Command::CreateTopics(_)
         ) {
             // An internal topic with too few replicas may now be able to get more, which shortens the interval between checks.
             let next = clock::mono().saturating_add(self.balance_interval(&self.publisher.image()));
-            self.balance_at = self.balance_at.min(next);
+            self.next_balance_at = self.next_balance_at.min(next);
         }
     }
 
     /// Queues the fencing of the broker whose session expired first, if any has expired.
     fn fence_expired_broker(&mut self) {
-        if !self.is_active() || self.expire_at > clock::mono() {
+        if !self.is_active() || self.next_expiry_check_at > clock::mono() {
             return;
         }
         let (now, image) = (clock::mono(), self.publisher.image());
@@ -194,19 +195,19 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             }
         }
         let expired = sessions.take_expired(now, &image);
-        self.expire_at = sessions.next_deadline(&image).unwrap_or(MonoMillis::MAX);
+        self.next_expiry_check_at = sessions.next_deadline(&image).unwrap_or(MonoMillis::MAX);
         if let Some((broker, epoch)) = expired {
-            self.fence(broker, epoch);
+            self.queue_fencing(broker, epoch);
         }
     }
 
-    fn fence(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
+    fn queue_fencing(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         self.queue_broker_change(broker, epoch, BrokerState::Fenced);
     }
 
     fn queue_broker_change(&mut self, broker: BrokerId, epoch: BrokerEpoch, to: BrokerState) {
         let change = ChangeBroker { broker, epoch, to };
-        let change = Request::own(Command::ChangeBroker(change));
+        let change = Request::from_driver(Command::ChangeBroker(change));
         self.waiting.push_front(change);
     }
 
@@ -231,11 +232,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     fn handle_probe_result(&mut self, probed: ProbeResult) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let (admitted, gone) = self.watch.handle_probe_result(now, &image, probed);
-        self.expire_at = MonoMillis::ZERO;
-        self.put_back(admitted);
+        self.next_expiry_check_at = MonoMillis::ZERO;
+        self.requeue_at_front(admitted);
         if let Some(Suspect { broker, epoch }) = gone.filter(|_| self.is_active()) {
             self.watch.sessions.fenced_by_probe(now, broker, epoch);
-            self.fence(broker, epoch);
+            self.queue_fencing(broker, epoch);
         }
     }
 
@@ -246,11 +247,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let watch = &mut self.watch;
         let admitted = waiting
             .into_iter()
-            .filter_map(|request| watch.admit(now, &image, request));
+            .filter_map(|request| watch.admit_or_park(now, &image, request));
         self.waiting = admitted.collect();
     }
 
-    fn is_leader_unactivated(&self) -> bool {
+    fn needs_activation(&self) -> bool {
         let leader = self.quorum.leader();
         leader.node == Some(self.node) && self.active_term != Some(leader.term)
     }

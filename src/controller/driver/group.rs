@@ -57,7 +57,7 @@ pub struct Group<'a> {
     draw: &'a mut Draw,
     sessions: &'a Sessions,
     /// The applied image plus the records of the commands that are already in this group.
-    so_far: MetadataImage,
+    pending_image: MetadataImage,
     /// The feature level of the applied image.
     feature_level: u16,
     records: Vec<Record>,
@@ -79,7 +79,7 @@ impl<'a> Group<'a> {
             settings,
             draw,
             sessions,
-            so_far: image.clone(),
+            pending_image: image.clone(),
             feature_level: image.feature_level(),
             records: Vec::new(),
             decisions: Vec::new(),
@@ -95,7 +95,7 @@ impl<'a> Group<'a> {
             return false;
         }
         // A change of the feature level ends the group, because the whole entry is encoded in the format of the previous level.
-        if self.so_far.feature_level() != self.feature_level {
+        if self.pending_image.feature_level() != self.feature_level {
             return false;
         }
         // A second registration of a broker waits for the next group. Otherwise both would get the same image version as `registered_at`.
@@ -106,7 +106,7 @@ impl<'a> Group<'a> {
         }
         let decision = decide(
             self.settings,
-            &self.so_far,
+            &self.pending_image,
             command,
             self.draw,
             self.sessions,
@@ -115,7 +115,7 @@ impl<'a> Group<'a> {
         if !self.decisions.is_empty() && self.size.saturating_add(size) > GROUP_SIZE_MAX {
             return false;
         }
-        let mut next = self.so_far.clone();
+        let mut next = self.pending_image.clone();
         if let Err(rejection) = next.apply_records(&decision.records) {
             tracing::error!(%rejection, ?command, "a decision does not apply to the metadata, so \
                 the controller rejected the command: please report this as a bug");
@@ -124,11 +124,12 @@ impl<'a> Group<'a> {
             self.consequences.push(Consequences::default());
             return true;
         }
-        let lossless = recovery::lossless_partitions(self.settings, &self.so_far, command);
-        let mut consequences = Consequences::of(&self.so_far, &next, &decision.records, &lossless);
-        consequences.note_restored(&self.so_far, &next, command);
+        let lossless = recovery::lossless_partitions(self.settings, &self.pending_image, command);
+        let mut consequences =
+            Consequences::of(&self.pending_image, &next, &decision.records, &lossless);
+        consequences.note_restored_broker(&self.pending_image, &next, command);
         self.consequences.push(consequences);
-        self.so_far = next;
+        self.pending_image = next;
         self.size += size;
         self.records.extend(decision.records);
         self.decisions.push(if decision.is_last {

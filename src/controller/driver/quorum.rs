@@ -84,7 +84,7 @@ impl RaftQuorum {
     }
 }
 
-fn broker(node: NodeId) -> Option<BrokerId> {
+fn to_broker_id(node: NodeId) -> Option<BrokerId> {
     i32::try_from(node.0).ok().and_then(BrokerId::from_wire)
 }
 
@@ -97,7 +97,7 @@ impl Quorum for RaftQuorum {
         match self.raft.propose(entry).await {
             Ok(applied) => Ok(applied.response),
             Err(ProposeError::NotLeader { leader }) => Err(QuorumError::NotLeader {
-                leader: leader.and_then(broker),
+                leader: leader.and_then(to_broker_id),
             }),
             Err(ProposeError::OutcomeUnknown) => Err(QuorumError::OutcomeUnknown),
             Err(ProposeError::TooLarge { size, max }) => Err(QuorumError::TooLarge { size, max }),
@@ -110,7 +110,7 @@ impl Quorum for RaftQuorum {
         match self.raft.barrier().await {
             Ok(_) => Ok(()),
             Err(BarrierError::NotLeader { leader }) => Err(QuorumError::NotLeader {
-                leader: leader.and_then(broker),
+                leader: leader.and_then(to_broker_id),
             }),
             // A barrier appends nothing to the log, so this is a definite failure rather than an unknown outcome.
             Err(BarrierError::NoQuorum) => Err(QuorumError::NotLeader { leader: None }),
@@ -122,13 +122,13 @@ impl Quorum for RaftQuorum {
         let leadership = *self.leadership.borrow();
         Leader {
             term: leadership.term.0,
-            node: leadership.leader.and_then(broker),
+            node: leadership.leader.and_then(to_broker_id),
         }
     }
 
     fn has_vote(&self, node: BrokerId) -> bool {
         let mut voters = self.raft.metrics().voters.into_keys();
-        voters.any(|voter| broker(voter) == Some(node))
+        voters.any(|voter| to_broker_id(voter) == Some(node))
     }
 
     async fn leadership_changed(&mut self) -> bool {
@@ -143,7 +143,7 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
 
     /// The current leader, if known. This default builds the full metrics, so `RaftView` overrides it with a cheaper lookup.
     fn leader(&self) -> Option<BrokerId> {
-        self.metrics().leader.and_then(broker)
+        self.metrics().leader.and_then(to_broker_id)
     }
 
     /// Executes an operator's command on the quorum's leader, and returns once the result is committed.
@@ -167,6 +167,6 @@ impl QuorumView for RaftView {
     }
 
     fn leader(&self) -> Option<BrokerId> {
-        self.0.leader().and_then(broker)
+        self.0.leader().and_then(to_broker_id)
     }
 }

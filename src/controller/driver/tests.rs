@@ -72,7 +72,7 @@ fn a_new_cluster_begins_with_its_feature_level() {
 }
 
 #[test]
-fn commands_that_wait_together_become_one_entry_and_see_each_other() {
+fn queued_commands_share_one_entry_and_see_earlier_commands_changes() {
     with_driver(|world| async move {
         join(&world).await;
         let before = world.fake.entries.borrow().len();
@@ -142,7 +142,7 @@ fn an_unknown_outcome_is_never_reported_as_success() {
 }
 
 #[test]
-fn a_group_that_went_stale_is_decided_again() {
+fn commands_decided_on_a_stale_image_are_decided_again() {
     with_driver(|world| async move {
         join(&world).await;
         let image = world.publisher.image();
@@ -216,7 +216,7 @@ fn many_topics_take_several_entries_and_one_answer() {
 }
 
 #[test]
-fn entries_stay_small_while_the_level_admits_a_release_that_cannot_send_large_ones() {
+fn large_entries_are_refused_at_a_low_feature_level() {
     with_driver(|world| async move {
         let mut old = registration(1);
         old.feature.max = 1;
@@ -372,7 +372,7 @@ fn every_command_is_answered_when_the_quorum_stops() {
 /// KAFKA-15489: the quorum's leader notices only after a delay that it has lost its majority. Another controller may have changed the
 /// metadata by then, so the old leader must reject even a command that changes nothing.
 #[test]
-fn a_leader_without_a_majority_answers_nothing() {
+fn a_leader_without_a_majority_fails_every_command() {
     with_driver(|world| async move {
         join(&world).await;
         let create = |name| {

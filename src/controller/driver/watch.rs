@@ -32,7 +32,7 @@ pub(super) struct FailureDetector<P> {
     /// The inter-broker listener, which probes connect to. An address advertised to clients might resolve to the controller's own host.
     listener: String,
     pub(super) sessions: Sessions,
-    running: BTreeSet<Suspect>,
+    running_probes: BTreeSet<Suspect>,
     /// The brokers that may have died, each with its session deadline when it was suspected. Probing stops once the deadline changes.
     suspected: BTreeMap<Suspect, MonoMillis>,
     /// Registrations that conflict with an earlier process of the same broker, and are waiting for the probe of that process.
@@ -56,7 +56,7 @@ impl<P: Prober> FailureDetector<P> {
             prober,
             listener: settings.inter_broker_listener.clone(),
             sessions: Sessions::new(settings.session_timeout),
-            running: BTreeSet::new(),
+            running_probes: BTreeSet::new(),
             suspected: BTreeMap::new(),
             parked: BTreeMap::new(),
             result_sender: ends,
@@ -89,7 +89,7 @@ impl<P: Prober> FailureDetector<P> {
 
     /// Returns the request unless it registers a broker whose previous process may still be running. Such a registration is held until
     /// the previous process has been probed, or is rejected if that process has no address to probe.
-    pub(super) fn admit(
+    pub(super) fn admit_or_park(
         &mut self,
         now: MonoMillis,
         image: &MetadataImage,
@@ -102,7 +102,7 @@ impl<P: Prober> FailureDetector<P> {
             return Some(request);
         };
         if rival.endpoint(&self.listener).is_none() {
-            refuse_duplicate(request, rival.id);
+            refuse_duplicate_registration(request, rival.id);
             return None;
         }
         self.parked.entry(rival.id).or_default().push(request);
@@ -132,7 +132,7 @@ impl<P: Prober> FailureDetector<P> {
         probed: ProbeResult,
     ) -> (Vec<Request>, Option<Suspect>) {
         let ProbeResult { suspect, is_gone } = probed;
-        self.running.remove(&suspect);
+        self.running_probes.remove(&suspect);
         let parked = self.parked.remove(&suspect.broker).unwrap_or_default();
         let Suspect { broker, epoch } = suspect;
         let suspected = self.suspected.remove(&suspect);
@@ -147,7 +147,7 @@ impl<P: Prober> FailureDetector<P> {
             return (parked, found.is_some().then_some(suspect));
         }
         for request in parked {
-            refuse_duplicate(request, broker);
+            refuse_duplicate_registration(request, broker);
         }
         let is_silent = suspected.filter(|at| self.sessions.deadline(broker, epoch) == Some(*at));
         if let (Some(at), Some(found)) =
@@ -160,7 +160,7 @@ impl<P: Prober> FailureDetector<P> {
     }
 
     /// Removes the registrations that are waiting for a probe, so that the driver can reject them when it cannot act as the controller.
-    pub(super) fn take_parked(&mut self) -> Vec<Request> {
+    pub(super) fn take_parked_registrations(&mut self) -> Vec<Request> {
         let parked = std::mem::take(&mut self.parked);
         parked.into_values().flatten().collect()
     }
@@ -173,7 +173,7 @@ impl<P: Prober> FailureDetector<P> {
         let Some(endpoint) = broker.endpoint(&self.listener) else {
             return;
         };
-        if !self.running.insert(suspect) {
+        if !self.running_probes.insert(suspect) {
             return;
         }
         let (knock, ends) = (self.prober.is_gone(endpoint), self.result_sender.clone());
@@ -186,7 +186,7 @@ impl<P: Prober> FailureDetector<P> {
     }
 }
 
-fn refuse_duplicate(request: Request, broker: BrokerId) {
+fn refuse_duplicate_registration(request: Request, broker: BrokerId) {
     let refused = Outcome::RegisterBroker(Err(RegisterError::Duplicate { broker }));
     let _ = request.answer.send(Ok(refused));
 }

@@ -66,7 +66,7 @@ fn take_expired_broker(sessions: &mut Sessions, now: u64, image: &MetadataImage)
 
 /// Under load, heartbeats wait in the controller's queue. The session timeout restarts when a heartbeat is dequeued, not when it is sent.
 #[test]
-fn a_heartbeat_renews_the_session_when_it_is_heard() {
+fn a_session_timeout_counts_from_when_the_heartbeat_is_dequeued() {
     let image = image(1);
     let mut sessions = activated_sessions(&image, 0);
     sessions.hear(at(150), &Command::Heartbeat(heartbeat(&image, 1)));
@@ -97,7 +97,7 @@ fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
 }
 
 #[test]
-fn a_new_leadership_gives_every_broker_a_whole_session() {
+fn a_new_controller_restarts_every_brokers_session_timeout() {
     let image = image(2);
     let mut sessions = activated_sessions(&image, 0);
     assert_eq!(sessions.next_deadline(&image), Some(at(100)));

@@ -8,14 +8,14 @@ use ottla_storage::time::MonoMillis;
 #[derive(Clone, Debug)]
 pub struct Deadlines<K> {
     at: BTreeMap<K, MonoMillis>,
-    order: BTreeSet<(MonoMillis, K)>,
+    by_time: BTreeSet<(MonoMillis, K)>,
 }
 
 impl<K> Default for Deadlines<K> {
     fn default() -> Self {
         Self {
             at: BTreeMap::new(),
-            order: BTreeSet::new(),
+            by_time: BTreeSet::new(),
         }
     }
 }
@@ -26,11 +26,11 @@ impl<K: Clone + Ord> Deadlines<K> {
         match self.at.insert(key.clone(), at) {
             Some(before) if before == at => {}
             Some(before) => {
-                self.order.remove(&(before, key.clone()));
-                self.order.insert((at, key));
+                self.by_time.remove(&(before, key.clone()));
+                self.by_time.insert((at, key));
             }
             None => {
-                self.order.insert((at, key));
+                self.by_time.insert((at, key));
             }
         }
     }
@@ -38,7 +38,7 @@ impl<K: Clone + Ord> Deadlines<K> {
     /// Removes the deadline of `key`.
     pub fn cancel(&mut self, key: &K) {
         if let Some(at) = self.at.remove(key) {
-            self.order.remove(&(at, key.clone()));
+            self.by_time.remove(&(at, key.clone()));
         }
     }
 
@@ -57,7 +57,7 @@ impl<K: Clone + Ord> Deadlines<K> {
 
     /// The earliest deadline.
     pub fn next(&self) -> Option<MonoMillis> {
-        self.order.first().map(|(at, _)| *at)
+        self.by_time.first().map(|(at, _)| *at)
     }
 
     /// Removes and returns the key with the earliest deadline, if that deadline has been reached.
@@ -65,7 +65,7 @@ impl<K: Clone + Ord> Deadlines<K> {
         if self.next()? > now {
             return None;
         }
-        let (_, key) = self.order.pop_first()?;
+        let (_, key) = self.by_time.pop_first()?;
         self.at.remove(&key);
         Some(key)
     }

@@ -13,14 +13,14 @@ use super::names::GroupId;
 
 /// A group's priority class for measuring lag. The variants are listed from the highest priority to the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
+enum PriorityClass {
     WithMembers,
     Empty,
     /// Share groups without members. Measuring the lag takes a separate call for each such group.
     EmptyShare,
 }
 
-impl Class {
+impl PriorityClass {
     const ALL: [Self; 3] = [Self::WithMembers, Self::Empty, Self::EmptyShare];
 
     /// The maximum numbers of groups and of committed offsets in this class for which one node measures the lag.
@@ -36,7 +36,7 @@ impl Class {
 /// A group whose lag may be measured. More important groups sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Candidate {
-    class: Class,
+    class: PriorityClass,
     active_at: Reverse<Option<WallMillis>>,
     pub group: GroupId,
     pub offset_count: usize,
@@ -44,7 +44,7 @@ pub struct Candidate {
 
 impl Candidate {
     pub fn has_members(&self) -> bool {
-        self.class == Class::WithMembers
+        self.class == PriorityClass::WithMembers
     }
 }
 
@@ -72,13 +72,13 @@ pub struct SurveyGroups(pub Vec<GroupId>);
 pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_unstable();
     let classes = candidates.chunk_by(|one, next| one.class == next.class);
-    let selected = classes.flat_map(|class| within_limits(class.iter()));
+    let selected = classes.flat_map(|class| take_up_to_class_limits(class.iter()));
     selected.cloned().collect()
 }
 
 /// Takes the sorted groups of one priority class until the class's maximum number of groups or offsets is reached. The last group taken
 /// may exceed the maximum of offsets, so that the lag of even a very large group can be measured.
-fn within_limits<'a>(
+fn take_up_to_class_limits<'a>(
     class: impl Iterator<Item = &'a Candidate>,
 ) -> impl Iterator<Item = &'a Candidate> {
     let mut group_count = 0;
@@ -96,7 +96,7 @@ fn within_limits<'a>(
 #[derive(Debug, Default)]
 pub(crate) struct Ranking {
     by_id: BTreeMap<GroupId, (Candidate, &'static str)>,
-    by_class: [BTreeSet<Candidate>; Class::ALL.len()],
+    by_class: [BTreeSet<Candidate>; PriorityClass::ALL.len()],
     states: BTreeMap<&'static str, usize>,
 }
 
@@ -120,7 +120,7 @@ impl Ranking {
 
     pub(crate) fn census(&self) -> Census {
         let classes = self.by_class.iter();
-        let candidates = classes.flat_map(|class| within_limits(class.iter()));
+        let candidates = classes.flat_map(|class| take_up_to_class_limits(class.iter()));
         Census {
             states: self.states.clone(),
             candidates: candidates.cloned().collect(),
@@ -130,11 +130,11 @@ impl Ranking {
 
 fn candidate(id: &GroupId, footprint: &Footprint) -> Candidate {
     let class = if footprint.member_count > 0 {
-        Class::WithMembers
+        PriorityClass::WithMembers
     } else if footprint.is_share {
-        Class::EmptyShare
+        PriorityClass::EmptyShare
     } else {
-        Class::Empty
+        PriorityClass::Empty
     };
     Candidate {
         class,
@@ -148,7 +148,7 @@ fn candidate(id: &GroupId, footprint: &Footprint) -> Candidate {
 mod tests {
     use super::*;
 
-    fn group(member_count: usize, offset_count: usize, active_at: i64) -> Footprint {
+    fn group_footprint(member_count: usize, offset_count: usize, active_at: i64) -> Footprint {
         Footprint {
             bytes: 0,
             member_count,
@@ -164,7 +164,7 @@ mod tests {
         ranking.update(&id.into(), Some(footprint));
     }
 
-    fn names(candidates: &[Candidate]) -> Vec<&str> {
+    fn group_ids(candidates: &[Candidate]) -> Vec<&str> {
         candidates.iter().map(|it| it.group.as_str()).collect()
     }
 
@@ -174,20 +174,20 @@ mod tests {
         let queue = Footprint {
             is_share: true,
             active_at: None,
-            ..group(0, 1, 0)
+            ..group_footprint(0, 1, 0)
         };
         rank(&mut ranking, "a-queue", &queue);
-        rank(&mut ranking, "abandoned", &group(0, 1, 10));
-        rank(&mut ranking, "commits-alone", &group(0, 1, 5));
-        rank(&mut ranking, "commits-alone", &group(0, 1, 20));
-        rank(&mut ranking, "deleted", &group(0, 1, 30));
+        rank(&mut ranking, "abandoned", &group_footprint(0, 1, 10));
+        rank(&mut ranking, "commits-alone", &group_footprint(0, 1, 5));
+        rank(&mut ranking, "commits-alone", &group_footprint(0, 1, 20));
+        rank(&mut ranking, "deleted", &group_footprint(0, 1, 30));
         ranking.update(&"deleted".into(), None);
-        rank(&mut ranking, "just-died", &group(1, 1, 2));
-        rank(&mut ranking, "just-died", &group(0, 1, 40));
-        rank(&mut ranking, "quiet", &group(1, 1, 1));
+        rank(&mut ranking, "just-died", &group_footprint(1, 1, 2));
+        rank(&mut ranking, "just-died", &group_footprint(0, 1, 40));
+        rank(&mut ranking, "quiet", &group_footprint(1, 1, 1));
         let census = ranking.census();
         assert_eq!(
-            names(&select(census.candidates)),
+            group_ids(&select(census.candidates)),
             [
                 "quiet",
                 "just-died",
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_groups_are_cut_off_at_either_limit_and_displace_no_live_one() {
+    fn empty_groups_are_capped_and_never_displace_groups_with_members() {
         // Columns: offsets per abandoned group, abandoned groups on each of two coordinators, abandoned groups that are measured.
         let table = [
             (1, 2_000, 4_000),
@@ -212,10 +212,14 @@ mod tests {
             let mut candidates = Vec::new();
             for shard in 0..2 {
                 let mut ranking = Ranking::default();
-                rank(&mut ranking, &format!("live-{shard}"), &group(1, 1, 0));
+                rank(
+                    &mut ranking,
+                    &format!("live-{shard}"),
+                    &group_footprint(1, 1, 0),
+                );
                 for time in 1..=group_count {
                     let id = format!("old-{time}-{shard}");
-                    rank(&mut ranking, &id, &group(0, offset_count, time));
+                    rank(&mut ranking, &id, &group_footprint(0, offset_count, time));
                 }
                 let census = ranking.census();
                 assert!(census.candidates.len() <= 1 + expected);
@@ -223,7 +227,7 @@ mod tests {
             }
             let selected = select(candidates);
             let newest = format!("old-{group_count}-0");
-            assert_eq!(names(&selected)[..3], ["live-0", "live-1", &newest]);
+            assert_eq!(group_ids(&selected)[..3], ["live-0", "live-1", &newest]);
             assert_eq!(selected.len(), 2 + expected);
         }
     }

@@ -19,7 +19,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 
 use self::member::Member;
 use self::members::Members;
-use self::returns::Returns;
+use self::returns::StaticRejoins;
 use self::state::State;
 use super::effects::{Cx, Effects};
 use super::heap;
@@ -59,7 +59,7 @@ enum Timer {
     /// Ends the wait for the members' `SyncGroup` requests.
     Sync,
     /// Ends the delay during which the `JoinGroup` requests of restarted static members are collected, to be stored in one record.
-    Returns,
+    StaticRejoins,
     /// Ends the session of a member, or of a client that has received a member id but has not joined with it yet.
     Session(MemberId),
 }
@@ -77,10 +77,10 @@ pub struct ClassicGroup {
     /// The protocol chosen for this generation. `None` if the generation has no members.
     protocol: Option<Arc<str>>,
     members: Members,
-    returns: Returns,
+    returns: StaticRejoins,
     timers: Deadlines<Timer>,
     /// Whether a record of the group has been written.
-    is_written: bool,
+    has_log_record: bool,
 }
 
 impl ClassicGroup {
@@ -94,16 +94,16 @@ impl ClassicGroup {
             protocol_type: Arc::default(),
             protocol: None,
             members: Members::default(),
-            returns: Returns::default(),
+            returns: StaticRejoins::default(),
             timers: Deadlines::default(),
-            is_written: false,
+            has_log_record: false,
         }
     }
 
     /// Rebuilds a group from its record. The caller must [start](Self::start) the group once the whole log is replayed.
     pub fn restored(id: GroupId, value: ClassicValue) -> Self {
         let mut group = Self::new(id);
-        group.is_written = true;
+        group.has_log_record = true;
         group.state_since = value.state_since;
         group.generation = value.generation;
         group.protocol_type = value.protocol_type;
@@ -157,7 +157,7 @@ impl ClassicGroup {
     /// Whether the group can be dropped from memory: it has no members, no pending members and no record in the log. The caller must
     /// check for offsets separately.
     pub fn is_forgettable(&self) -> bool {
-        self.is_empty() && self.members.pending_count() == 0 && !self.is_written
+        self.is_empty() && self.members.pending_count() == 0 && !self.has_log_record
     }
 
     /// Describes the group for `DescribeGroups`.
@@ -205,7 +205,7 @@ impl ClassicGroup {
     pub(super) fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         self.members.get(member).is_some()
             || self.members.is_pending(member)
-            || instance.is_some_and(|it| self.members.of_instance(it).is_some())
+            || instance.is_some_and(|it| self.members.id_of_instance(it).is_some())
     }
 
     /// The value of the group's record in the log.
@@ -224,7 +224,7 @@ impl ClassicGroup {
 
     /// Writes the group's record, with all members and their assignments.
     fn write(&mut self, fx: &mut Effects) {
-        self.is_written = true;
+        self.has_log_record = true;
         fx.write(Record {
             group: self.id.clone(),
             fact: Fact::Classic(Some(self.value())),
@@ -238,7 +238,7 @@ impl ClassicGroup {
         for member in &mut value.members {
             member.assignment = Bytes::new();
         }
-        self.is_written = true;
+        self.has_log_record = true;
         fx.write(Record {
             group: self.id.clone(),
             fact: Fact::Classic(Some(value)),

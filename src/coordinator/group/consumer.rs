@@ -63,12 +63,12 @@ pub struct ConsumerGroup {
     /// Whether topics may have been created, deleted or expanded since the group last checked the hash of its subscribed topics.
     are_topics_stale: bool,
     /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the metadata change.
-    known_hash: Option<i64>,
+    cached_topics_hash: Option<i64>,
     resolving: PatternRefresh,
     /// The earliest time at which the next target assignment may be computed. A larger assignment is followed by a longer pause.
-    next_target: MonoMillis,
+    next_target_at: MonoMillis,
     /// The earliest time at which more timed-out members are removed.
-    next_removals: MonoMillis,
+    next_removals_at: MonoMillis,
 }
 
 /// The kinds of deadline that a member can have. A member that misses a deadline is removed from the group.
@@ -92,10 +92,10 @@ impl ConsumerGroup {
             facts: Facts::default(),
             timers: Deadlines::default(),
             are_topics_stale: true,
-            known_hash: None,
+            cached_topics_hash: None,
             resolving: PatternRefresh::default(),
-            next_target: MonoMillis::ZERO,
-            next_removals: MonoMillis::ZERO,
+            next_target_at: MonoMillis::ZERO,
+            next_removals_at: MonoMillis::ZERO,
         }
     }
 
@@ -114,7 +114,7 @@ impl ConsumerGroup {
     /// Applies the contents of one log record to the group. Records for other kinds of groups are ignored.
     pub fn replay(&mut self, fact: Fact) {
         if self.facts.apply(fact) {
-            self.known_hash = None;
+            self.cached_topics_hash = None;
         }
     }
 
@@ -135,13 +135,13 @@ impl ConsumerGroup {
     /// Records that topics were created, deleted or expanded. The next heartbeat checks whether this affects the group.
     pub const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
-        self.known_hash = None;
+        self.cached_topics_hash = None;
         self.resolving.is_due = true;
     }
 
     /// The time at which [`ConsumerGroup::tick`] must be called next.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        self.timers.next().map(|at| at.max(self.next_removals))
+        self.timers.next().map(|at| at.max(self.next_removals_at))
     }
 
     /// Fences the members that have missed a deadline. If there are too many for one step, the rest are fenced after a pause.
@@ -160,7 +160,7 @@ impl ConsumerGroup {
             fx.note(format_args!("member {id} was removed: {why}"));
             late.push(id);
             if late.len() == pace::members_at_once(cx.settings) {
-                self.next_removals = cx.now.saturating_add(REMOVAL_PAUSE);
+                self.next_removals_at = cx.now.saturating_add(REMOVAL_PAUSE);
                 break;
             }
         }

@@ -30,7 +30,7 @@ fn leader(world: &World) -> Option<i32> {
 }
 
 #[test]
-fn a_drained_broker_leads_only_what_nobody_else_can() {
+fn a_drained_broker_leads_only_if_no_other_replica_can() {
     let mut world = with_replicas(&[1, 2]);
     set_assignments(&mut world, "1", Some("replicas")).unwrap();
     world.run(Command::Balance(None));
@@ -147,7 +147,7 @@ fn enabled_balancing_spreads_replicas_and_then_stops() {
 }
 
 #[test]
-fn a_broker_with_the_large_logs_exchanges_one_for_a_small_one() {
+fn balancing_swaps_a_large_replica_for_a_small_replica() {
     let mut world = World::with_brokers(settings(), 2);
     world.create_one(sized_topic("t", 4, 1)).unwrap();
     enable_balancing(&mut world);

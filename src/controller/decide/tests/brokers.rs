@@ -49,7 +49,7 @@ fn a_restarted_broker_loses_its_leaderships_and_isr_memberships() {
 
 /// KAFKA-16952: a broker that registers again must not fence itself or lose its epoch.
 #[test]
-fn the_same_process_keeps_its_epoch_and_state() {
+fn registering_the_same_process_again_keeps_its_epoch_and_state() {
     let mut world = World::with_brokers(settings(), 1);
     let before = epoch(&world, 1);
     let again = RegisterBroker {
@@ -63,7 +63,7 @@ fn the_same_process_keeps_its_epoch_and_state() {
 }
 
 #[test]
-fn each_wrong_registration_has_its_error() {
+fn invalid_registrations_fail_with_specific_errors() {
     let mut world = World::with_brokers(settings(), 1);
     let directory = registration(1).directories[0];
     let reserved = DirectoryId::new(Uuid::from_u128(1));
@@ -196,7 +196,7 @@ fn an_unclean_restart_of_a_single_node_is_an_unclean_election() {
 }
 
 #[test]
-fn a_fence_moves_leaderships_and_keeps_eligibility() {
+fn fencing_moves_leaderships_and_fills_the_elr_below_min_isr() {
     let mut world = World::with_brokers(settings(), 3);
     let assignments = vec![Assignment {
         partition: 0,

@@ -33,7 +33,7 @@ fn sidelining_moves_the_leader_but_keeps_min_isr_and_at_least_two_members() {
 }
 
 #[test]
-fn only_a_minority_is_sidelined_and_stays_out_until_it_is_well() {
+fn at_most_a_minority_of_brokers_is_kept_out_of_isrs_while_slow() {
     let mut world = world(&[1, 2, 3], "1");
     report_health(&mut world, 3, Some(Ailment::Slow));
     report_health(&mut world, 1, Some(Ailment::Slow));
@@ -48,7 +48,7 @@ fn only_a_minority_is_sidelined_and_stays_out_until_it_is_well() {
 
 /// Regression: a leader whose links dropped packets for two seconds was replaced, and its acknowledged records were truncated.
 #[test]
-fn a_silent_broker_leaves_an_isr_only_as_a_spare_follower() {
+fn an_unresponsive_broker_leaves_the_isr_only_as_a_follower_above_min_isr() {
     for (replicas, minimum, leader, isr) in [
         (&[1, 2, 3][..], "2", 1, &[1, 2, 3][..]),
         (&[1], "1", 1, &[1]),
@@ -65,7 +65,7 @@ fn a_silent_broker_leaves_an_isr_only_as_a_spare_follower() {
 }
 
 #[test]
-fn an_internal_topic_grows_unless_somebody_chose_its_factor() {
+fn an_internal_topic_gains_replicas_unless_its_replication_factor_was_set() {
     for (asked, declared, replicas) in [(-1, "", 2), (1, "", 1), (-1, "1", 1)] {
         let mut world = World::with_brokers(settings(), 1);
         world

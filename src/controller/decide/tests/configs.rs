@@ -45,7 +45,7 @@ fn world() -> World {
     world
 }
 
-fn value(world: &World, key: &str) -> Option<String> {
+fn topic_override(world: &World, key: &str) -> Option<String> {
     let overrides = world.image.topic_overrides(world.topic("t").id())?;
     overrides.get(key).cloned()
 }
@@ -58,24 +58,33 @@ fn keys_are_set_deleted_appended_and_subtracted() {
         vec![set("retention.ms", " 1d "), set("segment.bytes", "2MiB")],
     )
     .unwrap();
-    assert_eq!(value(&world, "retention.ms").as_deref(), Some("86400000"));
-    assert_eq!(value(&world, "segment.bytes").as_deref(), Some("2097152"));
+    assert_eq!(
+        topic_override(&world, "retention.ms").as_deref(),
+        Some("86400000")
+    );
+    assert_eq!(
+        topic_override(&world, "segment.bytes").as_deref(),
+        Some("2097152")
+    );
     // Without an override, the item is appended to the default value, `delete`.
     let append = ConfigOp::Append(Some("compact".to_owned()));
     alter_topic(&mut world, vec![("cleanup.policy".to_owned(), append)]).unwrap();
     assert_eq!(
-        value(&world, "cleanup.policy").as_deref(),
+        topic_override(&world, "cleanup.policy").as_deref(),
         Some("delete,compact")
     );
     let subtract = ConfigOp::Subtract(Some("delete".to_owned()));
     alter_topic(&mut world, vec![("cleanup.policy".to_owned(), subtract)]).unwrap();
-    assert_eq!(value(&world, "cleanup.policy").as_deref(), Some("compact"));
+    assert_eq!(
+        topic_override(&world, "cleanup.policy").as_deref(),
+        Some("compact")
+    );
     alter_topic(
         &mut world,
         vec![("retention.ms".to_owned(), ConfigOp::Delete)],
     )
     .unwrap();
-    assert_eq!(value(&world, "retention.ms"), None);
+    assert_eq!(topic_override(&world, "retention.ms"), None);
 }
 
 #[test]
@@ -101,7 +110,7 @@ fn an_unchanged_value_produces_no_record() {
 }
 
 #[test]
-fn each_wrong_change_of_a_topic_has_its_error() {
+fn invalid_topic_config_changes_fail_with_specific_errors() {
     let long = "x".repeat(32_768);
     let table: Vec<(Vec<(String, ConfigOp)>, AlterConfigsError)> = vec![
         (
@@ -168,7 +177,7 @@ fn each_wrong_change_of_a_topic_has_its_error() {
 }
 
 #[test]
-fn each_wrong_resource_has_its_error() {
+fn invalid_config_resources_fail_with_specific_errors() {
     let mut world = world();
     let none = || ConfigChange::Incremental(vec![]);
     let topic = |name: &str| NamedResource::Topic(name.to_owned());
@@ -224,7 +233,7 @@ fn each_wrong_resource_has_its_error() {
 }
 
 #[test]
-fn broker_keys_change_if_they_are_dynamic() {
+fn only_dynamic_broker_configs_can_be_altered() {
     let mut world = world();
     alter_broker(&mut world, "1", vec![set("message.max.bytes", "1MiB")]).unwrap();
     alter_broker(
@@ -284,8 +293,8 @@ fn non_incremental_alter_configs_replaces_all_overrides() {
         vec![(resource.clone(), ConfigChange::Replace(values))],
     );
     assert_eq!(outcome, vec![Ok(())]);
-    assert_eq!(value(&world, "retention.ms"), None);
-    assert_eq!(value(&world, "segment.ms").as_deref(), Some("7"));
+    assert_eq!(topic_override(&world, "retention.ms"), None);
+    assert_eq!(topic_override(&world, "segment.ms").as_deref(), Some("7"));
     let null = vec![("segment.ms".to_owned(), None)];
     let outcome = alter(&mut world, vec![(resource, ConfigChange::Replace(null))]);
     assert_eq!(
@@ -310,12 +319,12 @@ fn validate_only_writes_nothing() {
         world.run(Command::AlterConfigs(command)),
         Outcome::AlterConfigs(vec![Ok(())])
     );
-    assert_eq!(value(&world, "retention.ms"), None);
+    assert_eq!(topic_override(&world, "retention.ms"), None);
 }
 
 /// A change to `min.insync.replicas` updates the ELRs in the same entry.
 #[test]
-fn a_new_minimum_re_evaluates_the_eligible_replicas() {
+fn changing_min_isr_updates_the_elr() {
     let mut world = World::with_brokers(settings(), 3);
     world.create_one(sized_topic("t", 1, 3)).unwrap();
     let leader = world.partition("t", 0).leader.unwrap();
@@ -355,7 +364,7 @@ fn a_lower_minimum_takes_effect_only_after_the_elrs_are_cleared() {
         let decision = world.decide(&command);
         world.apply(decision.records);
         steps += 1;
-        let is_lowered = value(&world, "min.insync.replicas").is_some();
+        let is_lowered = topic_override(&world, "min.insync.replicas").is_some();
         assert!(!is_lowered || !eligible(&world));
         assert_eq!(is_lowered, decision.is_last);
         if decision.is_last {
@@ -389,7 +398,7 @@ fn below_level_7_allowing_unclean_elections_elects_at_once() {
 }
 
 #[test]
-fn the_retention_of_deleted_topics_is_the_clusters_and_survives_a_replacement() {
+fn deleted_topic_retention_is_cluster_wide_and_survives_replacing_all_configs() {
     let (mut world, key) = (world(), ottla_config::DELETED_TOPIC_RETENTION);
     let refused = alter_broker(&mut world, "1", vec![set(key, "0")]);
     assert!(matches!(
@@ -417,7 +426,7 @@ fn world_with_store() -> World {
 }
 
 #[test]
-fn tiering_needs_a_store_its_level_and_an_ordinary_topic() {
+fn tiering_needs_an_object_store_the_feature_level_and_a_non_internal_topic() {
     let enable = |mut world| alter_topic(&mut world, vec![set("remote.storage.enable", "true")]);
     assert_eq!(enable(world()), Err(TopicConfigError::RemoteStorage.into()));
     assert!(matches!(

@@ -90,7 +90,7 @@ fn a_damaged_replica_leaves_the_isr_and_rejoins_only_after_its_repair() {
 }
 
 #[test]
-fn the_last_member_leads_although_it_is_damaged_until_an_intact_one_is_in_sync() {
+fn a_damaged_last_isr_member_leads_until_an_intact_replica_is_in_sync() {
     let mut world = world(&[1, 2]);
     world.damage(2);
     let epoch = world.partition("t", 0).leader_epoch;

@@ -61,7 +61,7 @@ fn the_controller_assigns_a_directory_only_if_the_broker_has_just_one() {
 }
 
 #[test]
-fn a_directory_that_a_broker_names_is_noted_once() {
+fn reporting_a_directory_twice_bumps_the_partition_epoch_once() {
     let mut world = world(&[3, 1]);
     let before = world.partition("t", 0).clone();
     assert_eq!(world.report_directory(3, both_dirs()[1], "t"), Ok(()));
@@ -126,7 +126,7 @@ fn each_invalid_assignment_fails_independently() {
 
 /// Regression: a broker that could not open a log in a healthy directory stayed the partition's leader, but served no requests.
 #[test]
-fn a_replica_that_is_lost_leads_no_more_and_is_back_once_it_is_found() {
+fn a_lost_replica_cannot_lead_until_its_directory_is_reported_again() {
     let mut world = world(&[3, 1]);
     let home = both_dirs()[0];
     world.report_directory(3, home, "t").unwrap();
@@ -204,7 +204,7 @@ fn a_failed_directory_does_not_come_back_with_the_same_process() {
 /// Regression: a node shut down cleanly and restarted without one of its directories. The clean shutdown was trusted for that directory
 /// too, so an empty replacement of the missing replica was elected.
 #[test]
-fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
+fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
     let is_placed = |at: Option<usize>, dirs: &[DirectoryId]| {
         let mut world = world(&[3]);
         if let Some(at) = at {

@@ -10,7 +10,7 @@ fn world(replicas: &[i32]) -> World {
     World::with_brokers(settings(), 3).with_replicas(replicas)
 }
 
-fn report(world: &World, id: u8, vacancy: Vacancy) -> Command {
+fn directory_report(world: &World, id: u8, vacancy: Vacancy) -> Command {
     let mut states = DirectoryStates::default();
     match vacancy {
         Vacancy::Open => {}
@@ -25,7 +25,7 @@ fn report(world: &World, id: u8, vacancy: Vacancy) -> Command {
 }
 
 fn set_vacancy(world: &mut World, id: u8, vacancy: Vacancy) {
-    let outcome = world.run(report(world, id, vacancy));
+    let outcome = world.run(directory_report(world, id, vacancy));
     assert_eq!(outcome, Outcome::ReportDirectories(Ok(())));
 }
 
@@ -88,7 +88,7 @@ fn full_disks_never_take_the_isr_below_its_minimum() {
 }
 
 #[test]
-fn a_full_coordinator_moves_only_if_the_next_one_can_commit() {
+fn a_coordinator_with_a_full_disk_is_replaced_only_if_its_successor_can_commit() {
     let mut world = World::with_brokers(settings(), 3);
     world
         .create_one(sized_topic(TRANSACTION_TOPIC, 1, 3))
@@ -123,7 +123,7 @@ fn a_full_directory_does_not_affect_the_brokers_other_one() {
 }
 
 #[test]
-fn a_move_waits_for_a_full_replica_only_if_it_would_cost_a_copy() {
+fn a_move_waits_for_a_full_disk_only_if_completing_would_shrink_the_isr() {
     let mut world = World::with_brokers(settings(), 4).with_replicas(&[1, 2, 3]);
     set_vacancy(&mut world, 2, Vacancy::Full);
     world.reassign(Some(&[1, 2, 4])).unwrap();
@@ -134,11 +134,11 @@ fn a_move_waits_for_a_full_replica_only_if_it_would_cost_a_copy() {
 }
 
 #[test]
-fn a_report_is_stored_only_with_the_last_of_its_partitions() {
+fn a_full_disk_is_recorded_only_after_all_its_partitions_are_updated() {
     let mut world = World::with_brokers(settings(), 3);
     let count = i32::try_from(STEP_RECORDS_MAX).unwrap() + 1;
     world.create_one(sized_topic("t", count, 3)).unwrap();
-    let first = world.decide(&report(&world, 1, Vacancy::Full));
+    let first = world.decide(&directory_report(&world, 1, Vacancy::Full));
     world.apply(first.records);
     assert_eq!(world.image.vacancy(broker(1)), Vacancy::Open);
     set_vacancy(&mut world, 1, Vacancy::Full);
@@ -160,7 +160,7 @@ fn a_full_broker_gets_new_replicas_only_as_a_last_resort() {
 }
 
 #[test]
-fn a_full_disk_does_not_cost_new_partitions_a_rack() {
+fn new_partitions_span_all_racks_even_if_a_rack_has_only_full_disks() {
     let mut world = World::new(settings());
     for (id, rack) in [(1, "a"), (2, "a"), (3, "b"), (4, "c")] {
         world.join(RegisterBroker {
@@ -192,7 +192,7 @@ fn a_cordoned_broker_keeps_its_replicas_and_gets_no_more() {
 }
 
 #[test]
-fn balancing_fills_only_open_brokers() {
+fn balancing_moves_no_replicas_to_full_or_cordoned_brokers() {
     let mut world = World::with_brokers(settings(), 1);
     world.create_one(sized_topic("t", 4, 1)).unwrap();
     world.join(registration(2));
@@ -208,7 +208,7 @@ fn balancing_fills_only_open_brokers() {
 }
 
 #[test]
-fn the_states_are_in_snapshots_and_no_lower_level_has_them() {
+fn directory_states_survive_a_snapshot_and_need_their_feature_level() {
     let mut world = world(&[1, 2]);
     set_vacancy(&mut world, 2, Vacancy::Cordoned);
     set_vacancy(&mut world, 3, Vacancy::Full);

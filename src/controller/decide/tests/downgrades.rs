@@ -22,7 +22,7 @@ struct Case {
     /// The lowest feature level that supports the usage.
     level: u16,
     /// Whether an unsafe downgrade is allowed while the feature is in use, at the cost of the feature's state.
-    is_loss: bool,
+    allows_unsafe_downgrade: bool,
     refusal: FeatureErrorKind,
 }
 
@@ -31,13 +31,13 @@ fn cases() -> Vec<Case> {
     let obstacle = |usage, level, refusal| Case {
         usage,
         level,
-        is_loss: false,
+        allows_unsafe_downgrade: false,
         refusal,
     };
     let loss = |usage, level, refusal| Case {
         usage,
         level,
-        is_loss: true,
+        allows_unsafe_downgrade: true,
         refusal,
     };
     let setting = "log.retention.ms";
@@ -95,11 +95,11 @@ fn add_usage(world: &mut World, usage: Usage) {
             ..Site::default()
         }))]),
         Usage::Stamps => world.apply(vec![of_topic(BACKUP_EXCLUDE, "true")]),
-        Usage::Restores => world.apply(vec![mirrored(id, NO_MIRROR)]),
+        Usage::Restores => world.apply(vec![mirrored_topic_record(id, NO_MIRROR)]),
         Usage::TieredMirroredTopics => {
             world.apply(vec![
                 mirror("{}"),
-                mirrored(id, "m"),
+                mirrored_topic_record(id, "m"),
                 of_topic(TIERING, "true"),
             ]);
         }
@@ -221,7 +221,7 @@ fn mirror(secret: &str) -> Record {
     Record::of_mirror("m", &mirror)
 }
 
-fn mirrored(id: TopicId, mirror: &str) -> Record {
+fn mirrored_topic_record(id: TopicId, mirror: &str) -> Record {
     let state = MirroredTopic {
         mirror: mirror.to_owned(),
         source_id: [7; 16],
@@ -253,7 +253,7 @@ fn decide_downgrade(
 }
 
 #[test]
-fn each_usage_of_the_table_has_one_case() {
+fn every_usage_that_blocks_a_downgrade_has_a_test_case() {
     let mut of_table: Vec<Usage> = Vec::new();
     for feature in Feature::ALL {
         of_table.extend(feature.obstacles());
@@ -269,7 +269,7 @@ fn a_usage_blocks_a_downgrade_exactly_below_its_level() {
     for Case {
         usage,
         level,
-        is_loss,
+        allows_unsafe_downgrade,
         refusal,
     } in cases()
     {
@@ -283,7 +283,7 @@ fn a_usage_blocks_a_downgrade_exactly_below_its_level() {
             let unsafely = decide_downgrade(&world, wanted, UnsafeDowngrade);
             assert_eq!(
                 unsafely.is_ok(),
-                is_allowed || is_loss,
+                is_allowed || allows_unsafe_downgrade,
                 "{usage:?} at {wanted}"
             );
         }
@@ -291,8 +291,11 @@ fn a_usage_blocks_a_downgrade_exactly_below_its_level() {
 }
 
 #[test]
-fn an_unsafe_downgrade_removes_every_loss_except_transactions() {
-    for Case { usage, level, .. } in cases().into_iter().filter(|case| case.is_loss) {
+fn an_unsafe_downgrade_deletes_unsupported_state_except_transactions() {
+    for Case { usage, level, .. } in cases()
+        .into_iter()
+        .filter(|case| case.allows_unsafe_downgrade)
+    {
         let mut world = world_with(&[usage]);
         world.apply(decide_downgrade(&world, level - 1, UnsafeDowngrade).unwrap());
         let again = decide_downgrade(&world.at_level(FEATURE_MAX), level - 1, SafeDowngrade);
@@ -323,7 +326,7 @@ fn a_setting_that_several_levels_lack_is_removed_once() {
 }
 
 #[test]
-fn of_two_usages_the_earlier_is_reported() {
+fn a_refused_downgrade_reports_the_first_blocking_usage() {
     let cases = cases();
     for (position, earlier) in cases.iter().enumerate() {
         let alone = world_with(&[earlier.usage]);

@@ -7,7 +7,7 @@ use super::*;
 use crate::follow_ups::FollowUps;
 
 /// A cluster of three brokers in which broker 2 leads "t", because the preferred replica 1 was temporarily fenced.
-fn led_by_another(settings: Settings) -> World {
+fn with_non_preferred_leader(settings: Settings) -> World {
     let mut world = World::with_brokers(settings, 3).with_replicas(&[1, 2, 3]);
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
@@ -59,7 +59,7 @@ fn elect_one(world: &mut World, kind: ElectionKind) -> Result<(), ElectionError>
 
 #[test]
 fn the_preferred_replica_is_elected_once_it_is_in_sync() {
-    let mut world = led_by_another(settings());
+    let mut world = with_non_preferred_leader(settings());
     let preferred = ElectionKind::Preferred;
     let not_yet = Err(ElectionError::PreferredNotAvailable);
     assert_eq!(elect_one(&mut world, preferred), not_yet);
@@ -76,7 +76,7 @@ fn the_preferred_replica_is_elected_once_it_is_in_sync() {
 
 #[test]
 fn an_election_for_all_partitions_omits_those_that_need_none() {
-    let mut world = led_by_another(settings());
+    let mut world = with_non_preferred_leader(settings());
     world.create_one(sized_topic("u", 5, 3)).unwrap();
     catch_up(&mut world);
     let elected = elect(&mut world, ElectionKind::Preferred, None);
@@ -129,7 +129,7 @@ fn unknown_partitions_get_an_error() {
 #[test]
 fn preferred_leaders_are_elected_automatically_unless_disabled() {
     for rebalances_leaders in [true, false] {
-        let mut world = led_by_another(Settings {
+        let mut world = with_non_preferred_leader(Settings {
             rebalances_leaders,
             ..settings()
         });
@@ -155,7 +155,7 @@ fn leader_at(world: &mut World, timers: &mut FollowUps, second: u64) -> i32 {
 }
 
 #[test]
-fn a_leader_returns_after_30_seconds_in_sync_unless_the_operator_has_set_otherwise() {
+fn by_default_the_preferred_replica_leads_again_after_30_seconds_in_sync() {
     for (key, value, last_leader) in [
         ("auto.leader.rebalance.enable", "true", 1),
         ("auto.leader.rebalance.enable", "false", 2),
@@ -165,7 +165,7 @@ fn a_leader_returns_after_30_seconds_in_sync_unless_the_operator_has_set_otherwi
             flags: [(key.to_owned(), value.to_owned())].into(),
             ..Sources::default()
         });
-        let mut world = led_by_another(Settings::new(&given.unwrap()));
+        let mut world = with_non_preferred_leader(Settings::new(&given.unwrap()));
         let mut timers = FollowUps::default();
         catch_up(&mut world);
         assert_eq!(leader_at(&mut world, &mut timers, 0), 2);
@@ -182,7 +182,7 @@ fn a_leader_returns_after_30_seconds_in_sync_unless_the_operator_has_set_otherwi
 
 #[test]
 fn no_leadership_returns_early_to_a_broker_that_lags_in_another_topic() {
-    let mut world = led_by_another(Settings {
+    let mut world = with_non_preferred_leader(Settings {
         return_delay: Some(RETURN_DELAY),
         ..settings()
     });

@@ -121,7 +121,7 @@ fn an_upgrade_waits_for_the_last_broker() {
 }
 
 #[test]
-fn a_downgrade_loses_nothing_unless_it_is_asked_to() {
+fn only_an_unsafe_downgrade_deletes_group_configs() {
     let mut world = World::with_brokers(settings(), 1);
     configure_group(&mut world).unwrap();
     let lower = GROUP_CONFIGS_SINCE - 1;
@@ -172,7 +172,7 @@ fn a_group_accepts_only_group_config_keys() {
 }
 
 #[test]
-fn subscriptions_need_their_level_and_go_only_with_an_unsafe_downgrade() {
+fn metrics_subscriptions_need_their_feature_level_and_block_a_safe_downgrade() {
     let subscribe = |world: &mut World| {
         let ops = vec![("metrics".to_owned(), ConfigOp::Set(Some("*".to_owned())))];
         let command = AlterConfigs {
@@ -203,7 +203,7 @@ fn subscriptions_need_their_level_and_go_only_with_an_unsafe_downgrade() {
 }
 
 #[test]
-fn settings_of_share_groups_need_their_level_and_go_only_with_an_unsafe_downgrade() {
+fn share_group_configs_need_their_feature_level_and_block_a_safe_downgrade() {
     let configure = |world: &mut World, key: &str| {
         let ops = vec![(key.to_owned(), ConfigOp::Set(Some("3".to_owned())))];
         let resources = vec![AlterResource {

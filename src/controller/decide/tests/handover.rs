@@ -28,7 +28,7 @@ fn is_handing_over(world: &World) -> bool {
 }
 
 #[test]
-fn every_planned_change_waits_for_the_leader() {
+fn a_planned_leader_change_waits_for_the_old_leaders_consent() {
     type Plan = fn(&mut World);
     let plans: [(Plan, &[i32]); 5] = [
         (|it| sideline(it, Some(Ailment::Slow)), &[2, 3]),
@@ -59,7 +59,7 @@ fn every_planned_change_waits_for_the_leader() {
 }
 
 #[test]
-fn another_change_of_the_partition_does_not_replace_a_leader_that_was_asked() {
+fn fencing_a_follower_does_not_complete_a_pending_handover() {
     let mut world = world(&[1, 2, 3]);
     sideline(&mut world, Some(Ailment::Slow));
     world.change(3, BrokerState::Fenced);
@@ -138,7 +138,7 @@ fn a_leader_that_stops_and_cannot_serve_is_replaced_at_once() {
 }
 
 #[test]
-fn a_cancelled_move_waits_for_the_new_replica_that_leads() {
+fn cancelling_a_move_waits_for_a_handover_if_an_added_replica_leads() {
     let mut world = world(&[1]);
     world.reassign(Some(&[2, 3])).unwrap();
     world.propose_isr(&[1, 2]).unwrap();

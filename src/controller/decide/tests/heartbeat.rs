@@ -49,7 +49,7 @@ fn is_fenced(world: &World, id: i32) -> bool {
 }
 
 #[test]
-fn a_heartbeat_of_another_registration_does_nothing() {
+fn a_heartbeat_with_a_wrong_broker_epoch_or_id_is_rejected() {
     let mut world = World::with_brokers(settings(), 1);
     let current = world.epoch(1);
     let given = current.next().unwrap();

@@ -4,7 +4,7 @@ use ottla_config::http_produce::KEY;
 
 use super::*;
 
-fn value(world: &World) -> Option<&str> {
+fn http_produce_value(world: &World) -> Option<&str> {
     let values = world.image.cluster_overrides()?;
     values.get(KEY).map(String::as_str)
 }
@@ -39,16 +39,16 @@ fn set_feature_level(world: &mut World, level: i16, change: FeatureChange) {
 }
 
 #[test]
-fn an_upgrade_turns_it_off_and_a_downgrade_removes_the_key() {
+fn an_upgrade_turns_http_produce_off_and_a_downgrade_removes_the_key() {
     let mut world = World::with_brokers(settings(), 1);
-    assert_eq!(value(&world), None);
+    assert_eq!(http_produce_value(&world), None);
     set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
     set_feature_level(&mut world, 22, FeatureChange::Upgrade);
-    assert_eq!(value(&world), Some("off"));
+    assert_eq!(http_produce_value(&world), Some("off"));
     change(&mut world, "", ConfigChange::Replace(Vec::new())).unwrap();
-    assert_eq!(value(&world), Some("off"));
+    assert_eq!(http_produce_value(&world), Some("off"));
     set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
-    assert_eq!(value(&world), None);
+    assert_eq!(http_produce_value(&world), None);
 }
 
 #[test]
@@ -67,5 +67,5 @@ fn http_produce_is_cluster_wide_and_needs_its_feature_level() {
     ));
     set_feature_level(&mut world, 22, FeatureChange::Upgrade);
     change(&mut world, "", turn_on()).unwrap();
-    assert_eq!(value(&world), Some("on"));
+    assert_eq!(http_produce_value(&world), Some("on"));
 }

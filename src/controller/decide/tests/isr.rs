@@ -157,7 +157,7 @@ fn an_unknown_topic_does_not_fail_the_other_topics() {
 
 /// Each case fails one check and as many later checks as possible, which also tests the order of the checks.
 #[test]
-fn the_first_check_that_fails_is_the_answer() {
+fn an_invalid_isr_change_gets_the_error_of_the_first_failed_check() {
     use AlterPartitionError as Error;
     let mut world = world();
     // Raise the leader epoch and the partition epoch above zero, so that the cases can send stale epochs.
@@ -295,7 +295,7 @@ fn the_first_check_that_fails_is_the_answer() {
 
 /// KAFKA-14154: a leader with newer metadata than the controller must get `NotController`. After a fencing error it would stop retrying.
 #[test]
-fn a_leader_that_is_ahead_is_sent_to_another_controller() {
+fn a_leader_with_newer_epochs_than_the_controller_gets_not_controller() {
     let mut world = world();
     let good = isr_change(&world, &[1, 2]);
     let ahead = [
@@ -357,7 +357,7 @@ fn a_refused_request_is_never_accepted_later() {
 
 /// KIP-841: the controller keeps fenced, stopping and unregistered brokers out of the ISR, even if the leader proposes them.
 #[test]
-fn only_active_brokers_are_in_sync() {
+fn only_active_brokers_can_join_the_isr() {
     for to in [
         BrokerState::Fenced,
         BrokerState::ShuttingDown,
@@ -411,7 +411,7 @@ fn an_uncleanly_elected_leader_reports_its_recovery() {
 }
 
 #[test]
-fn a_partition_is_changed_once_in_a_request() {
+fn a_second_change_of_a_partition_in_one_request_is_rejected() {
     let mut world = world();
     let (first, second) = (isr_change(&world, &[1, 2]), isr_change(&world, &[1, 3]));
     let altered = alter(&mut world, 1, vec![first, second]);
@@ -469,7 +469,7 @@ fn replace_disk(world: &mut World, id: u8) -> DirectoryId {
 /// Regression: a node restarted with an empty disk and caught up, but the metadata still placed its replica on the old disk. The replica
 /// appeared offline and could never lead, so the partition had no leader once the other replicas failed.
 #[test]
-fn a_replica_that_caught_up_on_a_new_disk_is_there_and_can_lead() {
+fn a_replica_on_a_new_disk_can_lead_once_it_is_reported_and_in_sync() {
     let mut world = world();
     let directory = replace_disk(&mut world, 3);
     let others = |world: &World| [1, 2].map(|id| world.partition("t", 0).directory_of(broker(id)));
@@ -505,7 +505,7 @@ fn the_only_replica_does_not_lead_from_a_new_disk() {
 
 /// A leader retries after a timeout, and the original request may arrive after the retry. Each change must be applied at most once.
 #[test]
-fn a_request_that_comes_again_changes_nothing_more() {
+fn a_repeated_isr_change_is_applied_only_once() {
     let mut world = world();
     let shrink = isr_change(&world, &[1, 2]);
     let altered = alter_one(&mut world, 1, shrink.clone()).unwrap();

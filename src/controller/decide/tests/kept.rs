@@ -70,7 +70,7 @@ impl World {
 }
 
 #[test]
-fn a_kept_topic_leaves_its_name_free_and_returns_with_its_settings() {
+fn a_deleted_topic_frees_its_name_and_is_restored_with_its_configs() {
     let (mut world, id) = world();
     let before = world.image.clone();
     world.delete_and_keep("t").unwrap();
@@ -113,7 +113,7 @@ fn only_a_broker_that_has_not_restarted_leads_without_a_log_comparison() {
 
 /// Only the leader has the records that were acknowledged with `acks=1` just before the deletion.
 #[test]
-fn the_old_leader_leads_again() {
+fn a_restored_topic_gets_its_previous_leader() {
     let (mut world, id) = world();
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
@@ -210,7 +210,7 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
 /// Invariant C3: only the first transaction that a producer ends after the deletion gets a marker in the deleted topic. The producer's
 /// later transactions can only have written to a new topic with the same name.
 #[test]
-fn the_first_outcome_of_a_producer_is_kept_until_it_is_written() {
+fn a_producers_first_deferred_marker_is_kept_until_it_is_written() {
     let (mut world, id) = world();
     let (broker, epoch) = (broker(1), world.epoch(1));
     world.run(Command::AllocateProducerIds { broker, epoch });
@@ -252,7 +252,7 @@ fn the_first_outcome_of_a_producer_is_kept_until_it_is_written() {
 }
 
 #[test]
-fn a_downgrade_loses_kept_topics_only_if_asked_and_an_upgrade_keeps_none() {
+fn restorable_topics_block_a_safe_downgrade_and_stay_disabled_after_an_upgrade() {
     let (mut world, _) = world();
     world.delete_and_keep("t").unwrap();
     let refusal = world.move_to_level(7, FeatureChange::SafeDowngrade);
@@ -327,7 +327,7 @@ fn world_with_protected_copy(is_standby: bool) -> World {
 }
 
 #[test]
-fn the_protection_of_a_standbys_copy_cannot_be_lifted_and_prevents_no_deletion() {
+fn delete_protection_is_read_only_and_ignored_on_a_standby() {
     for is_standby in [false, true] {
         let mut world = world_with_protected_copy(is_standby);
         let lift = vec![(

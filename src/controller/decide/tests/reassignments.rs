@@ -31,7 +31,7 @@ pub(super) fn move_to(world: &mut World, replicas: &[i32]) {
     alter(world, Some(replicas), true).unwrap();
 }
 
-fn move_back(world: &mut World) -> Result<(), ReassignError> {
+fn cancel_move(world: &mut World) -> Result<(), ReassignError> {
     alter(world, None, true)
 }
 
@@ -101,7 +101,7 @@ fn a_move_that_needs_no_copy_is_over_at_once() {
 
 /// A partition that grows from one replica to three accepts writes throughout. Its minimum ISR size rises only when the move completes.
 #[test]
-fn replicas_that_are_added_count_for_the_minimum_at_the_end() {
+fn added_replicas_raise_min_isr_only_when_the_move_completes() {
     let mut world = with_replicas(&[1]);
     move_to(&mut world, &[1, 2, 3]);
     assert_eq!(world.partition("t", 0).settled_count(), 1);
@@ -120,7 +120,7 @@ fn replicas_that_are_added_count_for_the_minimum_at_the_end() {
 #[test]
 fn a_cancelled_move_leaves_the_replicas_from_before() {
     let mut world = with_replicas(&[1, 2]);
-    assert_eq!(move_back(&mut world), Err(ReassignError::NotReassigning));
+    assert_eq!(cancel_move(&mut world), Err(ReassignError::NotReassigning));
     move_to(&mut world, &[3, 4]);
     set_isr(&mut world, &[1, 2, 3]);
     // Change the target. Broker 3, which only the first target contained, is now listed as both adding and removing.
@@ -128,7 +128,7 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
     let [replicas, adding, removing, _] = state(&world);
     assert_eq!(replicas, [4, 5, 3, 1, 2]);
     assert_eq!((adding, removing), (vec![4, 5, 3], vec![3, 1, 2]));
-    move_back(&mut world).unwrap();
+    cancel_move(&mut world).unwrap();
     assert_eq!(state(&world), settled(&[1, 2]));
 }
 
@@ -140,14 +140,14 @@ fn cancelling_fails_if_the_original_replicas_lack_records() {
     world.change(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     let before = state(&world);
-    let refused = move_back(&mut world);
+    let refused = cancel_move(&mut world);
     assert!(matches!(refused, Err(ReassignError::Unclean { .. })));
     assert_eq!(state(&world), before);
 }
 
 /// A cancellation must not remove broker 3 while it is in the ELR: if broker 1 has lost power, only broker 3 has the latest records.
 #[test]
-fn a_partition_without_a_leader_keeps_the_new_replicas_that_are_eligible() {
+fn cancelling_a_leaderless_move_fails_if_an_added_replica_is_in_the_elr() {
     for (in_sync, is_allowed) in [([1, 3], false), ([1, 2], true)] {
         let world = World::with_brokers(settings(), 4);
         let mut world = world.with_settings(&[1, 2], &[("min.insync.replicas", "2")]);
@@ -158,7 +158,7 @@ fn a_partition_without_a_leader_keeps_the_new_replicas_that_are_eligible() {
         }
         assert_eq!(world.partition("t", 0).leader, None);
         assert_eq!(world.partition("t", 0).elr.len(), 2);
-        assert_eq!(move_back(&mut world).is_ok(), is_allowed, "{in_sync:?}");
+        assert_eq!(cancel_move(&mut world).is_ok(), is_allowed, "{in_sync:?}");
     }
 }
 
@@ -217,7 +217,7 @@ fn reassignments_need_their_feature_level() {
         format!("{refused:?}").contains("Moving { count: 1 }"),
         "{refused:?}"
     );
-    move_back(&mut world).unwrap();
+    cancel_move(&mut world).unwrap();
     world.run(lower(FeatureChange::SafeDowngrade));
     let refused = alter(&mut world, Some(&[1, 2]), true).unwrap_err();
     assert!(refused.to_string().contains("ottla cluster upgrade"));

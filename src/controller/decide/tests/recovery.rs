@@ -14,9 +14,9 @@ use super::*;
 use crate::decide::recovery::{ACTIVE_BROKER_WAIT, OFFLINE_BROKER_WAIT, lossless_partitions};
 use crate::{Inquiry, PartitionKey};
 
-const FLUSHED: (&str, &str) = ("flush.on.ack", "true");
+const FLUSH_ON_ACK: (&str, &str) = ("flush.on.ack", "true");
 const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
-const NOW: Duration = Duration::ZERO;
+const NO_WAIT: Duration = Duration::ZERO;
 const MUCH_LATER: Duration = Duration::from_hours(1);
 
 /// A replica's report on its log: the broker id, the last leader epoch, the log end offset, and whether the log is undamaged.
@@ -112,7 +112,7 @@ impl World {
         self.image = snapshot::decode(&snapshot::encode(&recovered.unwrap()).unwrap()).unwrap();
     }
 
-    fn is_election_chosen(&self) -> bool {
+    fn is_marked_unclean(&self) -> bool {
         let partition = self.partition("t", 0);
         partition.unclean_epoch == Some(partition.leader_epoch)
     }
@@ -164,9 +164,9 @@ fn the_most_complete_log_leads_and_not_the_last_leader() {
         ([(1, 4096, 100, true), (2, 0, 90, true), (3, 0, 5, true)], 2),
     ] {
         let mut world = after_power_cut(&[]);
-        assert_eq!(world.recover(&logs, NOW), Some(leader), "{logs:?}");
+        assert_eq!(world.recover(&logs, NO_WAIT), Some(leader), "{logs:?}");
         assert_eq!(world.partition("t", 0).isr, ids(&[leader]));
-        assert!(!world.is_election_chosen());
+        assert!(!world.is_marked_unclean());
     }
 }
 
@@ -188,7 +188,7 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
             former_leader,
         );
         let members = [(2, 0, 74, true), (3, 0, 74, true)];
-        assert_eq!(world.inquire(inquiry, &members, NOW), Some(leader));
+        assert_eq!(world.inquire(inquiry, &members, NO_WAIT), Some(leader));
     }
 }
 
@@ -212,12 +212,12 @@ fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() 
         };
         inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
     }
-    assert_eq!(world.inquire(inquiry, &[(3, 0, 7, true)], NOW), Some(2));
+    assert_eq!(world.inquire(inquiry, &[(3, 0, 7, true)], NO_WAIT), Some(2));
 }
 
 /// Broker 3 restarts from a disk snapshot that contains records which the broker had later truncated.
 #[test]
-fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
+fn a_later_epoch_loses_if_it_diverges_below_an_intact_members_high_watermark() {
     for (committed, is_intact, leader) in [(76, true, 2), (65, true, 3), (76, false, 3)] {
         let mut world = after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
@@ -237,7 +237,7 @@ fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
             inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
         }
         assert_eq!(
-            world.inquire(inquiry, &[(1, 0, 50, true)], NOW),
+            world.inquire(inquiry, &[(1, 0, 50, true)], NO_WAIT),
             Some(leader)
         );
     }
@@ -252,7 +252,11 @@ fn unclean_recovery_waits_for_the_last_known_elr_and_all_active_replicas() {
     assert_eq!(world.recover(&logs, MUCH_LATER), None, "3 is a member");
     world.change(3, BrokerState::Unfenced);
     world.change(1, BrokerState::Fenced);
-    assert_eq!(world.recover(&logs[1..], NOW), None, "1 may be starting");
+    assert_eq!(
+        world.recover(&logs[1..], NO_WAIT),
+        None,
+        "1 may be starting"
+    );
     assert_eq!(world.recover(&logs[1..], OFFLINE_BROKER_WAIT), Some(3));
 }
 
@@ -275,12 +279,12 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     );
     assert_eq!(world.recover(&logs, MUCH_LATER), None);
 
-    let mut world = with_dead_machine(&[FLUSHED]);
+    let mut world = with_dead_machine(&[FLUSH_ON_ACK]);
     assert_eq!(
         world.brokers_to_query(&mut Inquiry::default()),
         ids(&[1, 2])
     );
-    assert_eq!(world.recover(&logs, NOW), None);
+    assert_eq!(world.recover(&logs, NO_WAIT), None);
     assert_eq!(
         world.recover(&logs[1..], OFFLINE_BROKER_WAIT),
         None,
@@ -291,12 +295,12 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     let in_doubt = world.inquiry_with_log_in_doubt(logs[1]);
     assert_eq!(world.inquire(in_doubt, &logs[..1], MUCH_LATER), None);
     assert_eq!(world.recover(&logs[1..], ACTIVE_BROKER_WAIT), Some(2));
-    assert!(!world.is_election_chosen());
+    assert!(!world.is_marked_unclean());
 }
 
 /// Regression: the last ISR member had truncated a damaged final record. It was elected although a former member still had that record.
 #[test]
-fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
+fn with_flush_on_ack_a_possibly_truncated_log_waits_for_the_other_replicas() {
     let last_member_is_back = |settings| {
         let mut world = World::with_brokers(super::settings(), 2).with_settings(&[1, 2], settings);
         world.change(2, BrokerState::Fenced);
@@ -308,19 +312,22 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     let inquiry = world.inquiry_with_log_in_doubt(shortened);
     assert_eq!(world.inquire(inquiry, &[], OFFLINE_BROKER_WAIT), Some(1));
 
-    for flushed in [&[FLUSHED], &[("flush.messages", "1")]] {
+    for flushed in [&[FLUSH_ON_ACK], &[("flush.messages", "1")]] {
         let mut world = last_member_is_back(flushed);
         let inquiry = world.inquiry_with_log_in_doubt(shortened);
         assert_eq!(world.inquire(inquiry, &[], MUCH_LATER), None);
         world.change(2, BrokerState::Unfenced);
         let inquiry = world.inquiry_with_log_in_doubt(shortened);
-        assert_eq!(world.inquire(inquiry, &[(2, 0, 100, true)], NOW), Some(2));
+        assert_eq!(
+            world.inquire(inquiry, &[(2, 0, 100, true)], NO_WAIT),
+            Some(2)
+        );
     }
 }
 
 /// A last ISR member may have lost its final records in a power failure. It must still win over a log whose last epoch was never committed.
 #[test]
-fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
+fn a_possibly_truncated_isr_member_wins_over_an_uncommitted_later_epoch() {
     let mut world = after_power_cut(&[]);
     let mut inquiry = world.inquiry_with_log_in_doubt((2, 0, 74, true));
     let former_leader = LogReport {
@@ -331,13 +338,16 @@ fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
         ..world.report((1, 1, 80, true))
     };
     inquiry.hear(MonoMillis::ZERO, world.key(), former_leader);
-    assert_eq!(world.inquire(inquiry, &[(3, 0, 73, false)], NOW), Some(2));
+    assert_eq!(
+        world.inquire(inquiry, &[(3, 0, 73, false)], NO_WAIT),
+        Some(2)
+    );
 }
 
 /// The log of an older copy of the data directory is intact, and yet it lacks acknowledged records.
 #[test]
-fn a_replica_that_returns_from_an_older_copy_does_not_suffice() {
-    let mut world = world(&[FLUSHED]);
+fn a_report_from_an_older_copy_of_the_data_elects_no_leader() {
+    let mut world = world(&[FLUSH_ON_ACK]);
     world.restart(1, false);
     let older = BrokerEpoch::from_wire(world.epoch(2).get() - 1);
     world.join(RegisterBroker {
@@ -353,7 +363,7 @@ fn a_replica_that_returns_from_an_older_copy_does_not_suffice() {
 /// A damaged follower may truncate its log to fetch it again. The log is then intact, but lacks acknowledged records.
 #[test]
 fn a_repaired_replicas_report_alone_elects_no_leader() {
-    let mut world = world(&[FLUSHED]);
+    let mut world = world(&[FLUSH_ON_ACK]);
     world.change(3, BrokerState::Fenced);
     world.damage(2);
     world.repair(2);
@@ -362,9 +372,9 @@ fn a_repaired_replicas_report_alone_elects_no_leader() {
 }
 
 #[test]
-fn if_the_last_member_was_replaced_it_waits_for_all_replicas() {
+fn recovery_waits_for_all_replicas_if_the_last_isr_member_lost_its_disk() {
     let mut world = World::with_brokers(settings(), 3)
-        .with_settings(&[1, 2, 3], &[("min.insync.replicas", "1"), FLUSHED]);
+        .with_settings(&[1, 2, 3], &[("min.insync.replicas", "1"), FLUSH_ON_ACK]);
     world.change(2, BrokerState::Fenced);
     world.restart(3, false);
     let new = DirectoryId::new(Uuid::from_bytes([0x77; 16]));
@@ -377,7 +387,7 @@ fn if_the_last_member_was_replaced_it_waits_for_all_replicas() {
     let logs = [(1, -1, 0, true), (3, 0, 8, true), (2, 0, 9, true)];
     assert_eq!(world.recover(&logs[..2], MUCH_LATER), None);
     world.change(2, BrokerState::Unfenced);
-    assert_eq!(world.recover(&logs, NOW), Some(2));
+    assert_eq!(world.recover(&logs, NO_WAIT), Some(2));
 }
 
 #[test]
@@ -402,7 +412,7 @@ fn a_log_report_with_a_stale_broker_or_leader_epoch_is_ignored() {
 }
 
 #[test]
-fn the_setting_and_an_operator_choose_the_most_complete_log_that_answers() {
+fn an_unclean_election_picks_the_most_complete_reported_log() {
     let logs = [(1, 0, 7, true), (2, 0, 8, true)];
     for is_operator in [false, true] {
         let mut world = world(if is_operator { &[] } else { &[UNCLEAN] });
@@ -427,8 +437,8 @@ fn the_setting_and_an_operator_choose_the_most_complete_log_that_answers() {
         };
         assert_eq!(outcome, Outcome::ElectLeaders(vec![unanswered]));
         assert_eq!(world.inquire(first, &logs[..1], OFFLINE_BROKER_WAIT), None);
-        assert_eq!(world.inquire(second, &logs, NOW), Some(2));
-        assert!(world.is_election_chosen());
+        assert_eq!(world.inquire(second, &logs, NO_WAIT), Some(2));
+        assert!(world.is_marked_unclean());
     }
 }
 
@@ -440,8 +450,8 @@ fn an_election_loses_nothing_if_all_members_answer_or_one_has_synced() {
         (&[][..], &[member, other_member][..], true),
         (&[UNCLEAN], &[member, other_member], true),
         (&[UNCLEAN], &[outsider, member], false),
-        (&[FLUSHED], &[member], true),
-        (&[FLUSHED, UNCLEAN], &[outsider], false),
+        (&[FLUSH_ON_ACK], &[member], true),
+        (&[FLUSH_ON_ACK, UNCLEAN], &[outsider], false),
         (&[], &damaged, false),
     ] {
         let world = after_power_cut(settings);
@@ -461,7 +471,7 @@ fn an_election_loses_nothing_if_all_members_answer_or_one_has_synced() {
 }
 
 #[test]
-fn below_level_7_the_last_leader_is_elected_without_questions() {
+fn below_level_7_the_last_leader_is_elected_without_comparing_logs() {
     let mut world = after_power_cut(&[]).below_repair_level();
     assert_eq!(world.brokers_to_query(&mut Inquiry::default()), []);
     assert_eq!(world.elect_replica(1, -1), Err(ElectReplicaError::Level(6)));
@@ -481,7 +491,7 @@ fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
 
     let current = world.elect_replica(1, 0).unwrap();
     assert_eq!(current.get(), 1, "the leader begins a new epoch");
-    assert!(world.is_election_chosen());
+    assert!(world.is_marked_unclean());
     let stale = ElectReplicaError::OtherEpoch { current };
     assert_eq!(world.elect_replica(2, 0), Err(stale));
 
@@ -490,13 +500,13 @@ fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
     let partition = world.partition("t", 0);
     assert_eq!(partition.leader, Some(broker(2)));
     assert_eq!((&partition.isr, &partition.elr), (&ids(&[2]), &ids(&[])));
-    assert!(world.is_election_chosen());
+    assert!(world.is_marked_unclean());
 }
 
 /// Broker 2 has records from a leader epoch that is newer than the recovered metadata, so the election must wait for its report.
 #[test]
 fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
-    for settings in [&[][..], &[FLUSHED], &[UNCLEAN]] {
+    for settings in [&[][..], &[FLUSH_ON_ACK], &[UNCLEAN]] {
         let mut world = world(settings);
         world.recover_quorum(Vec::new());
         assert_eq!(world.image.lost_brokers().collect::<Vec<_>>(), ids(&[3]));
@@ -505,7 +515,7 @@ fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
         world.restart(2, false);
         let logs = [(1, 0, 50, true), (2, 700, 90, true)];
         assert_eq!(world.recover(&logs, OFFLINE_BROKER_WAIT), Some(2));
-        assert!(!world.is_election_chosen());
+        assert!(!world.is_marked_unclean());
     }
 }
 

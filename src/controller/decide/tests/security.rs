@@ -9,7 +9,7 @@ use ottla_metadata::testing::security_records;
 use super::features::update;
 use super::*;
 
-fn change(user: &str, hash: ScramHash, salt: Option<u8>) -> CredentialChange {
+fn credential_change(user: &str, hash: ScramHash, salt: Option<u8>) -> CredentialChange {
     let credential = salt.map(|salt| Credential {
         salt: vec![salt],
         iterations: 4_096,
@@ -24,7 +24,7 @@ fn change(user: &str, hash: ScramHash, salt: Option<u8>) -> CredentialChange {
     }
 }
 
-fn alter(
+fn alter_credentials(
     world: &mut World,
     changes: Vec<CredentialChange>,
     is_first_administrator: bool,
@@ -40,16 +40,22 @@ fn alter(
 }
 
 #[test]
-fn the_first_administrator_is_made_once_and_ends_with_its_last_credential() {
+fn the_first_administrator_is_created_once_and_removed_with_its_last_credential() {
     let mut world = World::with_brokers(settings(), 1);
     let both = |salt| {
         ScramHash::ALL
-            .map(|hash| change("admin", hash, Some(salt)))
+            .map(|hash| credential_change("admin", hash, Some(salt)))
             .to_vec()
     };
-    assert_eq!(alter(&mut world, both(1), true), [Ok(()), Ok(())]);
+    assert_eq!(
+        alter_credentials(&mut world, both(1), true),
+        [Ok(()), Ok(())]
+    );
     // Another node tries to create the administrator a moment later.
-    assert_eq!(alter(&mut world, both(2), true), [Ok(()), Ok(())]);
+    assert_eq!(
+        alter_credentials(&mut world, both(2), true),
+        [Ok(()), Ok(())]
+    );
     assert_eq!(
         world
             .image
@@ -60,20 +66,20 @@ fn the_first_administrator_is_made_once_and_ends_with_its_last_credential() {
         [1]
     );
 
-    alter(
+    alter_credentials(
         &mut world,
-        vec![change("admin", ScramHash::Sha256, None)],
+        vec![credential_change("admin", ScramHash::Sha256, None)],
         false,
     );
     assert_eq!(world.image.users().administrator(), Some("admin"));
-    alter(
+    alter_credentials(
         &mut world,
-        vec![change("admin", ScramHash::Sha512, None)],
+        vec![credential_change("admin", ScramHash::Sha512, None)],
         false,
     );
-    alter(
+    alter_credentials(
         &mut world,
-        vec![change("admin", ScramHash::Sha512, Some(3))],
+        vec![credential_change("admin", ScramHash::Sha512, Some(3))],
         false,
     );
     assert_eq!(
@@ -81,9 +87,9 @@ fn the_first_administrator_is_made_once_and_ends_with_its_last_credential() {
         None,
         "a later user of that name"
     );
-    let missing = alter(
+    let missing = alter_credentials(
         &mut world,
-        vec![change("admin", ScramHash::Sha256, None)],
+        vec![credential_change("admin", ScramHash::Sha256, None)],
         false,
     );
     assert_eq!(missing, [Err(SecurityError::NoSuchCredential)]);
@@ -145,9 +151,9 @@ fn users_acls_and_quotas_survive_a_snapshot_and_block_a_downgrade() {
     update(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
     assert_eq!(world.image.security_records(true).count(), 0);
     snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
-    let refused = alter(
+    let refused = alter_credentials(
         &mut world,
-        vec![change("a", ScramHash::Sha256, Some(1))],
+        vec![credential_change("a", ScramHash::Sha256, Some(1))],
         false,
     );
     assert_eq!(refused, [Err(SecurityError::Level(lower))]);
@@ -155,49 +161,57 @@ fn users_acls_and_quotas_survive_a_snapshot_and_block_a_downgrade() {
 
 /// Regression: a deleted first administrator was recreated with its initial password at the next start.
 #[test]
-fn users_of_the_first_start_do_not_return_after_their_deletion() {
+fn deleted_initial_users_are_not_recreated() {
     let mut world = World::with_brokers(settings(), 1);
     let hash = ScramHash::Sha256;
     let first_users = |world: &mut World| {
-        let changes = vec![change("alice", hash, Some(1))];
+        let changes = vec![credential_change("alice", hash, Some(1))];
         world.run(Command::AlterCredentials(AlterCredentials {
             changes,
             are_first_users: true,
             ..AlterCredentials::default()
         }));
     };
-    alter(&mut world, vec![change("admin", hash, Some(1))], true);
+    alter_credentials(
+        &mut world,
+        vec![credential_change("admin", hash, Some(1))],
+        true,
+    );
     first_users(&mut world);
     assert_eq!(world.image.users().iter().count(), 2);
     assert_eq!(world.image.users().administrator(), Some("admin"));
     for user in ["admin", "alice"] {
-        alter(&mut world, vec![change(user, hash, None)], false);
+        alter_credentials(&mut world, vec![credential_change(user, hash, None)], false);
     }
-    alter(&mut world, vec![change("admin", hash, Some(1))], true);
+    alter_credentials(
+        &mut world,
+        vec![credential_change("admin", hash, Some(1))],
+        true,
+    );
     first_users(&mut world);
     assert!(world.image.users().is_empty());
 }
 
 /// Regression: the first administrator was not created if any user existed, so securing a running cluster could lock its operator out.
 #[test]
-fn other_users_prevent_the_administrator_only_by_their_name_or_with_acls() {
+fn the_administrator_is_created_unless_its_name_is_taken_or_users_have_acls() {
     for (existing, has_acl, is_created) in [
         ("shop", false, true),
         ("shop", true, false),
         ("admin", false, false),
     ] {
         let mut world = World::with_brokers(settings(), 1);
-        alter(
+        alter_credentials(
             &mut world,
-            vec![change(existing, ScramHash::Sha256, Some(1))],
+            vec![credential_change(existing, ScramHash::Sha256, Some(1))],
             false,
         );
         if has_acl {
             world.apply(vec![security_records().remove(2)]);
         }
-        alter(
+        alter_credentials(
             &mut world,
-            vec![change("admin", ScramHash::Sha512, Some(2))],
+            vec![credential_change("admin", ScramHash::Sha512, Some(2))],
             true,
         );
         let users = world.image.users();

@@ -41,7 +41,7 @@ fn value_after_cleanup(world: &mut World, key: &str) -> Option<String> {
 }
 
 #[test]
-fn only_what_a_move_has_set_is_removed() {
+fn only_throttles_that_were_set_for_a_move_are_removed() {
     for (key, steps, left) in [
         (RATE, "+5", None),
         (RATE, "+5 +6", None),
@@ -94,7 +94,7 @@ fn the_throttle_of_a_deleted_topic_is_forgotten() {
 }
 
 #[test]
-fn the_rate_between_directories_ends_only_on_request() {
+fn the_throttle_for_directory_moves_stays_until_its_removal_is_requested() {
     let mut world = with_replicas(&[1]);
     set(&mut world, DIRECTORY_RATE, "9 +5");
     assert_eq!(
@@ -109,7 +109,7 @@ fn the_rate_between_directories_ends_only_on_request() {
 }
 
 #[test]
-fn a_lower_level_keeps_the_throttle_and_refuses_the_marker() {
+fn a_lower_feature_level_neither_removes_nor_accepts_move_throttles() {
     let mut world = with_replicas(&[1]);
     set(&mut world, RATE, "+5");
     let mut world = world.at_level(Feature::MoveThrottles.level() - 1);
@@ -118,7 +118,7 @@ fn a_lower_level_keeps_the_throttle_and_refuses_the_marker() {
 }
 
 #[test]
-fn a_new_throttle_postpones_the_check() {
+fn a_new_throttle_postpones_the_removal_of_unneeded_throttles() {
     let at = |second| MonoMillis::ZERO.saturating_add(Duration::from_secs(second));
     let mut world = with_replicas(&[1]);
     set(&mut world, RATE, "+5");

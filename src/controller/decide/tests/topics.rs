@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
+fn topic_with_assignments(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     let assignments = assignments.iter().map(|(partition, brokers)| Assignment {
         partition: *partition,
         brokers: brokers.to_vec(),
@@ -17,7 +17,7 @@ fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
     }
 }
 
-fn configured(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
+fn topic_with_configs(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic {
     let configs = configs
         .iter()
         .map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned)));
@@ -32,7 +32,10 @@ fn a_new_partition_is_led_by_its_first_active_replica() {
     let mut world = World::with_brokers(settings(), 3);
     world.change(1, BrokerState::Fenced);
     let created = world
-        .create_one(assigned("t", &[(0, &[1, 2, 3]), (1, &[3, 1, 2])]))
+        .create_one(topic_with_assignments(
+            "t",
+            &[(0, &[1, 2, 3]), (1, &[3, 1, 2])],
+        ))
         .unwrap();
     assert_eq!((created.partitions, created.replication_factor), (2, 3));
     let first = world.partition("t", 0);
@@ -48,7 +51,7 @@ fn a_new_partition_is_led_by_its_first_active_replica() {
 }
 
 #[test]
-fn the_defaults_follow_the_settings_and_the_brokers() {
+fn topic_defaults_depend_on_the_settings_and_the_broker_count() {
     for (brokers, expected) in [(1, 1), (2, 2), (3, 3), (5, 3)] {
         let mut world = World::with_brokers(settings(), brokers);
         let created = world.create_one(topic("t")).unwrap();
@@ -97,7 +100,7 @@ fn the_default_replication_factor_counts_all_initial_nodes() {
 }
 
 #[test]
-fn each_wrong_topic_has_its_error() {
+fn invalid_new_topics_fail_with_specific_errors() {
     let mut world = World::with_brokers(settings(), 2);
     world.create_one(topic("a.b")).unwrap();
     let long = "x".repeat(250);
@@ -130,7 +133,7 @@ fn each_wrong_topic_has_its_error() {
             },
         ),
         (
-            configured("t", &[("retention.ms", None), ("k", None)]),
+            topic_with_configs("t", &[("retention.ms", None), ("k", None)]),
             CreateTopicError::NullConfig {
                 keys: vec!["retention.ms".to_owned(), "k".to_owned()],
             },
@@ -164,7 +167,7 @@ fn each_wrong_topic_has_its_error() {
         (
             NewTopic {
                 partitions: 1,
-                ..assigned("t", &[(0, &[1])])
+                ..topic_with_assignments("t", &[(0, &[1])])
             },
             CreateTopicError::NumberWithAssignment {
                 what: "numPartitions",
@@ -173,37 +176,46 @@ fn each_wrong_topic_has_its_error() {
         (
             NewTopic {
                 replication_factor: 1,
-                ..assigned("t", &[(0, &[1])])
+                ..topic_with_assignments("t", &[(0, &[1])])
             },
             CreateTopicError::NumberWithAssignment {
                 what: "replication factor",
             },
         ),
         (
-            assigned("t", &[(0, &[1]), (0, &[2])]),
+            topic_with_assignments("t", &[(0, &[1]), (0, &[2])]),
             AssignmentError::DuplicatePartition { partition: 0 }.into(),
         ),
         (
-            assigned("t", &[(0, &[1]), (2, &[2])]),
+            topic_with_assignments("t", &[(0, &[1]), (2, &[2])]),
             AssignmentError::Gap.into(),
         ),
-        (assigned("t", &[(1, &[1])]), AssignmentError::Gap.into()),
-        (assigned("t", &[(-1, &[1])]), AssignmentError::Gap.into()),
-        (assigned("t", &[(0, &[])]), AssignmentError::Empty.into()),
         (
-            assigned("t", &[(0, &[1, 2, 1])]),
+            topic_with_assignments("t", &[(1, &[1])]),
+            AssignmentError::Gap.into(),
+        ),
+        (
+            topic_with_assignments("t", &[(-1, &[1])]),
+            AssignmentError::Gap.into(),
+        ),
+        (
+            topic_with_assignments("t", &[(0, &[])]),
+            AssignmentError::Empty.into(),
+        ),
+        (
+            topic_with_assignments("t", &[(0, &[1, 2, 1])]),
             AssignmentError::DuplicateBroker { broker: 1 }.into(),
         ),
         (
-            assigned("t", &[(0, &[9])]),
+            topic_with_assignments("t", &[(0, &[9])]),
             AssignmentError::UnknownBroker { broker: 9 }.into(),
         ),
         (
-            assigned("t", &[(0, &[-1])]),
+            topic_with_assignments("t", &[(0, &[-1])]),
             AssignmentError::UnknownBroker { broker: -1 }.into(),
         ),
         (
-            assigned("t", &[(0, &[1, 2]), (1, &[1])]),
+            topic_with_assignments("t", &[(0, &[1, 2]), (1, &[1])]),
             AssignmentError::ReplicationFactor {
                 found: 1,
                 expected: 2,
@@ -223,7 +235,7 @@ fn each_wrong_topic_has_its_error() {
         assert!(decision.records.is_empty());
     }
     assert_eq!(world.image.digest(), before);
-    let config = world.create_one(configured("t", &[("segment.bytes", Some("1"))]));
+    let config = world.create_one(topic_with_configs("t", &[("segment.bytes", Some("1"))]));
     assert!(matches!(config, Err(CreateTopicError::Config(_))));
 }
 
@@ -235,7 +247,7 @@ fn creating_a_topic_without_active_brokers_has_its_own_error() {
         world.create_one(topic("t")),
         Err(PlacementError::NobodyActive.into())
     );
-    let manual = world.create_one(assigned("t", &[(0, &[1])]));
+    let manual = world.create_one(topic_with_assignments("t", &[(0, &[1])]));
     assert_eq!(
         manual,
         Err(AssignmentError::NobodyActive { partition: 0 }.into())
@@ -245,7 +257,7 @@ fn creating_a_topic_without_active_brokers_has_its_own_error() {
 }
 
 #[test]
-fn topics_of_one_request_see_each_other() {
+fn colliding_or_duplicate_names_in_one_request_are_rejected() {
     let mut world = World::with_brokers(settings(), 1);
     let outcome = world.create(vec![
         topic("a.b"),
@@ -285,7 +297,10 @@ fn an_operation_too_large_fails_as_a_whole() {
 fn validate_only_answers_the_same_and_writes_nothing() {
     let mut world = World::with_brokers(settings(), 3);
     let before = world.image.clone();
-    let topics = vec![configured("t", &[("retention.ms", Some("7d"))]), topic(".")];
+    let topics = vec![
+        topic_with_configs("t", &[("retention.ms", Some("7d"))]),
+        topic("."),
+    ];
     let command = Command::CreateTopics(CreateTopics {
         topics,
         validate_only: true,
@@ -305,7 +320,7 @@ fn validate_only_answers_the_same_and_writes_nothing() {
 fn deletion_is_by_name_or_id_and_takes_the_configs_along() {
     let mut world = World::with_brokers(settings(), 1);
     world
-        .create_one(configured("a", &[("retention.ms", Some("1"))]))
+        .create_one(topic_with_configs("a", &[("retention.ms", Some("1"))]))
         .unwrap();
     let id = world.create_one(topic("b")).unwrap().id;
     let unknown = TopicId::from_random(77).unwrap();

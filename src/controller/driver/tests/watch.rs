@@ -14,7 +14,7 @@ use crate::command::{
     Heartbeat, RegisterBroker, RegisterError,
 };
 
-const SHORT: Duration = Duration::from_millis(50);
+const SHORT_DELAY: Duration = Duration::from_millis(50);
 
 impl World {
     async fn register_and_unfence(&self, id: u8) -> BrokerEpoch {
@@ -39,7 +39,7 @@ impl World {
     }
 
     /// Registers a new process of broker 2 with a different data directory.
-    async fn register_elsewhere(&self) -> Result<BrokerEpoch, RegisterError> {
+    async fn register_from_other_disk(&self) -> Result<BrokerEpoch, RegisterError> {
         let command = RegisterBroker {
             incarnation: Incarnation(Uuid::from_bytes([9; 16])),
             directories: registration(9).directories,
@@ -78,7 +78,7 @@ impl World {
 #[test]
 fn a_broker_that_is_silent_for_a_session_is_fenced() {
     let short = Settings {
-        session_timeout: SHORT,
+        session_timeout: SHORT_DELAY,
         ..settings()
     };
     with_settings(short, |world| async move {
@@ -187,7 +187,7 @@ fn probes_use_the_inter_broker_listener() {
 
 /// Regression: a process that was still exiting when it was probed counted as alive until its session expired.
 #[test]
-fn a_silent_suspect_is_probed_again() {
+fn a_suspected_broker_is_probed_again_if_no_heartbeat_arrives() {
     with_driver(|world| async move {
         let epoch = world.register_and_unfence(2).await;
         world.controller.suspect(broker(2), epoch);
@@ -250,14 +250,14 @@ fn a_new_controller_probes_until_it_gets_a_heartbeat() {
 fn a_process_on_another_disk_cannot_replace_a_live_broker() {
     with_driver(|world| async move {
         let old = world.register_and_unfence(2).await;
-        let refused = world.register_elsewhere().await;
+        let refused = world.register_from_other_disk().await;
         assert_eq!(refused, Err(RegisterError::Duplicate { broker: broker(2) }));
         assert!(!world.send_heartbeat(old).await.is_fenced);
         world
             .prober
             .refuses_connections
             .store(true, Ordering::Relaxed);
-        let new = world.register_elsewhere().await.unwrap();
+        let new = world.register_from_other_disk().await.unwrap();
         assert!(new > old);
         let image = world.publisher.image();
         let own = image.brokers().find(broker(2)).unwrap();
@@ -303,7 +303,7 @@ fn a_registration_that_waits_for_a_probe_is_answered_when_the_leadership_ends() 
 #[test]
 fn preferred_leaders_are_elected_periodically() {
     assert_leadership_returns(Settings {
-        balance_interval: SHORT,
+        balance_interval: SHORT_DELAY,
         ..settings()
     });
 }
@@ -312,7 +312,7 @@ fn preferred_leaders_are_elected_periodically() {
 fn leaderships_go_back_without_the_periodic_balancing() {
     assert_leadership_returns(Settings {
         balance_interval: Duration::from_hours(24),
-        return_delay: Some(SHORT),
+        return_delay: Some(SHORT_DELAY),
         ..settings()
     });
 }
@@ -366,7 +366,7 @@ fn assert_leadership_returns(settings: Settings) {
 /// Under load, heartbeats wait in the queue. A session must be renewed when its heartbeat is dequeued. Otherwise the controller would fence
 /// healthy brokers, which adds even more load.
 #[test]
-fn a_heartbeat_that_waited_counts_when_it_is_taken() {
+fn a_queued_heartbeat_renews_the_session_when_it_is_dequeued() {
     let session = Duration::from_millis(300);
     let short = Settings {
         session_timeout: session,
@@ -466,14 +466,14 @@ fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
             .prober
             .refuses_connections
             .store(true, Ordering::Relaxed);
-        world.fake.delay_next.set(SHORT);
+        world.fake.delay_next.set(SHORT_DELAY);
         world.controller.suspect(broker(2), epochs[0]);
         while !world.fake.delay_next.get().is_zero() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         world.controller.suspect(broker(3), epochs[1]);
         // Delay the second step of fencing broker 2, so that the probe of broker 3 finishes during that step.
-        world.fake.delay_next.set(SHORT);
+        world.fake.delay_next.set(SHORT_DELAY);
         world.until_fenced(2).await;
         world.until_fenced(3).await;
         let entries = world.fake.entries.borrow();
@@ -489,14 +489,14 @@ fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
 /// Regression: a broker was fenced because its heartbeat had waited at a busy controller for a whole session.
 #[test]
 fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
-    let session_timeout = SHORT * 10;
+    let session_timeout = SHORT_DELAY * 10;
     let short = Settings {
         session_timeout,
         ..settings()
     };
     with_settings(short, |world| async move {
         let epoch = world.register_and_unfence(2).await;
-        world.fake.delay_next.set(session_timeout + SHORT);
+        world.fake.delay_next.set(session_timeout + SHORT_DELAY);
         // Submit the slow command and the heartbeat together, so that the heartbeat's response also waits for the delayed commit.
         let slow = world.controller.allocate_producer_ids(broker(2), epoch);
         let (slow, _) = tokio::join!(slow, world.send_heartbeat(epoch));
@@ -519,7 +519,7 @@ fn a_balance_is_not_repeated_over_the_same_metadata() {
         while world.fake.barriers.get() < 2 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        tokio::time::sleep(SHORT).await;
+        tokio::time::sleep(SHORT_DELAY).await;
         // Allow one `barrier` call for the driver's activation, and one for balancing each image: empty, registered and unfenced.
         assert!(world.fake.barriers.get() <= 4);
     });

@@ -44,19 +44,19 @@ impl ClassicGroup {
     /// their joins, so an oversized group shrinks. Unlike in Kafka, a static member that returns without its id does not count as new.
     pub(super) fn check_size_limits(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
-            Some(instance) if join.member.is_empty() => self.members.of_instance(instance),
+            Some(instance) if join.member.is_empty() => self.members.id_of_instance(instance),
             _ => Some(&join.member),
         };
         let own = own.and_then(|id| self.members.get(id));
         let size_max = cx.settings.size_max;
-        let before = own.map_or(0, |member| member.details.unassigned_bytes());
+        let before = own.map_or(0, |member| member.details.bytes_without_assignment());
         let id = if join.member.is_empty() {
             &join.new_member
         } else {
             &join.member
         };
-        let after = ClassicMember::joining(id.clone(), join).unassigned_bytes();
-        if self.members.unassigned_bytes() - before + after > cx.settings.event_bytes_max {
+        let after = ClassicMember::joining(id.clone(), join).bytes_without_assignment();
+        if self.members.bytes_without_assignment() - before + after > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
         }
         let has_room = match self.state {
@@ -107,7 +107,7 @@ impl ClassicGroup {
     ) -> Result<(), GroupError> {
         let id = join.new_member.clone();
         if let Some(instance) = &join.instance {
-            if self.members.of_instance(instance).is_none() {
+            if self.members.id_of_instance(instance).is_none() {
                 return self.add_member(cx, ask, &id, join, fx);
             }
             self.rejoin_static(cx, ask, instance, join, fx);

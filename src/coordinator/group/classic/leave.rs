@@ -9,9 +9,11 @@ impl ClassicGroup {
     /// Removes the named members, and answers with one result for each. The whole request causes at most one rebalance.
     pub fn leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let members = leave.members.iter();
-        let answers: Vec<_> = members.map(|it| self.leave_one(it, fx)).collect();
-        let have_members_left = answers.contains(&Ok(Left::Member));
-        let have_pending_left = answers.contains(&Ok(Left::Pending));
+        let answers: Vec<_> = members
+            .map(|it| self.remove_leaving_member(it, fx))
+            .collect();
+        let have_members_left = answers.contains(&Ok(DepartedKind::Member));
+        let have_pending_left = answers.contains(&Ok(DepartedKind::Pending));
         let answers = answers.into_iter().map(|answer| answer.map(|_| ()));
         fx.answer(ask, Response::Leave(Ok(answers.collect())));
         if have_members_left && !self.is_empty() {
@@ -21,15 +23,19 @@ impl ClassicGroup {
         }
     }
 
-    fn leave_one(&mut self, leaving: &Leaving, fx: &mut Effects) -> Result<Left, GroupError> {
+    fn remove_leaving_member(
+        &mut self,
+        leaving: &Leaving,
+        fx: &mut Effects,
+    ) -> Result<DepartedKind, GroupError> {
         let instance = leaving.instance.as_ref();
         let id = if leaving.member.is_empty() {
             // Look the member up by its instance id, because an operator who removes a static member may not know the member id.
-            let id = instance.and_then(|instance| self.members.of_instance(instance));
+            let id = instance.and_then(|instance| self.members.id_of_instance(instance));
             id.cloned().ok_or(GroupError::UnknownMemberId)?
         } else if self.members.is_pending(&leaving.member) {
             self.remove(&leaving.member, fx);
-            return Ok(Left::Pending);
+            return Ok(DepartedKind::Pending);
         } else {
             self.members.check_identity(&leaving.member, instance)?;
             leaving.member.clone()
@@ -37,13 +43,13 @@ impl ClassicGroup {
         self.remove(&id, fx);
         let said = Said(leaving.reason.as_deref());
         fx.note(format_args!("member {id} has left{said}"));
-        Ok(Left::Member)
+        Ok(DepartedKind::Member)
     }
 }
 
 /// The kind of member that has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Left {
+enum DepartedKind {
     /// A member that had joined the group.
     Member,
     /// A client that had received a member id but had not joined with it yet.

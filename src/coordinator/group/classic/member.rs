@@ -64,7 +64,7 @@ impl ClassicMember {
     }
 
     /// The member's size in the group's record, without its assignment and assuming that its largest protocol is chosen.
-    pub(super) fn unassigned_bytes(&self) -> usize {
+    pub(super) fn bytes_without_assignment(&self) -> usize {
         self.name_bytes() + Protocol::largest_bytes(&self.protocols)
     }
 

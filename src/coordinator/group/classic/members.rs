@@ -28,7 +28,7 @@ pub(super) struct Members {
     /// The approximate size of all members in memory.
     bytes: usize,
     /// An upper bound on the members' size in the group's record, without their assignments.
-    unassigned_bytes: usize,
+    bytes_without_assignment: usize,
     votes: Votes,
 }
 
@@ -50,7 +50,7 @@ impl Members {
         }
         self.votes.add(&member.details.protocols);
         self.bytes += member.details.bytes();
-        self.unassigned_bytes += member.details.unassigned_bytes();
+        self.bytes_without_assignment += member.details.bytes_without_assignment();
         self.joining += usize::from(member.joining.is_some());
         self.leader.get_or_insert_with(|| id.clone());
         self.by_id.insert(id, member);
@@ -67,7 +67,7 @@ impl Members {
         }
         self.votes.remove(&member.details.protocols);
         self.bytes -= member.details.bytes();
-        self.unassigned_bytes -= member.details.unassigned_bytes();
+        self.bytes_without_assignment -= member.details.bytes_without_assignment();
         self.joining -= usize::from(member.joining.is_some());
         if self.leader.as_ref() == Some(id) {
             self.leader = self.by_id.keys().next().cloned();
@@ -103,8 +103,9 @@ impl Members {
         known.assignment = member.details.assignment.clone();
         known.instance.clone_from(&member.details.instance);
         self.bytes = self.bytes - member.details.bytes() + known.bytes();
-        self.unassigned_bytes =
-            self.unassigned_bytes - member.details.unassigned_bytes() + known.unassigned_bytes();
+        self.bytes_without_assignment = self.bytes_without_assignment
+            - member.details.bytes_without_assignment()
+            + known.bytes_without_assignment();
         member.details = known;
     }
 
@@ -201,7 +202,7 @@ impl Members {
         instance: Option<&InstanceId>,
     ) -> Result<(), GroupError> {
         if let Some(instance) = instance {
-            let owner = self.of_instance(instance);
+            let owner = self.id_of_instance(instance);
             if owner.ok_or(GroupError::UnknownMemberId)? != id {
                 return Err(GroupError::FencedInstanceId);
             }
@@ -227,7 +228,7 @@ impl Members {
     }
 
     /// The member id of the static member with this instance id.
-    pub(super) fn of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
+    pub(super) fn id_of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.statics.get(instance)
     }
 
@@ -246,8 +247,8 @@ impl Members {
     }
 
     /// An upper bound on the members' size in the group's record, without their assignments.
-    pub(super) fn unassigned_bytes(&self) -> usize {
-        self.unassigned_bytes
+    pub(super) fn bytes_without_assignment(&self) -> usize {
+        self.bytes_without_assignment
     }
 
     /// The members that have not sent `SyncGroup` in this generation.

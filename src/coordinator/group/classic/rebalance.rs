@@ -12,7 +12,7 @@ use crate::group::request::Response;
 
 /// The minimum extension of the join phase. If only static members remain and none has rejoined, the phase is extended by the rebalance
 /// timeout. Clients can set that timeout to zero, which would cause an endless loop without this minimum.
-const JOIN_RETRY_MIN: Duration = Duration::from_secs(1);
+const JOIN_EXTENSION_MIN: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {
     /// Handles all timers that are due. Afterwards the next deadline, if there is one, is in the future.
@@ -21,7 +21,7 @@ impl ClassicGroup {
             match timer {
                 Timer::Join => self.handle_join_timeout(cx, fx),
                 Timer::Sync => self.handle_sync_timeout(cx, fx),
-                Timer::Returns => self.admit_static_rejoins(cx, fx),
+                Timer::StaticRejoins => self.admit_static_rejoins(cx, fx),
                 Timer::Session(id) => self.handle_session_timeout(cx, &id, fx),
             }
         }
@@ -35,7 +35,7 @@ impl ClassicGroup {
         ));
         self.reject_static_rejoins(fx);
         if self.state == State::Completing {
-            self.refuse_syncs(cx, fx);
+            self.reject_waiting_syncs(cx, fx);
         }
         self.members.end_generation();
         self.timers.cancel(&Timer::Sync);
@@ -114,7 +114,7 @@ impl ClassicGroup {
             fx.note(format_args!("member {id} was removed: it did not rejoin within the rebalance timeout (max.poll.interval.ms)"));
         }
         if !self.members.elect_rejoined_leader() && !self.members.is_empty() {
-            let wait = self.members.rebalance_timeout().max(JOIN_RETRY_MIN);
+            let wait = self.members.rebalance_timeout().max(JOIN_EXTENSION_MIN);
             self.timers.set(Timer::Join, cx.now.saturating_add(wait));
             return;
         }
@@ -151,7 +151,7 @@ impl ClassicGroup {
     }
 
     /// Rejects the waiting `SyncGroup` requests. The old assignments are kept, because cooperative members keep consuming their partitions.
-    fn refuse_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    fn reject_waiting_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for (id, ask) in self.members.take_syncs() {
             fx.answer(ask, Response::Sync(Err(GroupError::RebalanceInProgress)));
             self.refresh_session(cx, &id);

@@ -22,7 +22,7 @@ const BYTES_PER_WORK_UNIT: usize = 200;
 
 /// The `JoinGroup` requests of restarted static members. A stable group delays them until `pause_end`, to store them all in one record.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Returns {
+pub(super) struct StaticRejoins {
     waiting: BTreeMap<InstanceId, (AskId, Join)>,
     pause_end: MonoMillis,
 }
@@ -52,7 +52,8 @@ impl ClassicGroup {
             fx.answer(earlier, Response::Join(Err(GroupError::FencedInstanceId)));
         }
         if self.state == State::Stable && cx.now < self.returns.pause_end {
-            self.timers.set(Timer::Returns, self.returns.pause_end);
+            self.timers
+                .set(Timer::StaticRejoins, self.returns.pause_end);
         } else {
             self.admit_static_rejoins(cx, fx);
         }
@@ -61,7 +62,7 @@ impl ClassicGroup {
     /// Admits the restarted static members whose joins are waiting. The current generation continues if the group is stable and its chosen
     /// protocol stays the same. Otherwise the members take part in a rebalance.
     pub(super) fn admit_static_rejoins(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        self.timers.cancel(&Timer::Returns);
+        self.timers.cancel(&Timer::StaticRejoins);
         let led_before = self.members.leader_id().cloned();
         let mut returned = Vec::new();
         for (instance, (ask, join)) in std::mem::take(&mut self.returns.waiting) {
@@ -97,7 +98,7 @@ impl ClassicGroup {
 
     /// Rejects the delayed joins of restarted static members, because the generation is ending. The clients must join again.
     pub(super) fn reject_static_rejoins(&mut self, fx: &mut Effects) {
-        self.timers.cancel(&Timer::Returns);
+        self.timers.cancel(&Timer::StaticRejoins);
         for (ask, _) in std::mem::take(&mut self.returns.waiting).into_values() {
             fx.answer(ask, Response::Join(Err(GroupError::RebalanceInProgress)));
         }
@@ -119,7 +120,7 @@ impl ClassicGroup {
         let id = &join.new_member;
         let old = self
             .members
-            .of_instance(instance)
+            .id_of_instance(instance)
             .filter(|_| self.members.get(id).is_none());
         let old = old.cloned().ok_or(GroupError::UnknownMemberId)?;
         if let Some(former) = self

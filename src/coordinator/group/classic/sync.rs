@@ -53,7 +53,9 @@ impl ClassicGroup {
         // Only the leader's assignments are stored, so only the leader's request has a size limit. The members' current assignments do
         // not count towards the limit, because the request replaces them.
         let settles = self.state == State::Completing && self.members.is_leader(&by.member);
-        if settles && self.members.unassigned_bytes() + sync.bytes() > cx.settings.event_bytes_max {
+        if settles
+            && self.members.bytes_without_assignment() + sync.bytes() > cx.settings.event_bytes_max
+        {
             return Err(GroupError::TooLarge);
         }
         match self.state {

@@ -24,10 +24,10 @@ mod restart;
 mod static_members;
 mod sync_and_leave;
 
-const SESSION: u64 = 10_000;
-const REBALANCE: u64 = 60_000;
+const SESSION_MS: u64 = 10_000;
+const REBALANCE_MS: u64 = 60_000;
 const INITIAL_DELAY: u64 = 3_000;
-const WALL_BEGIN: i64 = 1_000_000;
+const WALL_CLOCK_START_MS: i64 = 1_000_000;
 
 /// A group with its clock, and the responses and records that it has produced.
 struct World {
@@ -35,7 +35,7 @@ struct World {
     now: u64,
     settings: GroupConfig,
     image: MetadataImage,
-    asked: u64,
+    request_count: u64,
     answers: BTreeMap<AskId, Response>,
     written: Vec<ClassicValue>,
 }
@@ -51,7 +51,7 @@ impl World {
             now: 0,
             settings: GroupConfig::default(),
             image: MetadataImage::default(),
-            asked: 0,
+            request_count: 0,
             answers: BTreeMap::new(),
             written: vec![],
         }
@@ -93,19 +93,19 @@ impl World {
         let mut fx = Effects::default();
         let cx = Cx {
             now: MonoMillis::from_millis(self.now),
-            wall: WallMillis::from_millis(WALL_BEGIN + i64::try_from(self.now).unwrap()),
-            expiry: WallMillis::from_millis(WALL_BEGIN + i64::try_from(self.now).unwrap()),
+            wall: WallMillis::from_millis(WALL_CLOCK_START_MS + i64::try_from(self.now).unwrap()),
+            expiry: WallMillis::from_millis(WALL_CLOCK_START_MS + i64::try_from(self.now).unwrap()),
             image: &self.image,
             settings: &self.settings,
         };
         let outcome = act(&mut self.group, &cx, &mut fx);
-        self.take(fx);
+        self.record_effects(fx);
         outcome
     }
 
-    fn take(&mut self, fx: Effects) {
+    fn record_effects(&mut self, fx: Effects) {
         for (ask, response) in fx.answers {
-            assert!(ask.0 < self.asked, "nobody asked {ask:?}");
+            assert!(ask.0 < self.request_count, "nobody asked {ask:?}");
             let before = self.answers.insert(ask, response);
             assert!(before.is_none(), "{ask:?} was answered twice");
         }
@@ -119,8 +119,8 @@ impl World {
     }
 
     fn next_ask(&mut self) -> AskId {
-        self.asked += 1;
-        AskId(self.asked - 1)
+        self.request_count += 1;
+        AskId(self.request_count - 1)
     }
 
     #[expect(
@@ -190,7 +190,7 @@ impl World {
 
     /// Advances the clock while the members in `alive` send heartbeats.
     fn advance_with_heartbeats(&mut self, millis: u64, alive: &[&str]) {
-        let step = SESSION / 2;
+        let step = SESSION_MS / 2;
         for _ in 0..millis / step {
             self.advance_millis(step);
             for member in alive {
@@ -256,8 +256,8 @@ fn join_as(name: &str) -> Join {
             id: "client".into(),
             host: "/127.0.0.1".into(),
         },
-        session_timeout: Duration::from_millis(SESSION),
-        rebalance_timeout: Duration::from_millis(REBALANCE),
+        session_timeout: Duration::from_millis(SESSION_MS),
+        rebalance_timeout: Duration::from_millis(REBALANCE_MS),
         protocol_type: "consumer".into(),
         protocols: vec![protocol("range", b"says"), protocol("sticky", b"says")],
         reason: None,

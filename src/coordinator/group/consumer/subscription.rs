@@ -222,8 +222,10 @@ impl ConsumerGroup {
 
     /// A hash of the ids, names and partition counts of the subscribed topics, or 0 if none of them exists.
     pub(super) fn topics_hash(&mut self, image: &MetadataImage) -> i64 {
-        let hash = self.known_hash.unwrap_or_else(|| self.hash_topics(image));
-        self.known_hash = Some(hash);
+        let hash = self
+            .cached_topics_hash
+            .unwrap_or_else(|| self.hash_topics(image));
+        self.cached_topics_hash = Some(hash);
         hash
     }
 

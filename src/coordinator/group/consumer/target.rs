@@ -26,7 +26,7 @@ impl ConsumerGroup {
         let assignor = self.preferred_assignor(&cx.settings.consumer);
         let (subscribers, work) = self.subscribers(cx.image);
         let assignment = assign(assignor, &subscribers);
-        self.next_target = cx.now.saturating_add(pace::pause_after(work, cx.settings));
+        self.next_target_at = cx.now.saturating_add(pace::pause_after(work, cx.settings));
         for (id, partitions) in assignment {
             if self.facts.target(&id) != Some(&partitions) {
                 self.write(Fact::ConsumerTarget(id, Some(partitions)), fx);
@@ -44,7 +44,7 @@ impl ConsumerGroup {
         let last = self.facts.target_at().filter(|last| *last <= cx.wall);
         let is_in_interval =
             last.is_some_and(|last| cx.wall < last.saturating_add(timing.assignment_interval));
-        let is_in_pause = !timing.is_assignment_interval_given && cx.now < self.next_target;
+        let is_in_pause = !timing.is_assignment_interval_given && cx.now < self.next_target_at;
         is_in_interval || is_in_pause
     }
 

@@ -69,7 +69,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// The member id and the generation that a client believes it has.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct ClientState {
     member: String,
     generation: i32,
 }
@@ -77,11 +77,11 @@ struct Known {
 /// The group under test and its simulated clients.
 struct History {
     world: World,
-    clients: Vec<Known>,
+    clients: Vec<ClientState>,
     /// The client that sent each unanswered request.
     waiting: BTreeMap<AskId, usize>,
     /// The new member id that was generated for each join.
-    brought: BTreeMap<AskId, String>,
+    generated_ids: BTreeMap<AskId, String>,
     /// For each generation, maps each assignment that a `SyncGroup` response delivered to the recipient's instance id or member id.
     told: BTreeMap<i32, BTreeMap<Bytes, String>>,
     seen: BTreeMap<&'static str, u64>,
@@ -93,9 +93,9 @@ impl History {
         world.settings.size_max = 4;
         Self {
             world,
-            clients: vec![Known::default(); INSTANCES.len()],
+            clients: vec![ClientState::default(); INSTANCES.len()],
             waiting: BTreeMap::new(),
-            brought: BTreeMap::new(),
+            generated_ids: BTreeMap::new(),
             told: BTreeMap::new(),
             seen: BTreeMap::new(),
         }
@@ -191,7 +191,7 @@ impl History {
         if forgets_its_id {
             self.clients[client].member.clear();
         }
-        let new = format!("client-{client}-{}", self.world.asked);
+        let new = format!("client-{client}-{}", self.world.request_count);
         let both = [protocol("range", b"says"), protocol("sticky", b"says")];
         let protocols = match protocols {
             0 => vec![protocol("range", b"says")],
@@ -207,7 +207,7 @@ impl History {
             ..join_as(&new)
         });
         self.waiting.insert(ask, client);
-        self.brought.insert(ask, new);
+        self.generated_ids.insert(ask, new);
         match self.world.answers.get(&ask) {
             Some(Response::Join(outcome)) => outcome.clone().err(),
             _ => None,
@@ -217,7 +217,7 @@ impl History {
     /// Sends `SyncGroup`. Each member's assignment contains the request's number, which shows later which request the assignment came from.
     fn sync(&mut self, client: usize, is_late: bool) -> Option<GroupError> {
         let by = self.identity(client, is_late);
-        let assigner = self.world.asked;
+        let assigner = self.world.request_count;
         let members = self.world.member_ids();
         let part = |member: &String| Bytes::from(format!("{assigner} for {member}"));
         let parts = members.iter().map(|it| (it.as_str().into(), part(it)));
@@ -281,13 +281,13 @@ impl History {
                         "joined"
                     };
                     self.count(count);
-                    self.clients[client] = Known {
+                    self.clients[client] = ClientState {
                         member: joined.member.to_string(),
                         generation: joined.generation,
                     };
                 }
                 Response::Join(Err(GroupError::MemberIdRequired)) => {
-                    self.clients[client].member = self.brought[&ask].clone();
+                    self.clients[client].member = self.generated_ids[&ask].clone();
                 }
                 Response::Join(Err(GroupError::UnknownMemberId | GroupError::FencedInstanceId)) => {
                     self.clients[client].member.clear();
@@ -345,7 +345,7 @@ impl History {
 }
 
 #[test]
-fn any_history_answers_each_request_once_and_tells_one_assignment_per_generation() {
+fn random_requests_are_answered_once_with_one_assignment_per_generation() {
     let seen = RefCell::new(BTreeMap::new());
     let mut runner = TestRunner::new(Config {
         cases: 300,

@@ -98,7 +98,7 @@ fn a_join_is_refused_if_the_group_record_would_exceed_a_batch() {
 
 /// Regression: the size check counted every offered assignor, counted a rejoining member twice, and added new assignments to old ones.
 #[test]
-fn the_limit_of_a_group_counts_only_what_is_stored() {
+fn the_group_record_size_limit_counts_only_stored_bytes() {
     let large = |mut join: Join| {
         join.protocols = vec![
             protocol("range", &[0; 3000]),
@@ -141,7 +141,7 @@ fn the_number_of_pending_members_is_limited() {
     }
     let ask = world.join(nth(10_000));
     assert_eq!(world.join_outcome(ask), Err(GroupError::NotAvailable));
-    world.advance_millis(SESSION * 2);
+    world.advance_millis(SESSION_MS * 2);
     let ask = world.join(nth(10_001));
     assert_eq!(world.join_outcome(ask), Err(GroupError::MemberIdRequired));
 }

@@ -66,9 +66,9 @@ fn commits_are_accepted_while_preparing_but_not_while_completing_a_rebalance() {
 #[test]
 fn a_commit_refreshes_the_members_session() {
     let mut world = World::stable(&["a"]);
-    world.advance_millis(SESSION - 1);
+    world.advance_millis(SESSION_MS - 1);
     assert_eq!(world.commit(&identity("a", 1)), Ok(()));
-    world.advance_millis(SESSION - 1);
+    world.advance_millis(SESSION_MS - 1);
     assert_eq!(world.state(), "Stable");
     world.advance_millis(1);
     assert_eq!(world.state(), "Empty");
@@ -85,7 +85,7 @@ fn the_expiry_rule_depends_on_the_state_and_the_protocol_type() {
     world.join(rejoin_as("b"));
     assert_eq!(world.group.offsets_expire(), Expiry::Never);
     world.leave(vec![leaving("a"), leaving("b")]);
-    let since = WallMillis::from_millis(WALL_BEGIN + i64::try_from(world.now).unwrap());
+    let since = WallMillis::from_millis(WALL_CLOCK_START_MS + i64::try_from(world.now).unwrap());
     assert_eq!(
         world.group.offsets_expire(),
         Expiry::SinceEmpty(Some(since))

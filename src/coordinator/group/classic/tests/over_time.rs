@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_member_whose_session_ends_is_removed_and_the_others_rebalance() {
     let mut world = World::stable(&["a", "b"]);
-    world.advance_millis(SESSION - 1);
+    world.advance_millis(SESSION_MS - 1);
     assert_eq!(world.heartbeat(identity("a", 1)), Ok(()));
     assert_eq!(world.state(), "Stable");
     world.advance_millis(1);
@@ -18,14 +18,14 @@ fn a_member_whose_session_ends_is_removed_and_the_others_rebalance() {
 #[test]
 fn the_last_members_session_timeout_writes_an_empty_generation() {
     let mut world = World::stable(&["a"]);
-    world.advance_millis(SESSION);
+    world.advance_millis(SESSION_MS);
     assert_eq!(world.state(), "Empty");
     let value = world.written.last().unwrap();
     assert_eq!(value.generation, 2);
     assert_eq!(value.protocol_type, "consumer".into());
     assert_eq!((&value.protocol, &value.leader), (&None, &None));
     assert!(value.members.is_empty());
-    let ended = WALL_BEGIN + i64::try_from(world.now).unwrap();
+    let ended = WALL_CLOCK_START_MS + i64::try_from(world.now).unwrap();
     assert_eq!(value.state_since, Some(WallMillis::from_millis(ended)));
     assert_eq!(world.group.next_deadline(), None);
 }
@@ -37,7 +37,7 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
         protocols: vec![protocol("range", b"new")],
         ..rejoin_as("b")
     });
-    world.advance_with_heartbeats(REBALANCE - 1, &["a"]);
+    world.advance_with_heartbeats(REBALANCE_MS - 1, &["a"]);
     assert!(world.is_waiting(joined), "it shows itself, and may be late");
     world.advance_millis(1);
     let joined = world.joined(joined);
@@ -48,16 +48,16 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
 }
 
 #[test]
-fn the_longest_rebalance_timeout_counts() {
+fn a_rebalance_waits_for_the_longest_rebalance_timeout() {
     let mut world = World::stable_of(vec![
         join_as("a"),
         Join {
-            rebalance_timeout: Duration::from_millis(2 * REBALANCE),
+            rebalance_timeout: Duration::from_millis(2 * REBALANCE_MS),
             ..join_as("b")
         },
     ]);
     let leader = world.join(rejoin_as("a"));
-    world.advance_with_heartbeats(2 * REBALANCE - 1, &["b"]);
+    world.advance_with_heartbeats(2 * REBALANCE_MS - 1, &["b"]);
     assert!(world.is_waiting(leader));
     world.advance_millis(1);
     assert_eq!(world.joined(leader).generation, 2);
@@ -67,18 +67,18 @@ fn the_longest_rebalance_timeout_counts() {
 fn a_member_with_a_waiting_join_or_sync_does_not_expire() {
     let mut world = World::stable(&["a", "b"]);
     let leader = world.join(rejoin_as("a"));
-    world.advance_with_heartbeats(3 * SESSION, &["b"]);
+    world.advance_with_heartbeats(3 * SESSION_MS, &["b"]);
     assert!(world.is_waiting(leader));
     world.join(rejoin_as("b"));
     assert_eq!(world.joined(leader).generation, 2);
     let follower = world.sync(sync_as("b", 2));
-    world.advance_with_heartbeats(3 * SESSION, &["a"]);
+    world.advance_with_heartbeats(3 * SESSION_MS, &["a"]);
     assert!(world.is_waiting(follower));
     let mut sync = sync_as("a", 2);
     sync.assignments = assignments(&["b".into()]);
     world.sync(sync);
     assert_eq!(world.assigned(follower), "b");
-    world.advance_millis(SESSION - 1);
+    world.advance_millis(SESSION_MS - 1);
     assert_eq!(
         world.state(),
         "Stable",
@@ -111,7 +111,7 @@ fn a_member_that_does_not_sync_in_time_is_removed() {
     sync.assignments = assignments(&["a".into(), "b".into()]);
     world.sync(sync);
     assert_eq!(world.state(), "Stable");
-    world.advance_with_heartbeats(REBALANCE - 1, &["a", "b"]);
+    world.advance_with_heartbeats(REBALANCE_MS - 1, &["a", "b"]);
     assert_eq!(world.state(), "Stable");
     world.advance_millis(1);
     assert_eq!(world.state(), "PreparingRebalance");
@@ -124,7 +124,7 @@ fn a_leader_that_brings_no_assignment_is_removed_and_the_others_rebalance() {
     world.join(rejoin_as("a"));
     world.join(rejoin_as("b"));
     let follower = world.sync(sync_as("b", 2));
-    world.advance_with_heartbeats(REBALANCE, &["a"]);
+    world.advance_with_heartbeats(REBALANCE_MS, &["a"]);
     let outcome = world.sync_outcome(follower);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
     let joined = world.join(rejoin_as("b"));
@@ -135,7 +135,7 @@ fn a_leader_that_brings_no_assignment_is_removed_and_the_others_rebalance() {
 #[test]
 fn once_everybody_has_synced_nobody_is_removed_for_not_syncing() {
     let mut world = World::stable(&["a", "b"]);
-    world.advance_with_heartbeats(3 * REBALANCE, &["a", "b"]);
+    world.advance_with_heartbeats(3 * REBALANCE_MS, &["a", "b"]);
     assert_eq!(world.state(), "Stable");
     assert_eq!(world.group.generation, 1);
 }
@@ -144,9 +144,9 @@ fn once_everybody_has_synced_nobody_is_removed_for_not_syncing() {
 fn heartbeats_refresh_the_session_during_a_rebalance() {
     let mut world = World::stable(&["a", "b"]);
     world.join(rejoin_as("a"));
-    world.advance_with_heartbeats(2 * SESSION, &["b"]);
+    world.advance_with_heartbeats(2 * SESSION_MS, &["b"]);
     assert_eq!(world.member_ids(), ["a", "b"]);
-    world.advance_millis(SESSION);
+    world.advance_millis(SESSION_MS);
     assert_eq!(world.member_ids(), ["a"]);
 }
 
@@ -154,11 +154,11 @@ fn heartbeats_refresh_the_session_during_a_rebalance() {
 fn a_heartbeat_with_a_wrong_generation_does_not_refresh_the_session() {
     let mut world = World::stable(&["a"]);
     for generation in [0, 2, -1] {
-        world.advance_millis(SESSION / 5);
+        world.advance_millis(SESSION_MS / 5);
         let heard = world.heartbeat(identity("a", generation));
         assert_eq!(heard, Err(GroupError::IllegalGeneration));
     }
-    world.advance_millis(SESSION * 2 / 5);
+    world.advance_millis(SESSION_MS * 2 / 5);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -199,7 +199,7 @@ fn an_unused_and_unwritten_group_can_be_dropped() {
         ..join_as("a")
     });
     assert!(!world.group.is_forgettable(), "its id is still good");
-    world.advance_millis(SESSION);
+    world.advance_millis(SESSION_MS);
     assert!(world.group.is_forgettable());
     assert!(!World::stable(&["a"]).group.is_forgettable());
     let mut left = World::stable(&["a"]);

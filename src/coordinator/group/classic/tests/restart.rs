@@ -30,7 +30,7 @@ fn seen_by_members(mut world: World) -> Vec<String> {
     seen.push(format!("{:?}", world.join_outcome(follower)));
     seen.push(format!("{:?}", world.leave(vec![leaving("b")])));
     seen.push(format!("{:?}", world.group.describe()));
-    world.advance_millis(2 * REBALANCE);
+    world.advance_millis(2 * REBALANCE_MS);
     seen.push(format!("{:?}", world.group.value()));
     seen
 }
@@ -46,9 +46,9 @@ fn a_stable_group_is_unchanged_by_a_failover() {
 #[test]
 fn a_failover_restarts_the_session_timeouts() {
     let mut world = World::stable(&["a"]);
-    world.advance_millis(SESSION - 1);
+    world.advance_millis(SESSION_MS - 1);
     let mut moved = world.after_failover();
-    moved.advance_millis(SESSION - 1);
+    moved.advance_millis(SESSION_MS - 1);
     assert_eq!(moved.state(), "Stable");
     moved.advance_millis(1);
     assert_eq!(moved.state(), "Empty");
@@ -133,7 +133,7 @@ fn an_upgrade_keeps_the_members_and_rejects_their_waiting_joins() {
     assert_eq!(group.protocol().map(|it| &**it), Some("range"));
     let mut fx = Effects::default();
     let members = group.into_members(&mut fx);
-    world.take(fx);
+    world.record_effects(fx);
     let outcome = world.join_outcome(joining);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
     let names: Vec<_> = members.iter().map(|it| it.member.as_str()).collect();

@@ -13,7 +13,7 @@ fn stable_with_static_follower() -> World {
 }
 
 #[test]
-fn a_static_member_gets_its_id_without_asking_twice() {
+fn a_static_member_joins_without_member_id_required() {
     let mut world = World::new();
     let ask = world.join(Join {
         must_know_id: true,
@@ -209,19 +209,19 @@ fn the_waiting_join_of_a_replaced_member_is_fenced_at_once() {
 fn a_static_member_that_does_not_join_again_keeps_its_place_until_its_session_ends() {
     let mut world = World::stable_of(vec![
         Join {
-            rebalance_timeout: Duration::from_millis(SESSION / 2),
+            rebalance_timeout: Duration::from_millis(SESSION_MS / 2),
             ..join_as("a")
         },
         Join {
-            rebalance_timeout: Duration::from_millis(SESSION / 2),
+            rebalance_timeout: Duration::from_millis(SESSION_MS / 2),
             ..static_join_as("i", "b")
         },
     ]);
     let leader = world.join(Join {
-        rebalance_timeout: Duration::from_millis(SESSION / 2),
+        rebalance_timeout: Duration::from_millis(SESSION_MS / 2),
         ..rejoin_as("a")
     });
-    world.advance_millis(SESSION / 2);
+    world.advance_millis(SESSION_MS / 2);
     assert_eq!(world.joined(leader).members.len(), 2);
     assert_eq!(world.member_ids(), ["a", "b"]);
 }
@@ -236,11 +236,11 @@ fn a_rebalance_with_only_absent_static_members_waits_for_their_session_timeouts(
     });
     world.leave(vec![leaving("b")]);
     assert_eq!(world.state(), "PreparingRebalance");
-    world.advance_with_heartbeats(REBALANCE, &["a"]);
+    world.advance_with_heartbeats(REBALANCE_MS, &["a"]);
     assert_eq!(world.state(), "PreparingRebalance", "nobody leads");
-    world.advance_with_heartbeats(REBALANCE, &["a"]);
+    world.advance_with_heartbeats(REBALANCE_MS, &["a"]);
     assert_eq!(world.member_ids(), ["a"]);
-    world.advance_millis(SESSION);
+    world.advance_millis(SESSION_MS);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -258,7 +258,7 @@ fn a_zero_rebalance_timeout_causes_no_busy_loop() {
     world.tick();
     let next = world.group.next_deadline().unwrap();
     assert_eq!(next.as_millis(), world.now + 1_000);
-    world.advance_millis(SESSION);
+    world.advance_millis(SESSION_MS);
     assert_eq!(world.state(), "Empty");
 }
 
@@ -284,12 +284,12 @@ fn a_static_member_that_has_not_synced_is_waited_for_under_its_new_id() {
     world.sync(sync);
     let back = world.join(static_join_as("i", "b2"));
     assert_eq!(world.joined(back).generation, 2);
-    world.advance_with_heartbeats(REBALANCE, &["a", "b2"]);
+    world.advance_with_heartbeats(REBALANCE_MS, &["a", "b2"]);
     assert_eq!(world.member_ids(), ["a"]);
 }
 
 /// Creates a group of four static members that currently delays rejoins, as a large group does, because "a0" has just restarted as "b0".
-fn large_after_a_return() -> World {
+fn large_group_after_static_rejoin() -> World {
     let joins = (0..4).map(|n| static_join_as(&format!("i{n}"), &format!("a{n}")));
     let mut world = World::stable_of(joins.collect());
     world.settings.work_at_once = 10;
@@ -302,7 +302,7 @@ fn large_after_a_return() -> World {
 /// Regression: when all members restarted, the coordinator wrote the whole group's record once for each member.
 #[test]
 fn members_that_come_back_to_a_large_group_together_share_one_record() {
-    let mut world = large_after_a_return();
+    let mut world = large_group_after_static_rejoin();
     let overtaken = world.join(static_join_as("i1", "lost"));
     let asks = [1, 2, 3].map(|n| world.join(static_join_as(&format!("i{n}"), &format!("b{n}"))));
     world.advance_millis(1000);
@@ -318,7 +318,7 @@ fn members_that_come_back_to_a_large_group_together_share_one_record() {
 
 #[test]
 fn a_rebalance_rejects_the_held_back_joins_of_static_members() {
-    let mut world = large_after_a_return();
+    let mut world = large_group_after_static_rejoin();
     let waiting = world.join(static_join_as("i1", "b1"));
     world.join(join_as("new"));
     assert_eq!(

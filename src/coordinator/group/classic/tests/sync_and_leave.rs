@@ -130,7 +130,7 @@ fn heartbeats_are_fine_while_the_leader_assigns() {
 }
 
 #[test]
-fn members_leave_each_with_its_own_answer_and_the_others_rebalance() {
+fn leave_group_returns_a_result_per_member_and_starts_a_rebalance() {
     let mut world = World::stable(&["a", "b", "c"]);
     let left = world.leave(vec![leaving("b"), leaving("x"), leaving("b"), leaving("")]);
     let unknown = Err(GroupError::UnknownMemberId);

@@ -24,7 +24,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     for (topic, index) in free {
         free_of.entry(topic).or_default().push(index);
     }
-    let order = topics_in_order(subscribers, &loads.subscribers);
+    let order = topics_in_assignment_order(subscribers, &loads.subscribers);
     for topic in &order {
         loads.assign_to_least_loaded(*topic, free_of.remove(topic).unwrap_or_default());
     }
@@ -38,7 +38,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
 }
 
 /// Returns the topics in assignment order: most partitions per subscriber first, because such topics are the hardest to balance.
-fn topics_in_order(
+fn topics_in_assignment_order(
     subscribers: &Subscribers<'_>,
     members_of: &BTreeMap<TopicId, Vec<usize>>,
 ) -> Vec<TopicId> {
@@ -76,14 +76,14 @@ impl Loads {
     }
 
     /// For each subscriber of the topic: the total number of partitions that it holds, and its index in `ids`.
-    fn loads_of(&self, topic: TopicId) -> impl Iterator<Item = (usize, usize)> {
+    fn subscriber_loads(&self, topic: TopicId) -> impl Iterator<Item = (usize, usize)> {
         let positions = self.subscribers.get(&topic).map_or(&[][..], Vec::as_slice);
         positions.iter().map(|at| (self.counts[*at], *at))
     }
 
     /// The topic's subscribers, the least loaded first.
     fn subscribers_by_load(&self, topic: TopicId) -> BinaryHeap<Reverse<(usize, usize)>> {
-        self.loads_of(topic).map(Reverse).collect()
+        self.subscriber_loads(topic).map(Reverse).collect()
     }
 
     /// Gives each partition to the least loaded subscriber.
@@ -105,13 +105,13 @@ impl Loads {
     ///
     /// The highest load only falls and the lowest only rises, so no member both loses and gains partitions in one call.
     fn balance_topic(&mut self, topic: TopicId) -> usize {
-        let Some((lowest, _)) = self.loads_of(topic).min() else {
+        let Some((lowest, _)) = self.subscriber_loads(topic).min() else {
             return 0;
         };
         let can_give = |(load, at): &(usize, usize)| {
             *load >= lowest + 2 && self.held[*at].contains_key(&topic)
         };
-        let mut givers: BinaryHeap<_> = self.loads_of(topic).filter(can_give).collect();
+        let mut givers: BinaryHeap<_> = self.subscriber_loads(topic).filter(can_give).collect();
         if givers.is_empty() {
             return 0;
         }

@@ -34,7 +34,7 @@ fn equal_subscriptions_are_stored_and_hashed_once() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
     world.heartbeat_ok(&join("a", &["t", "u"]));
     // Hashing the topics again would replace this value.
-    world.group.known_hash = Some(7);
+    world.group.cached_topics_hash = Some(7);
     world.heartbeat_ok(&join("b", &["t", "u"]));
     world.heartbeat_ok(&join("c", &["t"]));
     let topics = |id: &str| &world.group.facts.member(&id.into()).unwrap().topics;
