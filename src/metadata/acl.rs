@@ -16,7 +16,7 @@ pub const ANY: i8 = 1;
 pub const MATCH: i8 = 2;
 
 /// Declares an enum whose variants have Kafka's codes and names.
-macro_rules! coded {
+macro_rules! kafka_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident $code:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,7 +54,7 @@ macro_rules! coded {
     };
 }
 
-coded! {
+kafka_enum! {
     /// The operation that a request performs on a resource.
     Operation {
         /// In an ACL: every operation.
@@ -77,7 +77,7 @@ coded! {
     }
 }
 
-coded! {
+kafka_enum! {
     /// The kind of thing that an ACL protects.
     ResourceType {
         Topic 2,
@@ -89,7 +89,7 @@ coded! {
     }
 }
 
-coded! {
+kafka_enum! {
     /// How the name in an ACL is matched against a resource's name.
     PatternType {
         /// The resource's name equals the ACL's name, or the ACL's name is [`WILDCARD`].
@@ -99,7 +99,7 @@ coded! {
     }
 }
 
-coded! {
+kafka_enum! {
     /// Whether an ACL allows or denies the requests that it matches.
     Permission {
         Deny 2,
@@ -175,20 +175,22 @@ pub struct AclFilter {
 
 impl AclFilter {
     pub fn matches(&self, acl: &Acl) -> bool {
-        fn is<T: PartialEq>(wanted: Option<&T>, found: &T) -> bool {
+        fn field_matches<T: PartialEq>(wanted: Option<&T>, found: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == found)
         }
         let name = self.name.as_ref();
         let is_pattern = match self.pattern {
-            PatternFilter::Any => is(name, &acl.name),
+            PatternFilter::Any => field_matches(name, &acl.name),
             PatternFilter::Match => name.is_none_or(|name| acl.covers(name)),
-            PatternFilter::Exactly(kind) => kind == acl.pattern_type && is(name, &acl.name),
+            PatternFilter::Exactly(kind) => {
+                kind == acl.pattern_type && field_matches(name, &acl.name)
+            }
         };
         is_pattern
-            && is(self.resource_type.as_ref(), &acl.resource_type)
-            && is(self.principal.as_ref(), &acl.principal)
-            && is(self.host.as_ref(), &acl.host)
-            && is(self.operation.as_ref(), &acl.operation)
-            && is(self.permission.as_ref(), &acl.permission)
+            && field_matches(self.resource_type.as_ref(), &acl.resource_type)
+            && field_matches(self.principal.as_ref(), &acl.principal)
+            && field_matches(self.host.as_ref(), &acl.host)
+            && field_matches(self.operation.as_ref(), &acl.operation)
+            && field_matches(self.permission.as_ref(), &acl.permission)
     }
 }

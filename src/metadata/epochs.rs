@@ -172,7 +172,7 @@ mod tests {
 
     /// These epochs are stored in the metadata, so every release must interpret them in the same way.
     #[test]
-    fn each_jump_keeps_its_stored_value() {
+    fn epochs_after_import_restore_recovery_and_mirroring_have_fixed_values() {
         assert_eq!(after_import(7), 1_000_000);
         assert_eq!(after_restore(1_000_007), 6_000_000);
         assert_eq!(after_recovery(1_999_999, 1), 3_000_000);

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use ottla_storage::ids::{DirectoryId, LogId, ParseIdError};
 use uuid::Uuid;
 
-macro_rules! non_negative {
+macro_rules! non_negative_newtype {
     ($(#[$doc:meta])* $name:ident($raw:ty)) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,22 +54,22 @@ macro_rules! non_negative {
     };
 }
 
-non_negative! {
+non_negative_newtype! {
     /// The id of a node.
     BrokerId(i32)
 }
 
-non_negative! {
+non_negative_newtype! {
     /// Identifies one registration of a broker. Epochs come from a counter in the image and are never reused.
     BrokerEpoch(i64)
 }
 
-non_negative! {
+non_negative_newtype! {
     /// The number of a partition within its topic. Partitions are numbered consecutively from 0.
     PartitionIndex(i32)
 }
 
-non_negative! {
+non_negative_newtype! {
     /// The version of a partition's metadata. Every change increases it by one (invariant M2).
     PartitionEpoch(i32)
 }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_ids_are_never_reserved_or_like_a_flag() {
+    fn random_topic_ids_never_start_with_a_dash_and_round_trip() {
         // In URL-safe Base64, '-' encodes the six-bit value 62.
         let flag_like = 62_u128 << 122;
         assert_eq!(TopicId::from_random(flag_like), None);

@@ -49,7 +49,7 @@ const ADDITION_SUFFIX: &[u8] = b"v16";
 const STANDBY_CHANGE_SUFFIX: &[u8] = b"v20";
 
 /// The topic settings that are specific to each cluster. An operator can change them even on a mirrored topic.
-const LOCAL_SETTINGS: [&str; 7] = [
+const UNMIRRORED_TOPIC_SETTINGS: [&str; 7] = [
     crate::remote::BACKUP_EXCLUDE,
     DELETE_PROTECTION,
     "flush.on.ack",
@@ -61,7 +61,7 @@ const LOCAL_SETTINGS: [&str; 7] = [
 
 /// Whether a mirror keeps this topic setting equal to its value in the source cluster.
 pub fn follows_source(key: &str) -> bool {
-    !LOCAL_SETTINGS.contains(&key) && !is_about_tiering(key)
+    !UNMIRRORED_TOPIC_SETTINGS.contains(&key) && !is_about_tiering(key)
 }
 
 /// Like `follows_source`, except that a standby also copies `delete.protection`.

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_subscriber_sees_what_was_there_and_every_change_in_order() {
+    async fn a_subscriber_gets_the_current_image_and_then_merged_deltas() {
         let publisher = Publisher::default();
         let feature = Record::FeatureLevel {
             name: FEATURE.to_owned(),

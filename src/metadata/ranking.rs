@@ -61,11 +61,11 @@ impl<'a> Candidate<'a> {
 
     /// Whether the log's epochs can be trusted: the log is intact, and its last epoch is at most the partition's `leader_epoch`.
     fn has_trusted_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.is_intact && self.is_plausible(leader_epoch)
+        self.is_intact && self.has_plausible_last_epoch(leader_epoch)
     }
 
     /// Whether the log's last epoch is at most the partition's `leader_epoch`. A higher epoch can only come from damaged bytes.
-    fn is_plausible(&self, leader_epoch: LeaderEpoch) -> bool {
+    fn has_plausible_last_epoch(&self, leader_epoch: LeaderEpoch) -> bool {
         self.last_epoch <= Some(leader_epoch)
     }
 
@@ -77,7 +77,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Whether this log's epochs differ from those of `member` below the offset `end`.
-    fn diverges(&self, member: &Self, end: Offset) -> bool {
+    fn diverges_below(&self, member: &Self, end: Offset) -> bool {
         let is_later = |it: &EpochEntry| Some(it.epoch) > member.last_epoch && it.start < end;
         self.epochs.iter().any(is_later)
             || self.agrees_below(member, end.min(self.log_end)) == Some(false)
@@ -106,15 +106,15 @@ pub fn most_complete<K: Copy>(
     let is_contradicted = |log: &Candidate<'_>| {
         witnesses
             .iter()
-            .any(|it| log.diverges(it, it.high_watermark))
+            .any(|it| log.diverges_below(it, it.high_watermark))
     };
     let has_credible_member = witnesses.iter().any(|it| !is_contradicted(it));
     // Iterate in reverse so that the first candidate wins a tie, because `max_by_key` returns the last of equal elements.
     let best = candidates.iter().rev().max_by_key(|(_, log)| {
         let has_abandoned_epoch = (has_credible_member && is_contradicted(log))
-            || (!log.is_member && best_member.is_some_and(|it| log.diverges(it, it.log_end)));
+            || (!log.is_member && best_member.is_some_and(|it| log.diverges_below(it, it.log_end)));
         let is_outdated = log.log_end < reached || (needs_member && !log.is_member);
-        let is_plausible = log.is_plausible(leader_epoch);
+        let is_plausible = log.has_plausible_last_epoch(leader_epoch);
         let is_credible = (is_plausible, !has_abandoned_epoch, !is_outdated);
         let is_sound = log.is_sound(leader_epoch);
         (is_credible, extent(log), is_sound, log.is_wanted)

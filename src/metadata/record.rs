@@ -262,7 +262,7 @@ pub struct DeferredMarker {
 }
 
 impl Record {
-    const fn is_subscription(&self) -> bool {
+    const fn is_client_metrics_config(&self) -> bool {
         matches!(
             self,
             Self::Config {
@@ -286,7 +286,7 @@ impl Record {
         )
     }
 
-    const fn is_security(&self) -> bool {
+    const fn is_user_acl_or_quota(&self) -> bool {
         matches!(
             self,
             Self::Credential { .. }
@@ -298,55 +298,60 @@ impl Record {
 }
 
 /// The error for a record that needs [`Feature::Security`].
-const NO_SECURITY: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
+const SECURITY_UNSUPPORTED: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
 /// The error for a record that needs [`Feature::ClientMetrics`].
-const NO_SUBSCRIPTIONS: EncodeError = EncodeError::Unknown("subscriptions to clients' metrics");
+const SUBSCRIPTIONS_UNSUPPORTED: EncodeError =
+    EncodeError::Unknown("subscriptions to clients' metrics");
 /// The error for a record that needs [`Feature::Repair`].
-const NO_UNCLEAN_ELECTIONS: EncodeError = EncodeError::Unknown("records of unclean elections");
+const UNCLEAN_ELECTIONS_UNSUPPORTED: EncodeError =
+    EncodeError::Unknown("records of unclean elections");
 /// The error for a record that needs [`Feature::KeptTopics`].
-const NO_KEPT_TOPICS: EncodeError = EncodeError::Unknown("kept topics");
+const KEPT_TOPICS_UNSUPPORTED: EncodeError = EncodeError::Unknown("kept topics");
 /// The error for a record that needs [`Feature::Nodes`].
-const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
+const NODE_RECORDS_UNSUPPORTED: EncodeError = EncodeError::Unknown("records of nodes");
 /// The error for a record that needs [`Feature::DirectoryStates`].
-const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
+const DIRECTORY_STATES_UNSUPPORTED: EncodeError =
+    EncodeError::Unknown("full or cordoned directories");
 /// The error for a record that needs [`Feature::Mirrors`].
-const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
-const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
-const NO_MOVE_THROTTLES: EncodeError = EncodeError::Unknown("throttles of moves");
-const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
-const NO_HANDOVERS: EncodeError = EncodeError::Unknown("handovers");
-const NO_STANDBYS: EncodeError = EncodeError::Unknown("standbys");
-const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
-const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
+const MIRRORS_UNSUPPORTED: EncodeError = EncodeError::Unknown("mirrors");
+const CONDITIONS_UNSUPPORTED: EncodeError = EncodeError::Unknown("conditions of nodes");
+const MOVE_THROTTLES_UNSUPPORTED: EncodeError = EncodeError::Unknown("throttles of moves");
+const MIRROR_HISTORIES_UNSUPPORTED: EncodeError = EncodeError::Unknown("histories of mirrors");
+const HANDOVERS_UNSUPPORTED: EncodeError = EncodeError::Unknown("handovers");
+const STANDBYS_UNSUPPORTED: EncodeError = EncodeError::Unknown("standbys");
+const STORE_STAMPS_UNSUPPORTED: EncodeError = EncodeError::Unknown("stamps of the object store");
+const REMOTE_STORAGE_UNSUPPORTED: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
 /// Rejects records that do not exist in the format version `level`. From version 2 on, the accepted records need no conversion, because
 /// later versions have only appended enum variants.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
-    if !Feature::Security.exists_at(level) && records.iter().any(Record::is_security) {
-        return Err(NO_SECURITY);
+    if !Feature::Security.exists_at(level) && records.iter().any(Record::is_user_acl_or_quota) {
+        return Err(SECURITY_UNSUPPORTED);
     }
-    if !Feature::ClientMetrics.exists_at(level) && records.iter().any(Record::is_subscription) {
-        return Err(NO_SUBSCRIPTIONS);
+    if !Feature::ClientMetrics.exists_at(level)
+        && records.iter().any(Record::is_client_metrics_config)
+    {
+        return Err(SUBSCRIPTIONS_UNSUPPORTED);
     }
     if !Feature::Repair.exists_at(level) && records.iter().any(Record::is_unclean_election) {
-        return Err(NO_UNCLEAN_ELECTIONS);
+        return Err(UNCLEAN_ELECTIONS_UNSUPPORTED);
     }
     if !Feature::KeptTopics.exists_at(level) && records.iter().any(Record::is_about_kept_topic) {
-        return Err(NO_KEPT_TOPICS);
+        return Err(KEPT_TOPICS_UNSUPPORTED);
     }
     if !Feature::Nodes.exists_at(level)
         && records.iter().any(|it| matches!(it, Record::Node { .. }))
     {
-        return Err(NO_NODES);
+        return Err(NODE_RECORDS_UNSUPPORTED);
     }
     let has_states = |it: &Record| matches!(it, Record::DirectoryStates { .. });
     if !Feature::DirectoryStates.exists_at(level) && records.iter().any(has_states) {
-        return Err(NO_DIRECTORY_STATES);
+        return Err(DIRECTORY_STATES_UNSUPPORTED);
     }
     let is_mirror =
         |it: &Record| matches!(it, Record::Mirror { .. } | Record::MirroredTopic { .. });
     if !Feature::Mirrors.exists_at(level) && records.iter().any(is_mirror) {
-        return Err(NO_MIRRORS);
+        return Err(MIRRORS_UNSUPPORTED);
     }
     let is_remote = |it: &Record| {
         matches!(
@@ -355,35 +360,35 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
         )
     };
     if !Feature::Remote.exists_at(level) && records.iter().any(is_remote) {
-        return Err(NO_REMOTE);
+        return Err(REMOTE_STORAGE_UNSUPPORTED);
     }
     if !Feature::Checkups.exists_at(level)
         && records.iter().any(|it| matches!(it, Record::Condition(_)))
     {
-        return Err(NO_CONDITIONS);
+        return Err(CONDITIONS_UNSUPPORTED);
     }
     if !Feature::Stamps.exists_at(level)
         && records
             .iter()
             .any(|it| matches!(it, Record::StoreHistory(_)))
     {
-        return Err(NO_STAMPS);
+        return Err(STORE_STAMPS_UNSUPPORTED);
     }
     if !Feature::Failover.exists_at(level)
         && records
             .iter()
             .any(|it| matches!(it, Record::MirrorHistory { .. }))
     {
-        return Err(NO_HISTORIES);
+        return Err(MIRROR_HISTORIES_UNSUPPORTED);
     }
     let is_handover = |it: &Record| matches!(it, Record::Handover { .. });
     if !Feature::Handovers.exists_at(level) && records.iter().any(is_handover) {
-        return Err(NO_HANDOVERS);
+        return Err(HANDOVERS_UNSUPPORTED);
     }
     let is_about_standbys =
         |it: &Record| matches!(it, Record::MirrorStanding { .. } | Record::Site(_));
     if !Feature::Standby.exists_at(level) && records.iter().any(is_about_standbys) {
-        return Err(NO_STANDBYS);
+        return Err(STANDBYS_UNSUPPORTED);
     }
     let is_throttle = |it: &Record| match it {
         Record::Condition(condition) => {
@@ -392,7 +397,7 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
         _ => false,
     };
     if !Feature::MoveThrottles.exists_at(level) && records.iter().any(is_throttle) {
-        return Err(NO_MOVE_THROTTLES);
+        return Err(MOVE_THROTTLES_UNSUPPORTED);
     }
     Ok(())
 }

@@ -31,18 +31,18 @@ use crate::reply::{CloseReason, Reply, Service};
 /// The total time that a new connection has for its TLS handshake and its SASL login.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
-const TLS_HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_FIRST_BYTE: u8 = 0x16;
 /// How many frames larger than [`SMALL_BUFFER_BYTES`] one thread reads concurrently from clients that have not logged in. Such frames
 /// are rare, and each frame must arrive within `LARGE_LOGIN_FRAME_TIMEOUT`.
-const LONG_FRAMES_MAX: usize = 4;
-const LONG_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
+const LARGE_LOGIN_FRAMES_MAX: usize = 4;
+const LARGE_LOGIN_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Authenticates the new connections of one data-plane thread.
 #[derive(Debug)]
 pub(super) struct Admission {
     policy: Arc<Policy>,
     strangers: Strangers,
-    long_frames: Semaphore,
+    large_frame_permits: Semaphore,
 }
 
 /// A connection that has completed the TLS handshake and the SASL login, as far as its listener requires them.
@@ -60,7 +60,7 @@ impl Admission {
         Self {
             policy,
             strangers: Strangers::new(count_max),
-            long_frames: Semaphore::new(LONG_FRAMES_MAX),
+            large_frame_permits: Semaphore::new(LARGE_LOGIN_FRAMES_MAX),
         }
     }
 
@@ -122,7 +122,7 @@ impl Admission {
         if socket.peek(&mut first).await? == 0 {
             return Err(End::Left);
         }
-        if first != [TLS_HANDSHAKE] && self.policy.accepts_plain {
+        if first != [TLS_HANDSHAKE_FIRST_BYTE] && self.policy.accepts_plain {
             return Ok((Stream::Plain(socket), None));
         }
         // A plaintext client is passed to rustls too, because the resulting TLS alert makes clients suggest checking `security.protocol`.
@@ -191,9 +191,9 @@ impl Admission {
         let mut frame = BytesMut::new();
         read_until_size(stream, &mut frame, size.min(SMALL_BUFFER_BYTES)).await?;
         if size > SMALL_BUFFER_BYTES {
-            let _turn = self.long_frames.acquire().await;
+            let _turn = self.large_frame_permits.acquire().await;
             let filled = tokio::time::timeout(
-                LONG_FRAME_TIMEOUT,
+                LARGE_LOGIN_FRAME_TIMEOUT,
                 read_until_size(stream, &mut frame, size),
             )
             .await;

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn savings_and_debts_are_bounded() {
+    fn the_balance_stays_between_the_maximum_debt_and_the_capacity() {
         let mut bucket = Bucket::new(Duration::ZERO, SECOND, 10 * SECOND);
         assert_eq!(bucket.take(1_000 * SECOND, 12.0), 2 * SECOND);
         assert_eq!(bucket.take(1_000 * SECOND, f64::INFINITY), DEBT_MAX);

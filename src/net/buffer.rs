@@ -21,9 +21,9 @@ use tokio::sync::futures::OwnedNotified;
 pub(crate) const SMALL_BUFFER_BYTES: usize = 64 << 10;
 /// The size of a large receive buffer. It holds a produce request with a full batch of 1 MiB and its headers.
 pub(crate) const LARGE_BUFFER_BYTES: usize = (1 << 20) + SMALL_BUFFER_BYTES;
-const SMALL_COUNT_MAX: usize = 32;
-const LARGE_COUNT_MAX: usize = 8;
-const PAGE: usize = 4096;
+const POOLED_SMALL_BUFFERS_MAX: usize = 32;
+const POOLED_LARGE_BUFFERS_MAX: usize = 8;
+const PAGE_BYTES: usize = 4096;
 /// A buffer that has been unused for this long is freed.
 const IDLE_BUFFER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,7 +33,7 @@ pub(crate) struct Pool {
     small: BufferStack,
     large: BufferStack,
     /// Whether the [`free_unused`] task is periodically shrinking the pool. That task is parked while the pool has nothing to free.
-    is_watched: bool,
+    is_shrink_task_active: bool,
     grown: Rc<Notify>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) async fn free_unused(pool: &RefCell<Pool>) {
     let grown = pool.borrow().grown.clone();
     loop {
         grown.notified().await;
-        while pool.borrow().is_watched {
+        while pool.borrow().is_shrink_task_active {
             tokio::time::sleep(IDLE_BUFFER_TIMEOUT).await;
             pool.borrow_mut().shrink();
         }
@@ -89,28 +89,28 @@ impl Pool {
     /// full.
     pub(crate) fn put(&mut self, mut buffer: BytesMut) {
         buffer.clear();
-        if self.large.buffers.len() < LARGE_COUNT_MAX
-            && buffer.try_reclaim(LARGE_BUFFER_BYTES + PAGE)
+        if self.large.buffers.len() < POOLED_LARGE_BUFFERS_MAX
+            && buffer.try_reclaim(LARGE_BUFFER_BYTES + PAGE_BYTES)
         {
             if buffer.capacity() <= 2 * LARGE_BUFFER_BYTES {
-                align(&mut buffer);
+                align_to_page(&mut buffer);
                 self.large.buffers.push(buffer);
             }
-        } else if self.small.buffers.len() < SMALL_COUNT_MAX
-            && buffer.try_reclaim(SMALL_BUFFER_BYTES + PAGE)
+        } else if self.small.buffers.len() < POOLED_SMALL_BUFFERS_MAX
+            && buffer.try_reclaim(SMALL_BUFFER_BYTES + PAGE_BYTES)
             && buffer.capacity() <= 2 * SMALL_BUFFER_BYTES
         {
-            align(&mut buffer);
+            align_to_page(&mut buffer);
             self.small.buffers.push(buffer);
         }
-        if !self.is_watched && self.has_spare() {
-            self.is_watched = true;
+        if !self.is_shrink_task_active && self.has_freeable_buffers() {
+            self.is_shrink_task_active = true;
             self.grown.notify_one();
         }
     }
 
     /// Whether the pool has buffers that could be freed. The last small buffer does not count, because the next request will need it.
-    fn has_spare(&self) -> bool {
+    fn has_freeable_buffers(&self) -> bool {
         self.small.buffers.len() > 1 || !self.large.buffers.is_empty()
     }
 
@@ -118,20 +118,20 @@ impl Pool {
     fn shrink(&mut self) {
         self.small.shrink(1);
         self.large.shrink(0);
-        self.is_watched = self.has_spare();
+        self.is_shrink_task_active = self.has_freeable_buffers();
     }
 }
 
 fn page_aligned_buffer(size: usize) -> BytesMut {
-    let mut buffer = BytesMut::with_capacity(size + PAGE);
-    align(&mut buffer);
+    let mut buffer = BytesMut::with_capacity(size + PAGE_BYTES);
+    align_to_page(&mut buffer);
     buffer
 }
 
 /// Advances the start of an empty buffer to the next page boundary.
-fn align(buffer: &mut BytesMut) {
-    let pad = buffer.as_ptr().align_offset(PAGE);
-    if pad < PAGE {
+fn align_to_page(buffer: &mut BytesMut) {
+    let pad = buffer.as_ptr().align_offset(PAGE_BYTES);
+    if pad < PAGE_BYTES {
         buffer.resize(pad, 0);
         buffer.advance(pad);
     }
@@ -298,12 +298,12 @@ mod tests {
         ] {
             let buffer = pool.take(size);
             assert!(buffer.is_empty() && buffer.capacity() >= size, "{size}");
-            assert_eq!(buffer.as_ptr().align_offset(PAGE), 0, "{size}");
+            assert_eq!(buffer.as_ptr().align_offset(PAGE_BYTES), 0, "{size}");
         }
     }
 
     #[test]
-    fn a_buffer_is_used_again_once_its_parts_are_gone() {
+    fn a_buffer_is_reused_once_its_split_off_parts_are_dropped() {
         let mut pool = Pool::default();
         let mut buffer = pool.take(10);
         let place = buffer.as_ptr();
@@ -349,10 +349,10 @@ mod tests {
         pool.put(used);
         pool.shrink();
         assert_eq!(counts(&pool), (1, 1));
-        assert!(pool.is_watched);
+        assert!(pool.is_shrink_task_active);
         pool.shrink();
         assert_eq!(counts(&pool), (1, 0));
-        assert!(!pool.is_watched);
+        assert!(!pool.is_shrink_task_active);
     }
 
     #[test]

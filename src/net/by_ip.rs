@@ -64,7 +64,7 @@ impl ConnectionQuota {
 pub(super) struct Rates {
     all: Option<Bucket>,
     by_ip: HashMap<IpAddr, Bucket>,
-    sweep_at: usize,
+    cleanup_at_address_count: usize,
 }
 
 impl Rates {
@@ -87,10 +87,10 @@ impl Rates {
             return Some(Duration::ZERO);
         };
         let now = clock::uptime();
-        if self.by_ip.len() >= self.sweep_at {
+        if self.by_ip.len() >= self.cleanup_at_address_count {
             self.by_ip
                 .retain(|_, bucket| bucket.balance(now) < RATE_WINDOW.as_secs_f64());
-            self.sweep_at = ADDRESS_CLEANUP_THRESHOLD.max(2 * self.by_ip.len());
+            self.cleanup_at_address_count = ADDRESS_CLEANUP_THRESHOLD.max(2 * self.by_ip.len());
         }
         let bucket = self
             .by_ip

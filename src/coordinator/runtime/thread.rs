@@ -39,7 +39,7 @@ pub(super) struct Worker<M: Machine> {
     /// The partitions whose deadline has passed, in the order in which their background work runs.
     due: VecDeque<PartitionIndex>,
     /// When the phase for background work last ran.
-    worked_at: Duration,
+    background_ran_at: Duration,
 }
 
 impl<M: Machine> Worker<M> {
@@ -59,7 +59,7 @@ impl<M: Machine> Worker<M> {
             deadlines: Deadlines::default(),
             asked: RoundRobin::new(),
             due: VecDeque::new(),
-            worked_at: Duration::ZERO,
+            background_ran_at: Duration::ZERO,
         }
     }
 
@@ -116,7 +116,7 @@ impl<M: Machine> Worker<M> {
         for asked in mail.asked {
             self.asked.push(asked.partition, asked);
         }
-        for asked in within_budget(|| self.asked.pop()) {
+        for asked in take_within_phase_budget(|| self.asked.pop()) {
             match self.partitions.get_mut(&asked.partition) {
                 Some(partition) => {
                     touched.insert(asked.partition);
@@ -138,17 +138,17 @@ impl<M: Machine> Worker<M> {
             }
         }
         let is_needed = self.asked.count() > 0 || self.inbox.has_input();
-        if is_needed && clock::uptime() < self.worked_at + BACKGROUND_DELAY_MAX {
+        if is_needed && clock::uptime() < self.background_ran_at + BACKGROUND_DELAY_MAX {
             return;
         }
-        for index in within_budget(|| self.due.pop_front()) {
+        for index in take_within_phase_budget(|| self.due.pop_front()) {
             if let Some(partition) = self.partitions.get_mut(&index) {
                 let cause = format_args!("the loading or the timers of {}-{index}", M::TOPIC);
                 let next = steps::time(&cause, || partition.work(&cx));
                 self.deadlines.put(index, next);
             }
         }
-        self.worked_at = clock::uptime();
+        self.background_ran_at = clock::uptime();
     }
 
     /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all others.
@@ -203,7 +203,7 @@ impl<M: Machine> Worker<M> {
 }
 
 /// Yields items from `next` until [`PHASE_BUDGET`] has passed since the first call. The first item is always yielded.
-fn within_budget<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
+fn take_within_phase_budget<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
     let mut began = None;
     std::iter::from_fn(move || {
         let now = clock::uptime();
@@ -220,7 +220,7 @@ mod tests {
     fn a_phase_handles_at_least_one_item_and_keeps_the_rest() {
         let mut waiting = VecDeque::from([1, 2, 3]);
         let mut taken = Vec::new();
-        for item in within_budget(|| waiting.pop_front()) {
+        for item in take_within_phase_budget(|| waiting.pop_front()) {
             taken.push(item);
             let began = clock::uptime();
             while clock::uptime() < began + PHASE_BUDGET {

@@ -25,7 +25,7 @@ fn spans_of(state: &Stored) -> &[Span] {
 }
 
 /// The spans of `one` that `other` lacks.
-fn difference<'a>(one: &'a Stored, other: &'a Stored) -> impl Iterator<Item = &'a Span> {
+fn spans_only_in_first<'a>(one: &'a Stored, other: &'a Stored) -> impl Iterator<Item = &'a Span> {
     let mut others = spans_of(other).iter().peekable();
     spans_of(one).iter().filter(move |span| {
         while others.next_if(|it| it.end < span.end).is_some() {}
@@ -37,11 +37,13 @@ impl Supplement {
     fn between(snapshot: &Stored, next: &Stored) -> Self {
         let mut state = next.clone();
         if let Some(progress) = &mut state.progress {
-            progress.spans = difference(next, snapshot).copied().collect();
+            progress.spans = spans_only_in_first(next, snapshot).copied().collect();
         }
         Self {
             base: snapshot.revision,
-            removed: difference(snapshot, next).map(|it| it.end).collect(),
+            removed: spans_only_in_first(snapshot, next)
+                .map(|it| it.end)
+                .collect(),
             state,
         }
     }
@@ -58,16 +60,16 @@ pub(crate) struct Logged {
     supplement: Option<Supplement>,
     /// The total number of spans written in supplements since the snapshot. When this total approaches the size of a full snapshot,
     /// `plan` chooses a new snapshot.
-    spent: usize,
+    supplement_spans_written: usize,
 }
 
 impl Logged {
     pub(crate) fn set_snapshot(&mut self, snapshot: Stored) {
-        (self.snapshot, self.spent) = (snapshot, 0);
+        (self.snapshot, self.supplement_spans_written) = (snapshot, 0);
     }
 
     pub(crate) fn set_supplement(&mut self, supplement: Option<Supplement>) {
-        self.spent += supplement.as_ref().map_or(0, Supplement::span_count);
+        self.supplement_spans_written += supplement.as_ref().map_or(0, Supplement::span_count);
         self.supplement = supplement;
     }
 
@@ -109,7 +111,7 @@ impl Logged {
     ) -> (Option<Stored>, Option<Supplement>) {
         let budget = spans_of(next)
             .len()
-            .saturating_sub(self.spent + SPANS_SAVED_MIN);
+            .saturating_sub(self.supplement_spans_written + SPANS_SAVED_MIN);
         if may_supplement && budget > 0 && next.claim == self.snapshot.claim {
             let supplement = Supplement::between(&self.snapshot, next);
             if supplement.span_count() < budget {
@@ -137,7 +139,7 @@ mod tests {
     use crate::share::{Fate, Progress};
 
     /// Builds a state with one span for each non-zero entry of `failures`. The span ends at the entry's position, counted from 1.
-    fn state(revision: i64, failures: &[i8]) -> Stored {
+    fn state_with_failures(revision: i64, failures: &[i8]) -> Stored {
         let mut progress = Progress::at(0);
         let spans = (1..).zip(failures).filter(|it| *it.1 > 0);
         progress.spans.extend(spans.map(|(end, &failures)| Span {
@@ -174,7 +176,7 @@ mod tests {
             let (mut logged, mut failures, mut written) = (Logged::default(), [1; 1000], 0);
             for (revision, (at, value)) in (1..).zip(edits) {
                 failures[at] = value;
-                let next = state(revision, &failures);
+                let next = state_with_failures(revision, &failures);
                 written += save(&mut logged, &next);
                 prop_assert_eq!(logged.current(), next);
             }
@@ -185,8 +187,8 @@ mod tests {
     #[test]
     fn a_lower_feature_level_writes_a_snapshot_that_invalidates_the_supplement() {
         let mut logged = Logged::default();
-        save(&mut logged, &state(1, &[1; 100]));
-        let (Some(snapshot), None) = logged.plan(&state(2, &[1; 99]), false) else {
+        save(&mut logged, &state_with_failures(1, &[1; 100]));
+        let (Some(snapshot), None) = logged.plan(&state_with_failures(2, &[1; 99]), false) else {
             panic!("the level has no supplements");
         };
         logged.set_snapshot(snapshot.clone());

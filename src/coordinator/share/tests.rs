@@ -70,7 +70,7 @@ fn queue() -> Queue {
 }
 
 #[test]
-fn limits_end_at_a_batch_unless_they_are_strict_and_a_slow_record_stalls_nothing() {
+fn non_strict_fetches_end_at_a_batch_boundary_and_a_held_record_blocks_no_others() {
     let mut queue = queue();
     assert_eq!(queue.fetch(3, true), [(0, 2, 1)]);
     assert_eq!(queue.fetch(3, false), [(3, 7, 1)]);
@@ -108,7 +108,7 @@ fn c6_only_the_poison_record_reaches_the_delivery_limit() {
 }
 
 #[test]
-fn a_retry_delay_doubles_up_to_its_maximum_and_outlasts_the_leader() {
+fn a_retry_delay_doubles_up_to_its_maximum_and_survives_a_leader_change() {
     let mut queue = queue();
     (queue.1.retry_delay, queue.1.retry_delay_max) =
         (Duration::from_secs(1), Duration::from_secs(5));
@@ -184,7 +184,7 @@ fn c6_offsets_that_an_unclean_election_has_reused_are_delivered() {
 }
 
 #[test]
-fn retention_counts_the_waiting_offsets_once_and_spares_the_lent_ones() {
+fn retention_expires_available_records_once_and_keeps_acquired_records() {
     let mut queue = queue();
     queue.fetch(8, false);
     queue.ack(&[(0, 2, &[2, 1, 2])]).unwrap();

@@ -18,9 +18,9 @@ use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Tall
 use crate::group::names::MemberId;
 
 /// How many records a fetch may get beyond its requested count and the group's lock limit, so that the fetch ends at a batch boundary.
-const OVERSHOOT_MAX: i64 = 10_000;
+const FETCH_EXTRA_RECORDS_MAX: i64 = 10_000;
 /// How many records may wait in a retry delay without counting against the group's lock limit. The exemption keeps new records flowing.
-const DELAYED_MAX: i64 = 10_000;
+const EXEMPT_DELAYED_RECORDS_MAX: i64 = 10_000;
 /// The maximum size of a fetch whose records are one failed delivery away from being delivered one at a time.
 const RETRY_FETCH_RECORDS_MAX: i64 = 16;
 
@@ -43,7 +43,7 @@ struct Run {
 }
 
 impl Run {
-    fn untouched(offsets: Range<i64>) -> Self {
+    fn never_delivered(offsets: Range<i64>) -> Self {
         Self {
             offsets,
             state: State::Available,
@@ -63,7 +63,7 @@ impl Run {
         (self.state, self.failures) = (State::Finished, 0);
     }
 
-    fn fail(&mut self, rules: &ShareRules) {
+    fn fail_delivery(&mut self, rules: &ShareRules) {
         self.failures = self.failures.saturating_add(1);
         self.state = if self.failures >= rules.delivery_limit {
             State::Dying(Cause::DeliveryLimit)
@@ -86,7 +86,7 @@ impl Run {
         Some(since?.saturating_add(backoff.pause()))
     }
 
-    fn overdue_holder(&self, now: MonoMillis) -> Option<&MemberId> {
+    fn expired_lock_holder(&self, now: MonoMillis) -> Option<&MemberId> {
         match &self.state {
             State::Lent(holder, until) if *until <= now => Some(holder),
             _ => None,
@@ -222,10 +222,14 @@ impl Window {
         rules: &ShareRules,
     ) -> Option<Reservation> {
         let revision = Revision(self.revision.0 + 1);
-        let untouched = Run::untouched(self.end()..i64::MAX);
+        let untouched = Run::never_delivered(self.end()..i64::MAX);
         let runs = self.runs.iter().chain(std::iter::once(&untouched));
         let mut available = runs.filter(|run| run.state == State::Available).peekable();
-        let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
+        let overshoot = if appetite.is_strict {
+            0
+        } else {
+            FETCH_EXTRA_RECORDS_MAX
+        };
         let (mut room, mut count, mut at) = (self.free_lock_count(rules), 0, from.max(self.start));
         // Records with many failed deliveries cap the size of their fetch. `fetch_ration` is the cap of the first reserved record, and the
         // reservation stops at a record with a different cap.
@@ -378,9 +382,9 @@ impl Window {
         }
         self.edit_ranges(&acks.0, |run, verdict| match verdict {
             Verdict::Accept => run.finish(),
-            Verdict::Release => run.fail(rules),
+            Verdict::Release => run.fail_delivery(rules),
             Verdict::Reject => {
-                run.fail(rules);
+                run.fail_delivery(rules);
                 run.state = State::Dying(Cause::Rejected);
             }
             Verdict::Renew => {
@@ -394,7 +398,7 @@ impl Window {
     pub fn release(&mut self, member: &MemberId, rules: &ShareRules) {
         if self.runs.iter().any(|run| run.is_held_by(member)) {
             for run in self.runs.iter_mut().filter(|run| run.is_held_by(member)) {
-                run.fail(rules);
+                run.fail_delivery(rules);
             }
             self.touch();
             self.merge_runs();
@@ -405,9 +409,9 @@ impl Window {
     pub fn expire(&mut self, now: MonoMillis, rules: &ShareRules) {
         let mut has_changed = false;
         for run in &mut self.runs {
-            if run.overdue_holder(now).is_some() {
+            if run.expired_lock_holder(now).is_some() {
                 self.tally.timed_out = self.tally.timed_out.saturating_add(run.len());
-                run.fail(rules);
+                run.fail_delivery(rules);
                 has_changed = true;
             }
             if run.state == State::Delayed(None) {
@@ -428,7 +432,7 @@ impl Window {
     pub fn overdue(&self, now: MonoMillis) -> Option<(MemberId, i64)> {
         self.runs
             .iter()
-            .find_map(|run| Some((run.overdue_holder(now)?.clone(), run.offsets.start)))
+            .find_map(|run| Some((run.expired_lock_holder(now)?.clone(), run.offsets.start)))
     }
 
     /// Whether a member holds any record.
@@ -588,7 +592,10 @@ impl Window {
             .runs
             .iter()
             .filter(|run| matches!(run.state, State::Delayed(_)));
-        let exempt = delayed.map(Run::len).sum::<i64>().min(DELAYED_MAX);
+        let exempt = delayed
+            .map(Run::len)
+            .sum::<i64>()
+            .min(EXEMPT_DELAYED_RECORDS_MAX);
         rules.locks_max + exempt - unfinished.map(Run::len).sum::<i64>()
     }
 
@@ -597,7 +604,7 @@ impl Window {
         let end = self.end();
         let beyond = edits.last().filter(|(last, _)| last.end > end);
         self.runs
-            .extend(beyond.map(|(last, _)| Run::untouched(end..last.end)));
+            .extend(beyond.map(|(last, _)| Run::never_delivered(end..last.end)));
         self.edit_ranges(edits, |run, reservation| match reservation {
             _ if run.state != State::Available => {}
             Some(revision) => run.state = State::Reserved(revision),

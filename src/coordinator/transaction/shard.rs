@@ -35,7 +35,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// on the client's connection.
 const MARKER_WAIT_MAX: Duration = Duration::from_millis(100);
 /// How many requests per transactional id may wait for markers to be written. Further requests fail with `Concurrent`.
-const WAITING_MAX: usize = 64;
+const WAITING_REQUESTS_PER_ID_MAX: usize = 64;
 /// The approximate limit on the size of one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
@@ -46,7 +46,7 @@ const DEADLINES_PER_TICK_MAX: usize = 64;
 /// `UNCOMMITTED_RECORDS_MAX` free for clients' requests.
 const EXPIRY_BACKLOG_RECORDS_MAX: usize = UNCOMMITTED_RECORDS_MAX / 4;
 /// The maximum number of transactional ids that one call of `schedule_deadlines` handles.
-const SCHEDULE_COUNT_MAX: usize = 256;
+const IDS_SCHEDULED_PER_STEP_MAX: usize = 256;
 /// The number of ids that one page of a listing scans.
 const IDS_PER_PAGE_MAX: usize = 1024;
 
@@ -101,13 +101,13 @@ pub struct Shard {
     prepared: BTreeSet<TransactionalId>,
     /// The records for the next batch.
     open: Vec<Record>,
-    open_bytes: usize,
+    next_batch_bytes: usize,
     uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
     /// Maps a transactional id to the newest uncommitted batch that changes the id. Responses about the id wait for that batch to commit.
     last_batch: BTreeMap<TransactionalId, BatchId>,
     /// The requests that wait for each id's markers, in order of arrival.
     waiting: BTreeMap<TransactionalId, Vec<(AskId, Operation)>>,
-    waiting_until: Deadlines<TransactionalId>,
+    marker_wait_deadlines: Deadlines<TransactionalId>,
 }
 
 impl Shard {
@@ -140,18 +140,19 @@ impl Shard {
             let markers = self.all.get(&id).and_then(|it| markers_of(&id, it));
             actions.extend(markers.map(Action::WriteMarkers));
         }
-        self.schedule(cx, None);
+        self.schedule_deadlines(cx, None);
     }
 
     /// Sets the timeout or expiry deadlines for a limited number of the transactional ids that follow `after`. Runs after the log is
     /// loaded, and when the expiration setting changes. An open transaction that already has a deadline keeps that deadline.
-    fn schedule(&mut self, cx: &Cx<'_>, after: Option<&str>) {
+    fn schedule_deadlines(&mut self, cx: &Cx<'_>, after: Option<&str>) {
         self.expiration = cx.settings.id_expiration;
         let mut ids = ids_after(&self.all, after);
         let mut last = None;
-        for (id, transaction) in ids.by_ref().take(SCHEDULE_COUNT_MAX) {
+        for (id, transaction) in ids.by_ref().take(IDS_SCHEDULED_PER_STEP_MAX) {
             if transaction.state != State::Ongoing || self.deadlines.get(id).is_none() {
-                self.deadlines.put(id.clone(), deadline(cx, transaction));
+                self.deadlines
+                    .put(id.clone(), timeout_or_expiry_at(cx, transaction));
             }
             last = Some(id);
         }
@@ -169,11 +170,11 @@ impl Shard {
     /// Handles one event. The resulting records are normally buffered until [`Shard::flush`], so that several events share a batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         if self.expiration != cx.settings.id_expiration {
-            self.schedule(cx, None);
+            self.schedule_deadlines(cx, None);
         }
         match event {
             Event::Ask(ask, Request::Of(id, operation)) => {
-                self.ask(cx, ask, id, operation, actions);
+                self.handle_operation(cx, ask, id, operation, actions);
             }
             Event::Ask(ask, Request::List(filter)) => {
                 actions.push(Action::Answer(ask, Ok(self.list(&filter, cx.wall))));
@@ -184,7 +185,7 @@ impl Shard {
             }
             Event::Tick => self.tick(cx, actions),
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
-            Event::Committed(high_watermark) => self.committed(high_watermark, actions),
+            Event::Committed(high_watermark) => self.handle_committed(high_watermark, actions),
             // Deleted topics need no handling here, because the code that sends markers skips deleted topics. `Refused` cannot occur,
             // because this shard's batches have no producer id.
             Event::Metadata(_) | Event::Refused(..) => {}
@@ -199,11 +200,11 @@ impl Shard {
         actions: &mut Vec<Action>,
     ) {
         if let Some(completed) = self.all.get(id).and_then(|it| it.completed(cx.wall)) {
-            self.write(cx, id, Some(completed), actions);
+            self.write_state(cx, id, Some(completed), actions);
         }
-        self.waiting_until.cancel(id);
+        self.marker_wait_deadlines.cancel(id);
         for (ask, operation) in self.waiting.remove(id).into_iter().flatten() {
-            self.ask(cx, ask, id.clone(), operation, actions);
+            self.handle_operation(cx, ask, id.clone(), operation, actions);
         }
     }
 
@@ -213,7 +214,7 @@ impl Shard {
             return;
         }
         let records = std::mem::take(&mut self.open);
-        self.open_bytes = 0;
+        self.next_batch_bytes = 0;
         let markers = records
             .iter()
             .filter_map(|it| markers_of(&it.id, it.value.as_ref()?));
@@ -228,13 +229,13 @@ impl Shard {
                 .next()
                 .filter(|_| self.has_room_for_expiries()),
             self.scheduling.as_ref().map(|(since, _)| *since),
-            self.waiting_until.next(),
+            self.marker_wait_deadlines.next(),
             self.uncommitted.next_deadline(),
         ];
         all.into_iter().flatten().min()
     }
 
-    fn ask(
+    fn handle_operation(
         &mut self,
         cx: &Cx<'_>,
         ask: AskId,
@@ -243,15 +244,15 @@ impl Shard {
         actions: &mut Vec<Action>,
     ) {
         let step = self.decide(cx, &id, &operation);
-        let response = match step.and_then(|step| self.check_room(cx, &id, step)) {
+        let response = match step.and_then(|step| self.check_write_limits(cx, &id, step)) {
             Ok(Step::Answer(answer)) => Ok(answer),
             Ok(Step::Write(next, answer)) => {
-                self.write(cx, &id, Some(next), actions);
+                self.write_state(cx, &id, Some(next), actions);
                 Ok(answer)
             }
             Ok(Step::Wait(Some(next))) => {
-                self.write(cx, &id, Some(next), actions);
-                return self.ask(cx, ask, id, operation, actions);
+                self.write_state(cx, &id, Some(next), actions);
+                return self.handle_operation(cx, ask, id, operation, actions);
             }
             Ok(Step::Wait(None)) => return self.wait_for_markers(cx, ask, id, operation, actions),
             Err(error) => Err(error),
@@ -282,7 +283,9 @@ impl Shard {
                     None => Transaction::first(init, cx.wall),
                 }
             }
-            Operation::Add(add, _) if awaits_marker(cx, add) => Err(TxnError::Concurrent),
+            Operation::Add(add, _) if restored_topic_lacks_marker(cx, add) => {
+                Err(TxnError::Concurrent)
+            }
             Operation::Add(add, version) => of_producer?.add(add, *version, cx.wall),
             Operation::Verify(verify) => of_producer?.verify(verify),
             Operation::End(end) => of_producer?.end(end, cx.wall),
@@ -295,7 +298,7 @@ impl Shard {
 
     /// Rejects a `step` that writes a record, if too many records are uncommitted or an open transaction's record is too large. Without
     /// this check the log would reject the batch, and the whole shard would have to be reloaded.
-    fn check_room(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
+    fn check_write_limits(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
         };
@@ -319,17 +322,17 @@ impl Shard {
         actions: &mut Vec<Action>,
     ) {
         let waiting = self.waiting.entry(id.clone()).or_default();
-        if waiting.len() >= WAITING_MAX {
+        if waiting.len() >= WAITING_REQUESTS_PER_ID_MAX {
             return actions.push(Action::Answer(ask, Err(TxnError::Concurrent)));
         }
         if waiting.is_empty() {
-            self.waiting_until
+            self.marker_wait_deadlines
                 .set(id, cx.now.saturating_add(MARKER_WAIT_MAX));
         }
         waiting.push((ask, operation));
     }
 
-    fn write(
+    fn write_state(
         &mut self,
         cx: &Cx<'_>,
         id: &TransactionalId,
@@ -346,10 +349,11 @@ impl Shard {
             value = Some(completed);
         }
         let bytes = id.len() + value.as_ref().map_or(0, Transaction::bytes);
-        if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max()) {
+        if self.next_batch_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max())
+        {
             self.flush(actions);
         }
-        self.open_bytes += bytes;
+        self.next_batch_bytes += bytes;
         let before = match &value {
             Some(value) => self.all.insert(id.clone(), value.clone()),
             None => self.all.remove(id),
@@ -358,7 +362,9 @@ impl Shard {
         let is_open =
             |it: &Option<Transaction>| it.as_ref().is_some_and(|it| it.state == State::Ongoing);
         if !(is_open(&before) && is_open(&value)) {
-            let next = value.as_ref().and_then(|value| deadline(cx, value));
+            let next = value
+                .as_ref()
+                .and_then(|value| timeout_or_expiry_at(cx, value));
             self.deadlines.put(id.clone(), next);
         }
         self.last_batch.insert(id.clone(), self.uncommitted.next());
@@ -372,12 +378,12 @@ impl Shard {
         for (ask, _) in self.uncommitted.overdue(cx.now) {
             actions.push(Action::Answer(ask, Err(Unserved::NotAvailable.into())));
         }
-        while let Some(id) = self.waiting_until.pop_due(cx.now) {
+        while let Some(id) = self.marker_wait_deadlines.pop_due(cx.now) {
             let waiting = self.waiting.remove(&id).into_iter().flatten();
             actions.extend(waiting.map(|(ask, _)| Action::Answer(ask, Err(TxnError::Concurrent))));
         }
         if let Some((_, last)) = self.scheduling.take() {
-            self.schedule(cx, Some(&last));
+            self.schedule_deadlines(cx, Some(&last));
         }
         if !self.has_room_for_expiries() {
             return;
@@ -389,11 +395,11 @@ impl Shard {
             let open = self.all.get(&id).filter(|it| it.state == State::Ongoing);
             let aborted = open.map(|it| it.aborted(cx.wall));
             actions.extend(aborted.is_some().then(|| Action::TimedOut(id.clone())));
-            self.write(cx, &id, aborted, actions);
+            self.write_state(cx, &id, aborted, actions);
         }
     }
 
-    fn committed(&mut self, high_watermark: Offset, actions: &mut Vec<Action>) {
+    fn handle_committed(&mut self, high_watermark: Offset, actions: &mut Vec<Action>) {
         let Some(reached) = self.uncommitted.committed(high_watermark) else {
             return;
         };
@@ -470,7 +476,7 @@ fn list_matching<'a>(
 
 /// Whether a topic in `add` was undeleted and may still lack the marker of this producer's earlier transaction. The late marker would
 /// also end the producer's new transaction.
-fn awaits_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
+fn restored_topic_lacks_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
     let deletions = cx.image.deletions();
     let is_waiting = |of: &TopicPartition| match cx.image.topics().by_name(&of.topic) {
         Some(topic) => deletions
@@ -488,7 +494,7 @@ fn millis(count: impl TryInto<u64>) -> Duration {
 
 /// When an open transaction times out, or an idle id expires. Even if the wall clock has jumped back, the deadline is at most one full
 /// timeout or expiration period away.
-fn deadline(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
+fn timeout_or_expiry_at(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
     let (now, since, whole) = match transaction.state {
         State::Ongoing => (
             cx.wall,

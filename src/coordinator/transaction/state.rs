@@ -21,7 +21,7 @@ use crate::core::TopicPartition;
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
 /// An upper bound on a record's size without the transactional id, topic names and partitions. Size estimates add this value once for
 /// the record, and once more for each topic.
-const RECORD_BYTES: usize = 96;
+const RECORD_OVERHEAD_BYTES: usize = 96;
 
 /// A producer id with its epoch, as clients send them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,7 +139,7 @@ impl Transaction {
         let has_ended = matches!(self.state, State::Prepare { .. } | State::Complete { .. });
         self.last_epoch = if !has_ended || self.version == TxnVersion::V1 {
             None
-        } else if self.has_new_id() {
+        } else if self.has_new_producer_id() {
             Some(LAST_EPOCH)
         } else {
             self.producer.epoch.checked_sub(1)
@@ -154,15 +154,15 @@ impl Transaction {
             let is_new_topic = last.replace(&of.topic) != Some(&of.topic);
             size_of::<i32>()
                 + if is_new_topic {
-                    RECORD_BYTES + of.topic.len()
+                    RECORD_OVERHEAD_BYTES + of.topic.len()
                 } else {
                     0
                 }
         });
-        RECORD_BYTES + sizes.sum::<usize>()
+        RECORD_OVERHEAD_BYTES + sizes.sum::<usize>()
     }
 
-    fn has_new_id(&self) -> bool {
+    fn has_new_producer_id(&self) -> bool {
         self.producer.epoch == 0 && self.previous_id.is_some_and(|id| id != self.producer.id)
     }
 
@@ -188,7 +188,7 @@ impl Transaction {
             State::Empty | State::Complete { .. } => {}
         }
         let is_behind = |it: Producer| {
-            let id = if self.has_new_id() {
+            let id = if self.has_new_producer_id() {
                 self.previous_id
             } else {
                 Some(self.producer.id)
@@ -355,7 +355,7 @@ impl Transaction {
     /// Whether `producer` has the id and epoch under which the last transaction ran. Ending a transaction raises the epoch only in
     /// protocol version 2, so the result is false in version 1.
     fn was_ended_by(&self, producer: Producer) -> bool {
-        let was = if self.has_new_id() {
+        let was = if self.has_new_producer_id() {
             self.previous_id.map(|id| (id, LAST_EPOCH))
         } else {
             self.producer

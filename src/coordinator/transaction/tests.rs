@@ -20,7 +20,7 @@ use crate::core::{AskId, BatchId, TopicPartition, Unserved};
 
 const ID: &str = "id";
 const PID: i64 = 7;
-const SPARE: i64 = 8;
+const SPARE_PID: i64 = 8;
 const TIMEOUT_MS: i32 = 10_000;
 
 /// A shard with its log, and the markers and responses that it has produced.
@@ -46,7 +46,7 @@ impl World {
         world
     }
 
-    fn with(&mut self, then: impl FnOnce(&mut Shard, &Cx<'_>, &mut Vec<Action>)) {
+    fn drive_shard(&mut self, then: impl FnOnce(&mut Shard, &Cx<'_>, &mut Vec<Action>)) {
         let cx = Cx {
             now: MonoMillis::from_millis(self.now),
             wall: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
@@ -69,13 +69,13 @@ impl World {
         }
     }
 
-    fn event(&mut self, event: Event) {
-        self.with(|shard, cx, actions| shard.handle(cx, event, actions));
+    fn handle_event(&mut self, event: Event) {
+        self.drive_shard(|shard, cx, actions| shard.handle(cx, event, actions));
     }
 
     fn send_request(&mut self, id: &str, operation: Operation) -> AskId {
         self.asked += 1;
-        self.event(Event::Ask(
+        self.handle_event(Event::Ask(
             AskId(self.asked),
             Request::Of(id.into(), operation),
         ));
@@ -87,21 +87,21 @@ impl World {
         for (id, records) in std::mem::take(&mut self.unwritten) {
             self.log.extend(records);
             let end = Offset::ZERO.saturating_add(self.log.len() as u64);
-            self.event(Event::Appended(id, end));
-            self.event(Event::Committed(end));
+            self.handle_event(Event::Appended(id, end));
+            self.handle_event(Event::Committed(end));
         }
     }
 
     fn write_markers(&mut self) {
         for markers in std::mem::take(&mut self.markers) {
-            self.with(|shard, cx, actions| shard.markers_written(cx, &markers.id, actions));
+            self.drive_shard(|shard, cx, actions| shard.markers_written(cx, &markers.id, actions));
         }
         self.commit();
     }
 
     fn advance_millis(&mut self, millis: u64) {
         self.now += millis;
-        self.event(Event::Tick);
+        self.handle_event(Event::Tick);
         self.commit();
     }
 
@@ -124,10 +124,10 @@ impl World {
             record.value.iter_mut().for_each(|it| it.last_epoch = None);
             self.shard.replay(record);
         }
-        self.with(Shard::start);
+        self.drive_shard(Shard::start);
     }
 
-    fn last(&self) -> Option<&Transaction> {
+    fn last_logged_state(&self) -> Option<&Transaction> {
         self.log.last()?.value.as_ref()
     }
 }
@@ -165,7 +165,7 @@ fn end(producer: Producer, is_commit: bool, version: TxnVersion) -> Operation {
         producer,
         is_commit,
         version,
-        spare_id: Some(SPARE),
+        spare_id: Some(SPARE_PID),
     })
 }
 
@@ -321,7 +321,9 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
                 world.log.len(),
             );
             assert_eq!(world.ask(operation), expected, "{case}");
-            let written = world.last().filter(|_| world.log.len() > before);
+            let written = world
+                .last_logged_state()
+                .filter(|_| world.log.len() > before);
             assert_eq!(written.map(|it| it.state.name()), state, "{case}");
         }
     }
@@ -367,7 +369,7 @@ fn a_request_fails_if_its_record_is_not_committed_in_time() {
     let mut world = Start::Ongoing.world();
     let commit = world.send_request(ID, end(producer(5), true, V2));
     world.now += 5000;
-    world.event(Event::Tick);
+    world.handle_event(Event::Tick);
     assert_eq!(
         world.answers[&commit],
         Err(TxnError::Unserved(Unserved::NotAvailable))
@@ -387,7 +389,7 @@ fn a_timeout_runs_from_the_transactions_start_even_after_a_failover() {
     assert!(world.markers.is_empty());
     world.advance_millis(1);
     assert_eq!(
-        world.last().unwrap().state,
+        world.last_logged_state().unwrap().state,
         State::Prepare { is_commit: false }
     );
     assert_eq!(world.markers[0].partitions.len(), 2);
@@ -402,15 +404,18 @@ fn an_idle_id_expires_and_one_that_waits_for_markers_does_not() {
     world.advance_millis(week - 1);
     assert_eq!(world.shard.id_count(), 1);
     world.advance_millis(1);
-    assert_eq!((world.shard.id_count(), world.last()), (0, None));
+    assert_eq!(
+        (world.shard.id_count(), world.last_logged_state()),
+        (0, None)
+    );
 }
 
 #[test]
-fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
+fn exhausting_the_epochs_assigns_a_new_producer_id() {
     let (last, next) = (
         producer(LAST_EPOCH),
         Producer {
-            id: SPARE,
+            id: SPARE_PID,
             epoch: 0,
         },
     );
@@ -418,7 +423,7 @@ fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
 
     let mut world = World::at_epoch(LAST_EPOCH);
     assert_eq!(world.ask(init(Some(last), None)), Err(NeedsProducerId));
-    assert_eq!(world.ask(init(Some(last), Some(SPARE))), told);
+    assert_eq!(world.ask(init(Some(last), Some(SPARE_PID))), told);
     assert_eq!(world.ask(init(Some(last), None)), told, "asked again");
 
     let mut world = World::at_epoch(LAST_EPOCH);
@@ -435,8 +440,8 @@ fn after_the_last_epoch_the_id_goes_on_with_another_producer_id() {
 
     for recovery in [
         end(last, false, V2),
-        init(Some(last), Some(SPARE)),
-        init(None, Some(SPARE)),
+        init(Some(last), Some(SPARE_PID)),
+        init(None, Some(SPARE_PID)),
     ] {
         let mut world = World::at_epoch(LAST_EPOCH);
         world.ask(add(last)).unwrap();
@@ -454,7 +459,7 @@ fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
     assert_eq!(world.answers[&ask], Err(EmptyId));
     world.settings.topic.segment_bytes = 400;
     assert_eq!(world.ask(add(producer(5))), Err(TooLarge));
-    assert_eq!(world.last().unwrap().state, State::Empty);
+    assert_eq!(world.last_logged_state().unwrap().state, State::Empty);
 }
 
 /// Returns a coordinator that has just loaded `count` idle transactional ids from its log.
@@ -470,7 +475,7 @@ fn with_idle_ids(count: usize) -> World {
     world
 }
 
-fn is_due(world: &World) -> bool {
+fn is_tick_due(world: &World) -> bool {
     let now = MonoMillis::from_millis(world.now);
     world.shard.next_deadline().is_some_and(|at| at <= now)
 }
@@ -480,14 +485,14 @@ fn is_due(world: &World) -> bool {
 fn loaded_ids_get_their_deadlines_in_several_steps() {
     let mut world = with_idle_ids(2_000);
     let mut step_count = 0;
-    while is_due(&world) {
+    while is_tick_due(&world) {
         world.advance_millis(0);
         step_count += 1;
     }
     assert!(step_count >= 4, "{step_count} steps");
     assert_eq!(world.shard.id_count(), 2_000);
     world.now += u64::try_from(world.settings.id_expiration.as_millis()).unwrap();
-    while is_due(&world) {
+    while is_tick_due(&world) {
         world.advance_millis(0);
     }
     assert_eq!(world.shard.id_count(), 0);
@@ -500,16 +505,16 @@ fn idle_ids_follow_a_changed_expiration() {
     let day = Duration::from_hours(24);
     for (expiration, passed, expected) in [(day, day, 0), (day * 30, day * 8, 2_000)] {
         let mut world = with_idle_ids(2_000);
-        while is_due(&world) {
+        while is_tick_due(&world) {
             world.advance_millis(0);
         }
         world.settings.id_expiration = expiration;
         world.advance_millis(0);
-        while is_due(&world) {
+        while is_tick_due(&world) {
             world.advance_millis(0);
         }
         world.now += u64::try_from(passed.as_millis()).unwrap();
-        while is_due(&world) {
+        while is_tick_due(&world) {
             world.advance_millis(0);
         }
         assert_eq!(world.shard.id_count(), expected, "{expiration:?}");
@@ -522,12 +527,12 @@ fn idle_ids_follow_a_changed_expiration() {
 fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
     let mut world = with_idle_ids(21_000);
     world.now += u64::try_from(world.settings.id_expiration.as_millis()).unwrap();
-    while is_due(&world) {
-        world.event(Event::Tick);
+    while is_tick_due(&world) {
+        world.handle_event(Event::Tick);
     }
     let answer = world.ask(init(None, Some(PID)));
     assert_eq!(answer, Ok(Answer::Producer(producer(0))));
-    while is_due(&world) {
+    while is_tick_due(&world) {
         world.advance_millis(0);
     }
     assert_eq!(world.shard.id_count(), 1);
@@ -541,7 +546,7 @@ fn the_pages_of_a_listing_have_every_id_once() {
         let mut after = None;
         for page in 1..=expected_pages {
             let request = Request::ListPage(ListFilter::default(), after);
-            world.event(Event::Ask(AskId(0), request));
+            world.handle_event(Event::Ask(AskId(0), request));
             let Some(Ok(Answer::Page(listed, next))) = world.answers.remove(&AskId(0)) else {
                 panic!("no page");
             };

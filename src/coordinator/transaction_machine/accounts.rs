@@ -10,7 +10,7 @@ use crate::transaction::request::{TransactionalId, TxnError};
 use crate::transaction::state::Transaction;
 
 /// The estimated memory for a transactional id's state, deadline and accounting entry. The id's string is counted separately.
-const ID_BYTES: usize = 550;
+const ID_OVERHEAD_BYTES: usize = 550;
 /// How often a transactional id's string is counted. The map of states and the map of deadlines may each hold a separate copy.
 const NAME_COPIES: usize = 2;
 /// The memory of each partition of an open transaction.
@@ -33,7 +33,7 @@ impl Accounts {
     /// Fails with `NoRoom` if creating this transactional id would exceed a limit on the state that clients may create.
     pub(super) fn admit(&self, id: &str, caller: &Caller) -> Result<(), TxnError> {
         let holder = caller.holder(&self.holdings);
-        let admitted = holder.admit(Kind::TransactionalIds, size(id, 0));
+        let admitted = holder.admit(Kind::TransactionalIds, charged_size(id, 0));
         admitted.map_err(|_| TxnError::NoRoom)
     }
 
@@ -48,7 +48,7 @@ impl Accounts {
             holder.hold(Kind::TransactionalIds, Size::ZERO)
         };
         let hold = self.all.entry(id.clone()).or_insert_with(unclaimed);
-        hold.resize(size(id, transaction.partitions.len()));
+        hold.resize(charged_size(id, transaction.partitions.len()));
     }
 
     /// Charges the id to the caller, unless it is already charged to a client.
@@ -59,7 +59,7 @@ impl Accounts {
     }
 }
 
-fn size(id: &str, partition_count: usize) -> Size {
-    let bytes = ID_BYTES + NAME_COPIES * id.len() + PARTITION_BYTES * partition_count;
+fn charged_size(id: &str, partition_count: usize) -> Size {
+    let bytes = ID_OVERHEAD_BYTES + NAME_COPIES * id.len() + PARTITION_BYTES * partition_count;
     Size::one(bytes as u64)
 }

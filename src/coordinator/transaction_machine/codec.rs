@@ -27,7 +27,7 @@ impl LogRecord for Record {
             writer.i16(TYPE);
             TransactionLogKey { transactional_id }.encode(writer, KEY_VERSION);
         })?;
-        let value = self.value.as_ref().map(value_of);
+        let value = self.value.as_ref().map(to_log_value);
         let value = value.map(|value| versioned::encode(&value, VALUE_VERSION));
         Ok((key, value.transpose()?))
     }
@@ -41,12 +41,12 @@ impl LogRecord for Record {
         let value = value.map(versioned::decode).transpose()?;
         Ok(Some(Self {
             id: (*key.transactional_id).into(),
-            value: value.as_ref().and_then(transaction_of),
+            value: value.as_ref().and_then(from_log_value),
         }))
     }
 }
 
-fn value_of(transaction: &Transaction) -> TransactionLogValue<'_> {
+fn to_log_value(transaction: &Transaction) -> TransactionLogValue<'_> {
     let topics = by_topic(&transaction.partitions).into_iter();
     let topics = topics.map(|(topic, partition_ids)| PartitionsSchema {
         topic: topic.into(),
@@ -74,7 +74,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue<'_> {
 }
 
 /// Returns `None` for a state that is not in `State::ALL`, such as Kafka's `Dead`. The record then acts as a tombstone.
-fn transaction_of(value: &TransactionLogValue<'_>) -> Option<Transaction> {
+fn from_log_value(value: &TransactionLogValue<'_>) -> Option<Transaction> {
     let given = |id: i64| (id >= 0).then_some(id);
     let topics = value.transaction_partitions.iter().flatten();
     let partitions = topics.flat_map(|schema| {

@@ -8,12 +8,12 @@ use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
 
 /// The sorted ACLs for each resource name. Empty lists are removed.
-type ByName = CowMap<Arc<str>, Arc<Vec<Acl>>>;
+type AclsByResourceName = CowMap<Arc<str>, Arc<Vec<Acl>>>;
 
 /// A set of ACLs, grouped by resource type and pattern type. Empty groups are removed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclsImage {
-    by_pattern: BTreeMap<(ResourceType, PatternType), ByName>,
+    by_pattern: BTreeMap<(ResourceType, PatternType), AclsByResourceName>,
     digest: u64,
 }
 
@@ -57,7 +57,7 @@ impl AclsImage {
         } else {
             names.insert(acl.name.as_str().into(), Arc::new(vec![acl.clone()]));
         }
-        self.digest = self.digest.wrapping_add(item_digest(acl));
+        self.digest = self.digest.wrapping_add(acl_digest(acl));
     }
 
     pub(super) fn remove(&mut self, acl: &Acl) {
@@ -78,7 +78,7 @@ impl AclsImage {
         if names.len() == 0 {
             self.by_pattern.remove(&pattern);
         }
-        self.digest = self.digest.wrapping_sub(item_digest(acl));
+        self.digest = self.digest.wrapping_sub(acl_digest(acl));
     }
 
     pub(super) const fn digest(&self) -> u64 {
@@ -86,7 +86,7 @@ impl AclsImage {
     }
 }
 
-fn item_digest(acl: &Acl) -> u64 {
+fn acl_digest(acl: &Acl) -> u64 {
     let mut digest = Digest::new(5);
     for code in [
         acl.resource_type.code(),

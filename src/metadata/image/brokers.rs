@@ -80,7 +80,7 @@ impl BrokerImage {
             registered_at: ImageVersion(record.registered_at),
             endpoints: record.endpoints.clone(),
             rack: record.rack.clone(),
-            directories: directories(&record.directories)?,
+            directories: parse_directory_ids(&record.directories)?,
             feature: FeatureRange {
                 min: record.feature_min,
                 max: record.feature_max,
@@ -187,7 +187,7 @@ impl BrokersImage {
             return Err(RecordError::Field("broker epoch"));
         }
         let epoch = broker.epoch;
-        self.put(broker);
+        self.insert_registration(broker);
         Ok(epoch)
     }
 
@@ -200,9 +200,9 @@ impl BrokersImage {
             broker.in_controlled_shutdown = in_controlled_shutdown;
         }
         if let Some(named) = &change.directories {
-            broker.directories = directories(named)?;
+            broker.directories = parse_directory_ids(named)?;
         }
-        self.put(broker);
+        self.insert_registration(broker);
         Ok(())
     }
 
@@ -232,7 +232,7 @@ impl BrokersImage {
             .ok_or(RecordError::UnknownBroker)
     }
 
-    fn put(&mut self, broker: BrokerImage) {
+    fn insert_registration(&mut self, broker: BrokerImage) {
         let is = broker.digest();
         let old = self.by_id.insert(broker.id, Arc::new(broker));
         let was = old.map_or(0, |old| old.digest());
@@ -240,7 +240,7 @@ impl BrokersImage {
     }
 }
 
-pub(super) fn directories(named: &[[u8; 16]]) -> Result<Vec<DirectoryId>, RecordError> {
+pub(super) fn parse_directory_ids(named: &[[u8; 16]]) -> Result<Vec<DirectoryId>, RecordError> {
     let ids: Vec<DirectoryId> = named
         .iter()
         .map(|id| DirectoryId::new(Uuid::from_bytes(*id)))

@@ -109,7 +109,9 @@ impl ConfigsImage {
             Some(value) => values.insert(key.to_owned(), value.to_owned()),
             None => values.remove(key),
         };
-        let of = |value: Option<&str>| value.map_or(0, |value| item_digest(&resource, key, value));
+        let of = |value: Option<&str>| {
+            value.map_or(0, |value| config_entry_digest(&resource, key, value))
+        };
         self.digest = self
             .digest
             .wrapping_sub(of(old.as_deref()))
@@ -124,7 +126,9 @@ impl ConfigsImage {
     pub(super) fn remove(&mut self, resource: &ConfigResource) {
         let values = self.by_resource.remove(resource);
         for (key, value) in values.iter().flat_map(|values| values.iter()) {
-            self.digest = self.digest.wrapping_sub(item_digest(resource, key, value));
+            self.digest = self
+                .digest
+                .wrapping_sub(config_entry_digest(resource, key, value));
         }
     }
 
@@ -139,7 +143,7 @@ impl ConfigsImage {
     }
 }
 
-fn item_digest(resource: &ConfigResource, key: &str, value: &str) -> u64 {
+fn config_entry_digest(resource: &ConfigResource, key: &str, value: &str) -> u64 {
     let mut digest = Digest::new(4);
     match resource {
         ConfigResource::Topic(id) => digest.uuid(id.to_bytes()),

@@ -3,13 +3,13 @@
 //! - The sorted entries are split into chunks. Each chunk is behind an `Arc`, and so is the list of chunks. A clone copies one pointer.
 //! - The first change after a clone copies the list and one chunk. With 100 000 entries this takes microseconds, whereas cloning
 //!   a `BTreeMap` takes milliseconds.
-//! - No chunk is empty or longer than [`CHUNK_MAX`].
+//! - No chunk is empty or longer than [`CHUNK_ENTRIES_MAX`].
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-const CHUNK_MAX: usize = 64;
+const CHUNK_ENTRIES_MAX: usize = 64;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
@@ -58,7 +58,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let chunk = self.chunks.get(self.chunk_of(key)?)?;
+        let chunk = self.chunks.get(self.chunk_index_for(key)?)?;
         let at = chunk.binary_search_by(|(k, _)| k.borrow().cmp(key)).ok()?;
         chunk.get(at).map(|(_, value)| value)
     }
@@ -68,7 +68,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let at = self.chunk_of(key)?;
+        let at = self.chunk_index_for(key)?;
         let chunk = Arc::make_mut(&mut self.chunks).get_mut(at)?;
         let found = chunk.binary_search_by(|(k, _)| k.borrow().cmp(key)).ok()?;
         Arc::make_mut(chunk).get_mut(found).map(|(_, value)| value)
@@ -76,7 +76,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
 
     /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let Some(at) = self.chunk_of(&key) else {
+        let Some(at) = self.chunk_index_for(&key) else {
             self.chunks = Arc::new(vec![Arc::new(vec![(key, value)])]);
             self.len = 1;
             return None;
@@ -91,10 +91,14 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
             Err(gap) => {
                 chunk.insert(gap, (key, value));
                 self.len += 1;
-                if chunk.len() > CHUNK_MAX {
+                if chunk.len() > CHUNK_ENTRIES_MAX {
                     // If the new key is the chunk's last, keep the left chunk full, because keys usually arrive in ascending order.
                     let is_append = gap + 1 == chunk.len();
-                    let cut = if is_append { CHUNK_MAX } else { CHUNK_MAX / 2 };
+                    let cut = if is_append {
+                        CHUNK_ENTRIES_MAX
+                    } else {
+                        CHUNK_ENTRIES_MAX / 2
+                    };
                     let right = chunk.split_off(cut);
                     chunks.insert(at + 1, Arc::new(right));
                 }
@@ -108,7 +112,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let at = self.chunk_of(key)?;
+        let at = self.chunk_index_for(key)?;
         let chunks = Arc::make_mut(&mut self.chunks);
         let chunk = chunks.get_mut(at)?;
         let found = chunk.binary_search_by(|(k, _)| k.borrow().cmp(key)).ok()?;
@@ -136,7 +140,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let first = self.chunk_of(key).unwrap_or(0);
+        let first = self.chunk_index_for(key).unwrap_or(0);
         let skip = self
             .chunks
             .get(first)
@@ -196,7 +200,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// The index of the chunk in which `key` belongs, or `None` if the map is empty.
-    fn chunk_of<Q: Ord + ?Sized>(&self, key: &Q) -> Option<usize>
+    fn chunk_index_for<Q: Ord + ?Sized>(&self, key: &Q) -> Option<usize>
     where
         K: Borrow<Q>,
     {
@@ -273,14 +277,14 @@ mod tests {
 
     use super::*;
 
-    fn changes() -> impl Strategy<Value = Vec<(u16, Option<u8>)>> {
+    fn arbitrary_changes() -> impl Strategy<Value = Vec<(u16, Option<u8>)>> {
         prop::collection::vec(
             (0_u16..300, prop::option::weighted(0.7, any::<u8>())),
             0..400,
         )
     }
 
-    fn run(
+    fn apply_to_map_and_model(
         map: &mut CowMap<u16, u8>,
         model: &mut BTreeMap<u16, u8>,
         changes: &[(u16, Option<u8>)],
@@ -295,25 +299,25 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_behaves_like_a_btree_map(before in changes(), after in changes(), probe in 0_u16..310) {
+        fn it_behaves_like_a_btree_map(before in arbitrary_changes(), after in arbitrary_changes(), probe in 0_u16..310) {
             let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
-            run(&mut map, &mut model, &before);
+            apply_to_map_and_model(&mut map, &mut model, &before);
             let (old_map, old_model) = (map.clone(), model.clone());
-            run(&mut map, &mut model, &after);
+            apply_to_map_and_model(&mut map, &mut model, &after);
             prop_assert!(map.iter().eq(model.iter()));
             prop_assert!(old_map.iter().eq(old_model.iter()), "a clone changed");
             prop_assert_eq!(map.len(), model.len());
             prop_assert_eq!(map.find(&probe), model.get(&probe));
             prop_assert!(map.iter_from(&probe).eq(model.range(probe..)));
-            prop_assert!(map.chunks.iter().all(|chunk| (1..=CHUNK_MAX).contains(&chunk.len())));
+            prop_assert!(map.chunks.iter().all(|chunk| (1..=CHUNK_ENTRIES_MAX).contains(&chunk.len())));
         }
 
         #[test]
-        fn applying_the_diff_yields_the_newer_map(before in changes(), after in changes()) {
+        fn applying_the_diff_yields_the_newer_map(before in arbitrary_changes(), after in arbitrary_changes()) {
             let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
-            run(&mut map, &mut model, &before);
+            apply_to_map_and_model(&mut map, &mut model, &before);
             let (old, old_model) = (map.clone(), model.clone());
-            run(&mut map, &mut model, &after);
+            apply_to_map_and_model(&mut map, &mut model, &after);
             let mut replayed = old_model;
             for change in old.diff(&map, PartialEq::eq) {
                 match change {

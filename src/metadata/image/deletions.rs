@@ -77,7 +77,11 @@ impl Deletion {
         ] {
             digest.number(number.cast_unsigned());
         }
-        digest.number(self.topic.as_ref().map_or(0, |topic| topic.whole_digest()));
+        digest.number(
+            self.topic
+                .as_ref()
+                .map_or(0, |topic| topic.digest_with_partitions()),
+        );
         for (producer_id, marker) in &self.markers {
             digest.number(producer_id.cast_unsigned());
             digest.flag(marker.is_some());

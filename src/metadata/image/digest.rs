@@ -77,7 +77,7 @@ impl Digest {
 mod tests {
     use super::*;
 
-    fn of(feed: impl FnOnce(&mut Digest)) -> u64 {
+    fn digest_of(feed: impl FnOnce(&mut Digest)) -> u64 {
         let mut digest = Digest::new(1);
         feed(&mut digest);
         digest.finish()
@@ -85,11 +85,11 @@ mod tests {
 
     #[test]
     fn the_boundary_between_strings_affects_the_digest() {
-        let a = of(|digest| {
+        let a = digest_of(|digest| {
             digest.text("ab");
             digest.text("c");
         });
-        let b = of(|digest| {
+        let b = digest_of(|digest| {
             digest.text("a");
             digest.text("bc");
         });
@@ -99,14 +99,14 @@ mod tests {
     /// Stored snapshots contain digests, so changing the hash function requires a new format version.
     #[test]
     fn the_digest_is_pinned() {
-        let value = of(|digest| {
+        let value = digest_of(|digest| {
             digest.text("topic-name");
             digest.signed(-1);
             digest.uuid([7; 16]);
             digest.flag(true);
         });
-        assert_eq!(value, PINNED);
+        assert_eq!(value, EXPECTED_DIGEST);
     }
 
-    const PINNED: u64 = 6_876_858_391_647_113_942;
+    const EXPECTED_DIGEST: u64 = 6_876_858_391_647_113_942;
 }

@@ -6,7 +6,7 @@ use ottla_storage::ids::DirectoryId;
 
 use crate::ids::DIRECTORY_UNASSIGNED;
 use crate::image::RecordError;
-use crate::image::brokers::directories;
+use crate::image::brokers::parse_directory_ids;
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
 use crate::record::Record;
@@ -21,7 +21,7 @@ pub struct DirectoryStates {
     pub cordoned: Vec<DirectoryId>,
 }
 
-static ALL_OPEN: DirectoryStates = DirectoryStates {
+static NONE_FULL_OR_CORDONED: DirectoryStates = DirectoryStates {
     full: Vec::new(),
     cordoned: Vec::new(),
 };
@@ -77,13 +77,13 @@ impl DirectoryStatesImage {
     ) -> Result<(), RecordError> {
         let broker = BrokerId::from_wire(broker).ok_or(RecordError::UnknownBroker)?;
         let states = DirectoryStates {
-            full: directories(full)?,
-            cordoned: directories(cordoned)?,
+            full: parse_directory_ids(full)?,
+            cordoned: parse_directory_ids(cordoned)?,
         };
         if let Some(old) = self.by_broker.remove(&broker) {
             self.digest = self.digest.wrapping_sub(old.digest(broker));
         }
-        if states != ALL_OPEN {
+        if states != NONE_FULL_OR_CORDONED {
             self.digest = self.digest.wrapping_add(states.digest(broker));
             self.by_broker.insert(broker, states);
         }
@@ -105,7 +105,7 @@ impl MetadataImage {
     /// The directory states that the broker last reported.
     pub fn directory_states(&self, broker: BrokerId) -> &DirectoryStates {
         let reported = self.directory_states.by_broker.find(&broker);
-        reported.unwrap_or(&ALL_OPEN)
+        reported.unwrap_or(&NONE_FULL_OR_CORDONED)
     }
 
     /// Whether one of a broker's online directories can take a new replica.

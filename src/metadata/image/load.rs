@@ -37,14 +37,14 @@ impl Loads {
     }
 
     pub(super) fn add(&mut self, partition: &PartitionImage) {
-        self.count(partition, usize::saturating_add);
+        self.update_counts(partition, usize::saturating_add);
     }
 
     pub(super) fn subtract(&mut self, partition: &PartitionImage) {
-        self.count(partition, usize::saturating_sub);
+        self.update_counts(partition, usize::saturating_sub);
     }
 
-    fn count(&mut self, partition: &PartitionImage, step: fn(usize, usize) -> usize) {
+    fn update_counts(&mut self, partition: &PartitionImage, step: fn(usize, usize) -> usize) {
         for broker in partition.replicas.iter().copied() {
             let load = self.0.entry(broker).or_default();
             let is_in_sync = partition.isr.contains(&broker);

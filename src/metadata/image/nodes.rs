@@ -18,7 +18,7 @@ impl NodesImage {
             Some(value) => self.by_id.insert(node, value.clone()),
             None => self.by_id.remove(&node),
         };
-        let of = |one: Option<&NodeRecord>| one.map_or(0, |one| item_digest(node, one));
+        let of = |one: Option<&NodeRecord>| one.map_or(0, |one| node_digest(node, one));
         self.digest = self
             .digest
             .wrapping_sub(of(old.as_ref()))
@@ -31,7 +31,7 @@ impl NodesImage {
     }
 }
 
-fn item_digest(node: BrokerId, value: &NodeRecord) -> u64 {
+fn node_digest(node: BrokerId, value: &NodeRecord) -> u64 {
     let mut digest = Digest::new(20);
     digest.signed(node.get());
     for flag in [value.is_broker, value.is_controller, value.has_joined] {

@@ -150,11 +150,11 @@ impl PartitionImage {
         if let Some(named) = &change.directories {
             next.directories = parse_directories(named, next.replicas.len())?;
         }
-        set_ids(&mut next.isr, change.isr.as_ref())?;
-        set_ids(&mut next.elr, change.elr.as_ref())?;
-        set_ids(&mut next.last_known_elr, change.last_known_elr.as_ref())?;
-        set_ids(&mut next.adding_replicas, change.adding.as_ref())?;
-        set_ids(&mut next.removing_replicas, change.removing.as_ref())?;
+        replace_ids_if_given(&mut next.isr, change.isr.as_ref())?;
+        replace_ids_if_given(&mut next.elr, change.elr.as_ref())?;
+        replace_ids_if_given(&mut next.last_known_elr, change.last_known_elr.as_ref())?;
+        replace_ids_if_given(&mut next.adding_replicas, change.adding.as_ref())?;
+        replace_ids_if_given(&mut next.removing_replicas, change.removing.as_ref())?;
         if let Some(named) = change.leader {
             next.leader = parse_leader(named)?;
             next.is_handing_over = false;
@@ -271,17 +271,17 @@ impl PartitionImage {
             .all(|dir| *dir == DIRECTORY_UNASSIGNED);
         let directories = self.directories.iter().map(|dir| dir.uuid().into_bytes());
         PartitionState {
-            replicas: raw(&self.replicas),
+            replicas: raw_broker_ids(&self.replicas),
             directories: if is_unassigned {
                 Vec::new()
             } else {
                 directories.collect()
             },
-            isr: raw(&self.isr),
-            elr: raw(&self.elr),
-            last_known_elr: raw(&self.last_known_elr),
-            adding: raw(&self.adding_replicas),
-            removing: raw(&self.removing_replicas),
+            isr: raw_broker_ids(&self.isr),
+            elr: raw_broker_ids(&self.elr),
+            last_known_elr: raw_broker_ids(&self.last_known_elr),
+            adding: raw_broker_ids(&self.adding_replicas),
+            removing: raw_broker_ids(&self.removing_replicas),
             leader: BrokerId::to_wire(self.leader),
             leader_epoch: self.leader_epoch.get(),
             partition_epoch: self.partition_epoch.get(),
@@ -291,7 +291,7 @@ impl PartitionImage {
 }
 
 /// Converts broker ids to the plain numbers used in records.
-pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {
+pub(crate) fn raw_broker_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
@@ -301,7 +301,10 @@ fn parse_broker_ids(raw: &[i32]) -> Result<Vec<BrokerId>, RecordError> {
         .ok_or(RecordError::Field("broker id"))
 }
 
-fn set_ids(list: &mut Vec<BrokerId>, named: Option<&Vec<i32>>) -> Result<(), RecordError> {
+fn replace_ids_if_given(
+    list: &mut Vec<BrokerId>,
+    named: Option<&Vec<i32>>,
+) -> Result<(), RecordError> {
     if let Some(named) = named {
         *list = parse_broker_ids(named)?;
     }

@@ -38,12 +38,12 @@ impl QuotasImage {
             Some(value) => self.values.insert(place, value),
             None => self.values.remove(&place),
         };
-        let of = |one: Option<QuotaValue>| one.map_or(0, |one| item_digest(entity, key, one));
+        let of = |one: Option<QuotaValue>| one.map_or(0, |one| quota_digest(entity, key, one));
         self.digest = self.digest.wrapping_sub(of(old)).wrapping_add(of(value));
     }
 }
 
-fn item_digest(entity: &QuotaEntity, key: QuotaKey, value: QuotaValue) -> u64 {
+fn quota_digest(entity: &QuotaEntity, key: QuotaKey, value: QuotaValue) -> u64 {
     let mut digest = Digest::new(8);
     for (kind, name) in entity.parts() {
         digest.text(kind);

@@ -25,7 +25,7 @@ use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal}
 pub const COUNTER_MARGIN: i64 = 1_000_000_000;
 /// After a quorum recovery, a deleted topic stays restorable for at least this long. An operator may have restored the topic in a
 /// metadata change that was lost.
-const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
+const DELETED_TOPIC_RETENTION_MIN: Duration = Duration::from_hours(30 * 24);
 /// A quorum recovery resolves a name conflict by renaming a topic to `NAME-ID`. `NAME` is cut to this length to leave room for the id.
 const RENAMED_LENGTH_MAX: usize = 200;
 /// The topic settings under which no record expires or is compacted away.
@@ -79,7 +79,7 @@ pub struct QuorumRecovery {
 }
 
 /// The logs of one topic, by partition.
-type Logs<'a> = BTreeMap<i32, Vec<&'a SurvivingLog>>;
+type LogsByPartition<'a> = BTreeMap<i32, Vec<&'a SurvivingLog>>;
 
 impl MetadataImage {
     /// The topic with this id, if it exists, or was deleted but can still be restored.
@@ -108,12 +108,12 @@ impl MetadataImage {
     /// # Errors
     /// Fails if the resulting records are invalid, for example because raising a leader epoch or a partition epoch overflows.
     pub fn recovered(&self, recovery: &QuorumRecovery) -> Result<Self, Rejection> {
-        let mut logs: BTreeMap<TopicId, Logs<'_>> = BTreeMap::new();
+        let mut logs: BTreeMap<TopicId, LogsByPartition<'_>> = BTreeMap::new();
         for log in recovery.logs.iter().filter(|it| !self.is_purged(it.topic)) {
             let of_topic = logs.entry(log.topic).or_default();
             of_topic.entry(log.partition.get()).or_default().push(log);
         }
-        let (mut records, none) = (Vec::new(), Logs::new());
+        let (mut records, none) = (Vec::new(), LogsByPartition::new());
         for mut record in self.to_records() {
             let mut added = Vec::new();
             if let Record::Partition {
@@ -125,9 +125,9 @@ impl MetadataImage {
                     TopicId::from_wire(*topic).and_then(|id| self.existing_or_kept(id))
             {
                 let logs = logs.get(&known.id()).unwrap_or(&none);
-                recovery.reset(state, logs.get(partition).map_or(&[], Vec::as_slice));
+                recovery.reset_partition(state, logs.get(partition).map_or(&[], Vec::as_slice));
                 if usize::try_from(*partition + 1) == Ok(known.partition_count()) {
-                    added = recovery.new_partitions(known.id(), logs, *partition + 1, 0);
+                    added = recovery.new_partition_records(known.id(), logs, *partition + 1, 0);
                 }
             }
             recovery.adjust_record(&mut record);
@@ -156,9 +156,14 @@ impl MetadataImage {
         let mut image = Self::default();
         image.apply_records(&records)?;
         logs.retain(|id, _| image.existing_or_kept(*id).is_none());
-        let owners = name_owners(&logs);
+        let owners = topics_keeping_their_names(&logs);
         for (id, logs) in &logs {
-            image.apply_records(&recovery.new_topic(&image, *id, logs, owners.contains(id)))?;
+            image.apply_records(&recovery.new_topic_records(
+                &image,
+                *id,
+                logs,
+                owners.contains(id),
+            ))?;
         }
         // An earlier recovery may have started from the same image. Derive the next broker epoch and producer id from the clock, so that
         // this recovery does not reuse the earlier recovery's values.
@@ -195,7 +200,7 @@ impl QuorumRecovery {
             Record::TopicDeletion { kept_until, .. } => {
                 *kept_until = self
                     .now
-                    .saturating_add(KEPT_FOR)
+                    .saturating_add(DELETED_TOPIC_RETENTION_MIN)
                     .as_millis()
                     .max(*kept_until);
             }
@@ -218,7 +223,7 @@ impl QuorumRecovery {
     }
 
     /// Adds the surviving `logs` as replicas and clears the leader, ISR and ELR, so that an unclean recovery elects the next leader.
-    fn reset(&self, state: &mut PartitionState, logs: &[&SurvivingLog]) {
+    fn reset_partition(&self, state: &mut PartitionState, logs: &[&SurvivingLog]) {
         let bytes = |directory: DirectoryId| directory.uuid().into_bytes();
         let location = |id| Location::of(DirectoryId::new(uuid::Uuid::from_bytes(id)));
         state
@@ -255,10 +260,10 @@ impl QuorumRecovery {
 
     /// Returns the records that create a topic's partitions, from index `first` up to the highest index in `logs`. More are added if the
     /// topic would have fewer than `count_min` partitions. A partition without a log gets the replicas of the highest partition in `logs`.
-    fn new_partitions(
+    fn new_partition_records(
         &self,
         topic: TopicId,
-        logs: &Logs<'_>,
+        logs: &LogsByPartition<'_>,
         first: i32,
         count_min: i32,
     ) -> Vec<Record> {
@@ -267,7 +272,7 @@ impl QuorumRecovery {
         };
         let partitions = (first..=(*last).max(count_min - 1)).map(|partition| {
             let mut state = PartitionState::default();
-            self.reset(&mut state, logs.get(&partition).unwrap_or(of_last));
+            self.reset_partition(&mut state, logs.get(&partition).unwrap_or(of_last));
             Record::Partition {
                 topic: topic.to_bytes(),
                 partition,
@@ -279,11 +284,11 @@ impl QuorumRecovery {
 
     /// Returns the records that create a topic which has logs but is missing from the old image. The topic's settings are lost. An internal
     /// topic therefore becomes compacted, and any other topic gets unlimited retention.
-    fn new_topic(
+    fn new_topic_records(
         &self,
         image: &MetadataImage,
         id: TopicId,
-        logs: &Logs<'_>,
+        logs: &LogsByPartition<'_>,
         owns_name: bool,
     ) -> Vec<Record> {
         let mut name = topic_name_in_logs(logs).to_owned();
@@ -304,7 +309,7 @@ impl QuorumRecovery {
             id: id.to_bytes(),
             name,
         }];
-        records.extend(self.new_partitions(id, logs, 0, internal.map_or(0, |it| it.1)));
+        records.extend(self.new_partition_records(id, logs, 0, internal.map_or(0, |it| it.1)));
         records.extend(config_records(id, settings));
         records
     }
@@ -312,7 +317,7 @@ impl QuorumRecovery {
 
 /// The topic's name according to its logs' directory names. Prefers a log without `is_displaced`, because the directory name of a
 /// displaced log may be outdated or truncated.
-fn topic_name_in_logs<'a>(logs: &Logs<'a>) -> &'a str {
+fn topic_name_in_logs<'a>(logs: &LogsByPartition<'a>) -> &'a str {
     let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
     named.map_or("", |&log| log.name.as_str())
 }
@@ -321,7 +326,9 @@ fn topic_name_in_logs<'a>(logs: &Logs<'a>) -> &'a str {
 /// exactly one topic has no log with `is_displaced`, that topic gets the name.
 ///
 /// In any other conflict no topic gets the name, because a wrong guess would serve a deleted topic's records to clients.
-fn name_owners(unknown: &BTreeMap<TopicId, Logs<'_>>) -> BTreeSet<TopicId> {
+fn topics_keeping_their_names(
+    unknown: &BTreeMap<TopicId, LogsByPartition<'_>>,
+) -> BTreeSet<TopicId> {
     let mut by_name: BTreeMap<_, Vec<TopicId>> = BTreeMap::new();
     for (id, logs) in unknown {
         by_name

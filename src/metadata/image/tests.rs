@@ -123,7 +123,7 @@ pub(crate) fn record() -> impl Strategy<Value = Record> {
     ]
 }
 
-fn log() -> impl Strategy<Value = Vec<(bool, Vec<Record>)>> {
+fn arbitrary_log() -> impl Strategy<Value = Vec<(bool, Vec<Record>)>> {
     let entry = (
         prop::bool::weighted(0.9),
         prop::collection::vec(record(), 1..4),
@@ -185,7 +185,7 @@ proptest! {
     /// Invariant M1: equal logs produce equal digests, the incremental digest equals one computed from scratch, and different versions have
     /// different digests.
     #[test]
-    fn the_digest_is_a_function_of_the_content(log in log()) {
+    fn the_digest_is_a_function_of_the_content(log in arbitrary_log()) {
         let images = replay_log(&log);
         let again = replay_log(&log);
         for (image, other) in images.iter().zip(&again) {
@@ -202,7 +202,7 @@ proptest! {
 
     /// Each broker's replica and leader counts are updated incrementally. They must equal the counts from a scan of all partitions.
     #[test]
-    fn loads_follow_the_partitions(log in log()) {
+    fn broker_loads_match_a_scan_of_all_partitions(log in arbitrary_log()) {
         for image in replay_log(&log) {
             for broker in (0..4).filter_map(BrokerId::from_wire) {
                 let count = |has_role: &dyn Fn(&PartitionImage) -> bool| {
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn changing_brokers_or_acls_changes_their_version(log in log()) {
+    fn changing_brokers_or_acls_changes_their_version(log in arbitrary_log()) {
         let images = replay_log(&log);
         for (before, after) in images.iter().zip(&images[1..]) {
             if before.brokers_and_acls_version() == after.brokers_and_acls_version() {
@@ -240,7 +240,7 @@ proptest! {
 
     /// Invariant M1: equal images produce equal snapshots, and decoding a snapshot returns the original image.
     #[test]
-    fn an_image_survives_its_snapshot(log in log()) {
+    fn an_image_round_trips_through_a_snapshot(log in arbitrary_log()) {
         let images = replay_log(&log);
         let image = images.last().unwrap();
         let bytes = snapshot::encode(image).unwrap();
@@ -253,7 +253,7 @@ proptest! {
     /// Invariants M2 and M3: every change raises the partition epoch, and the leader and replica lists stay consistent. A rejected entry
     /// changes only the count of rejections.
     #[test]
-    fn every_image_keeps_the_invariants(log in log()) {
+    fn every_image_keeps_the_invariants(log in arbitrary_log()) {
         let images = replay_log(&log);
         for pair in images.windows(2) {
             let (before, after) = (&pair[0], &pair[1]);
@@ -281,7 +281,7 @@ proptest! {
 
     /// The delta from an image to any later image contains exactly their differences.
     #[test]
-    fn applying_a_delta_yields_the_newer_image(log in log(), from in any::<prop::sample::Index>()) {
+    fn applying_a_delta_yields_the_newer_image(log in arbitrary_log(), from in any::<prop::sample::Index>()) {
         let images = replay_log(&log);
         let old = &images[from.index(images.len())];
         let new = images.last().unwrap();
@@ -317,7 +317,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_refused(log in log(), at in any::<prop::sample::Index>(), bit in 0..8_u32) {
+    fn a_damaged_snapshot_is_refused(log in arbitrary_log(), at in any::<prop::sample::Index>(), bit in 0..8_u32) {
         let images = replay_log(&log);
         let mut bytes = snapshot::encode(images.last().unwrap()).unwrap();
         let at = at.index(bytes.len());
@@ -456,7 +456,7 @@ fn every_replay_of_a_log_comes_to_the_same_image() {
 }
 
 #[test]
-fn a_snapshot_has_the_form_of_the_feature_level() {
+fn a_snapshot_uses_the_format_version_of_the_feature_level() {
     let level = |level| Record::FeatureLevel {
         name: FEATURE.to_owned(),
         level,

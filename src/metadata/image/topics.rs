@@ -64,7 +64,7 @@ impl TopicImage {
     }
 
     /// The digest of the topic and all its partitions.
-    pub(super) fn whole_digest(&self) -> u64 {
+    pub(super) fn digest_with_partitions(&self) -> u64 {
         let partitions = self.partitions();
         let digests = partitions.map(|(index, partition)| partition.digest(self.id, index));
         digests.fold(self.digest(), u64::wrapping_add)
@@ -213,8 +213,8 @@ impl TopicsImage {
         for (_, partition) in topic.partitions() {
             self.loads.add(partition);
         }
-        self.digest = self.digest.wrapping_add(topic.whole_digest());
-        if let Some(key) = squashed_key(&name) {
+        self.digest = self.digest.wrapping_add(topic.digest_with_partitions());
+        if let Some(key) = name_collision_key(&name) {
             self.squashed.insert(key, ());
         }
         self.by_name.insert(name, id);
@@ -225,14 +225,14 @@ impl TopicsImage {
     pub(super) fn remove(&mut self, id: TopicId) -> Result<Arc<TopicImage>, RecordError> {
         let topic = self.by_id.remove(&id).ok_or(RecordError::UnknownTopic)?;
         self.by_name.remove(&*topic.name);
-        if let Some(key) = squashed_key(&topic.name) {
+        if let Some(key) = name_collision_key(&topic.name) {
             self.squashed.remove(&key);
         }
         self.partition_count -= topic.partition_count();
         for (_, partition) in topic.partitions() {
             self.loads.subtract(partition);
         }
-        self.digest = self.digest.wrapping_sub(topic.whole_digest());
+        self.digest = self.digest.wrapping_sub(topic.digest_with_partitions());
         Ok(topic)
     }
 
@@ -333,7 +333,7 @@ impl TopicsImage {
     }
 }
 
-fn squashed_key(name: &Arc<str>) -> Option<(Arc<str>, Arc<str>)> {
+fn name_collision_key(name: &Arc<str>) -> Option<(Arc<str>, Arc<str>)> {
     name.contains(['.', '_'])
         .then(|| (squashed_name(name).into(), name.clone()))
 }

@@ -70,7 +70,7 @@ impl UsersImage {
             Some(credential) => self.credentials.insert(key, Arc::new(credential.clone())),
             None => self.credentials.remove(&key),
         };
-        let of = |one: Option<&Credential>| one.map_or(0, |one| item_digest(user, hash, one));
+        let of = |one: Option<&Credential>| one.map_or(0, |one| credential_digest(user, hash, one));
         self.digest = self
             .digest
             .wrapping_sub(of(old.as_deref()))
@@ -92,7 +92,7 @@ impl UsersImage {
 }
 
 /// Hashes a credential without its keys, because digests appear in dumps and logs.
-fn item_digest(user: &str, hash: ScramHash, credential: &Credential) -> u64 {
+fn credential_digest(user: &str, hash: ScramHash, credential: &Credential) -> u64 {
     let mut digest = Digest::new(6);
     digest.text(user);
     digest.signed(hash.code().into());

@@ -72,7 +72,7 @@ impl Mirror {
 
 impl MirrorChange {
     /// Whether the mirror `name` is a standby after this change.
-    fn is_of_standby(&self, name: &str, image: &MetadataImage) -> bool {
+    fn is_standby_afterwards(&self, name: &str, image: &MetadataImage) -> bool {
         match &self.standby.standing {
             Some(standing) => standing.is_standby,
             None => image.mirrors().is_standby(name),
@@ -82,7 +82,7 @@ impl MirrorChange {
     /// The ACL, quota and user records that result from this change to the mirror `name`.
     pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
         // A standby copies all ACLs and quotas without tracking their origin, so the change already contains the finished records.
-        if self.is_of_standby(name, image) {
+        if self.is_standby_afterwards(name, image) {
             return self.standby.facts.clone();
         }
         match &self.mirror {
@@ -124,16 +124,20 @@ impl MirrorChange {
             );
         }
         for source in &self.topics {
-            let changes = source.describe_changes(image, self.is_of_standby(name, image));
+            let changes = source.describe_changes(image, self.is_standby_afterwards(name, image));
             if !changes.is_empty() {
                 effects.push((format!("Topic:{}", source.name), changes.join(", ")));
             }
         }
         let records = self.access_records(name, image);
-        effects.extend(records.iter().filter_map(|it| effect_of(it, image)));
+        effects.extend(
+            records
+                .iter()
+                .filter_map(|it| describe_record_effect(it, image)),
+        );
         if let Some(site) = &self.standby.site {
             effects.extend(
-                site.changes_from(image.mirrors().site())
+                site.describe_changes_from(image.mirrors().site())
                     .map(|it| ("Cluster".to_owned(), it)),
             );
         }
@@ -141,7 +145,7 @@ impl MirrorChange {
     }
 }
 
-fn effect_of(record: &Record, image: &MetadataImage) -> Option<(String, String)> {
+fn describe_record_effect(record: &Record, image: &MetadataImage) -> Option<(String, String)> {
     Some(match record {
         Record::Acl { acl, is_present } => {
             let verb = if *is_present { "add" } else { "remove" };
@@ -186,7 +190,7 @@ fn effect_of(record: &Record, image: &MetadataImage) -> Option<(String, String)>
 }
 
 impl Site {
-    fn changes_from(&self, old: &Self) -> impl Iterator<Item = String> {
+    fn describe_changes_from(&self, old: &Self) -> impl Iterator<Item = String> {
         let mut changes = Vec::new();
         match (old.is_read_only, self.is_read_only) {
             (false, true) => changes.push("make read-only".to_owned()),

@@ -19,7 +19,7 @@ const GOLDEN_V10: &[u8] = include_bytes!("golden-v10.bin");
 const GOLDEN_V11: &[u8] = include_bytes!("golden-v11.bin");
 
 #[test]
-fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
+fn users_acls_and_quotas_need_format_version_4() {
     let entry = |records| Entry {
         decided_on: 3,
         records,
@@ -31,13 +31,16 @@ fn version_4_has_users_acls_and_quotas_and_no_older_one_takes_them() {
     assert_eq!(newest.encode(5).unwrap(), GOLDEN_V5);
     for record in security_records() {
         for level in 0..SECURITY_SINCE {
-            assert_eq!(entry(vec![record.clone()]).encode(level), Err(NO_SECURITY));
+            assert_eq!(
+                entry(vec![record.clone()]).encode(level),
+                Err(SECURITY_UNSUPPORTED)
+            );
         }
     }
 }
 
 #[test]
-fn version_6_has_subscriptions_and_no_older_one_takes_them() {
+fn client_metrics_subscriptions_need_format_version_6() {
     let entry = |records| Entry {
         decided_on: 3,
         records,
@@ -53,12 +56,12 @@ fn version_6_has_subscriptions_and_no_older_one_takes_them() {
     assert_eq!(newest.encode(6).unwrap(), GOLDEN_V6);
     for level in 0..CLIENT_METRICS_SINCE {
         let encoded = entry(vec![subscription.clone()]).encode(level);
-        assert_eq!(encoded, Err(NO_SUBSCRIPTIONS));
+        assert_eq!(encoded, Err(SUBSCRIPTIONS_UNSUPPORTED));
     }
 }
 
 #[test]
-fn version_7_has_unclean_elections_and_no_older_one_takes_them() {
+fn unclean_election_records_need_format_version_7() {
     let election = Record::UncleanElection {
         topic: [5; 16],
         partition: 2,
@@ -73,12 +76,12 @@ fn version_7_has_unclean_elections_and_no_older_one_takes_them() {
             decided_on: 3,
             records: vec![election.clone()],
         };
-        assert_eq!(entry.encode(level), Err(NO_UNCLEAN_ELECTIONS));
+        assert_eq!(entry.encode(level), Err(UNCLEAN_ELECTIONS_UNSUPPORTED));
     }
 }
 
 #[test]
-fn version_8_has_kept_topics_and_no_older_one_takes_them() {
+fn restorable_topic_deletions_need_format_version_8() {
     let id = [5; 16];
     let marker = DeferredMarker {
         partitions: vec![0, 2],
@@ -120,13 +123,13 @@ fn version_8_has_kept_topics_and_no_older_one_takes_them() {
             records: vec![record],
         };
         for level in 0..KEPT_TOPICS_SINCE {
-            assert_eq!(entry.clone().encode(level), Err(NO_KEPT_TOPICS));
+            assert_eq!(entry.clone().encode(level), Err(KEPT_TOPICS_UNSUPPORTED));
         }
     }
 }
 
 #[test]
-fn version_9_has_records_of_nodes_and_directories_and_no_older_one_takes_them() {
+fn node_and_directory_records_need_format_version_9() {
     let value = NodeRecord {
         is_broker: false,
         has_joined: true,
@@ -147,7 +150,7 @@ fn version_9_has_records_of_nodes_and_directories_and_no_older_one_takes_them() 
     });
     assert_eq!(newest.clone().encode(9).unwrap(), GOLDEN_V9);
     assert_eq!(Entry::decode(GOLDEN_V9).unwrap(), newest);
-    assert_eq!(newest.encode(8), Err(NO_NODES));
+    assert_eq!(newest.encode(8), Err(NODE_RECORDS_UNSUPPORTED));
 }
 
 #[test]
@@ -247,7 +250,7 @@ fn version_10_has_mirrors_whose_secrets_are_not_shown() {
     assert!(!format!("{entry:?}").contains("password"), "A3");
     assert_eq!(entry.clone().encode(10).unwrap(), GOLDEN_V10);
     assert_eq!(Entry::decode(GOLDEN_V10).unwrap(), entry);
-    assert_eq!(entry.encode(9), Err(NO_MIRRORS));
+    assert_eq!(entry.encode(9), Err(MIRRORS_UNSUPPORTED));
 }
 
 #[test]
@@ -329,7 +332,7 @@ fn version_11_has_remote_logs_and_backups() {
     );
     assert_eq!(entry.clone().encode(11).unwrap(), GOLDEN_V11);
     assert_eq!(Entry::decode(GOLDEN_V11).unwrap(), entry);
-    assert_eq!(entry.encode(10), Err(NO_REMOTE));
+    assert_eq!(entry.encode(10), Err(REMOTE_STORAGE_UNSUPPORTED));
 }
 
 /// Invariant A3: `ottla log` prints records with `Debug`, so that output must not contain secrets.
@@ -374,7 +377,7 @@ fn every_version_reads_and_writes_its_golden_bytes() {
 }
 
 #[test]
-fn a_newer_version_says_upgrade_me() {
+fn decoding_a_newer_format_version_fails_and_asks_for_an_upgrade() {
     let mut bytes = Entry {
         decided_on: 0,
         records: vec![],
@@ -394,7 +397,7 @@ fn a_newer_version_says_upgrade_me() {
 }
 
 #[test]
-fn every_changed_bit_is_noticed() {
+fn decoding_rejects_every_bit_flip_and_truncation() {
     for golden in [GOLDEN_V1, GOLDEN_V2, GOLDEN_V3, GOLDEN_V4, GOLDEN_V5] {
         for at in 0..golden.len() * 8 {
             let mut bytes = golden.to_vec();
@@ -457,7 +460,7 @@ fn conditions_need_version_14_and_keep_their_golden_bytes() {
     let golden = include_bytes!("golden-v14.bin");
     assert_eq!(Entry::decode(golden).unwrap(), entry);
     assert_eq!(entry.clone().encode(14).unwrap(), golden);
-    assert_eq!(entry.encode(13), Err(NO_CONDITIONS));
+    assert_eq!(entry.encode(13), Err(CONDITIONS_UNSUPPORTED));
 }
 
 #[test]
@@ -480,7 +483,7 @@ fn throttles_of_moves_need_version_24_and_keep_their_golden_bytes() {
     let golden = include_bytes!("golden-v24.bin");
     assert_eq!(Entry::decode(golden).unwrap(), entry);
     assert_eq!(entry.clone().encode(24).unwrap(), golden);
-    assert_eq!(entry.encode(23), Err(NO_MOVE_THROTTLES));
+    assert_eq!(entry.encode(23), Err(MOVE_THROTTLES_UNSUPPORTED));
 }
 
 #[test]
@@ -497,7 +500,7 @@ fn handovers_need_version_19_and_keep_their_golden_bytes() {
     let golden = include_bytes!("golden-v19.bin");
     assert_eq!(Entry::decode(golden).unwrap(), entry);
     assert_eq!(entry.clone().encode(19).unwrap(), golden);
-    assert_eq!(entry.encode(18), Err(NO_HANDOVERS));
+    assert_eq!(entry.encode(18), Err(HANDOVERS_UNSUPPORTED));
 }
 
 #[test]
@@ -517,7 +520,7 @@ fn stamps_need_version_15_and_keep_their_golden_bytes() {
     let golden = include_bytes!("golden-v15.bin");
     assert_eq!(entry.clone().encode(15).unwrap(), golden);
     assert_eq!(Entry::decode(golden).unwrap(), entry);
-    assert_eq!(entry.encode(14), Err(NO_STAMPS));
+    assert_eq!(entry.encode(14), Err(STORE_STAMPS_UNSUPPORTED));
 }
 
 #[test]
@@ -552,7 +555,7 @@ fn histories_of_mirrors_need_version_16_and_keep_their_golden_bytes() {
     let golden = include_bytes!("golden-v16.bin");
     assert_eq!(entry.clone().encode(16).unwrap(), golden);
     assert_eq!(Entry::decode(golden).unwrap(), entry);
-    assert_eq!(entry.encode(15), Err(NO_HISTORIES));
+    assert_eq!(entry.encode(15), Err(MIRROR_HISTORIES_UNSUPPORTED));
 }
 
 #[test]
@@ -592,5 +595,5 @@ fn standbys_need_version_20_and_keep_their_golden_bytes() {
     let golden = include_bytes!("golden-v20.bin");
     assert_eq!(entry.clone().encode(20).unwrap(), golden);
     assert_eq!(Entry::decode(golden).unwrap(), entry);
-    assert_eq!(entry.encode(19), Err(NO_STANDBYS));
+    assert_eq!(entry.encode(19), Err(STANDBYS_UNSUPPORTED));
 }

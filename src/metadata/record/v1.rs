@@ -124,7 +124,7 @@ impl TryFrom<Newest> for Record {
                     Any::Broker(id) => Resource::Broker(id),
                     Any::Cluster => Resource::Cluster,
                     Any::Group(_) => return Err(EncodeError::Unknown("configs of groups")),
-                    Any::ClientMetrics(_) => return Err(super::NO_SUBSCRIPTIONS),
+                    Any::ClientMetrics(_) => return Err(super::SUBSCRIPTIONS_UNSUPPORTED),
                 },
                 key,
                 value,
@@ -141,23 +141,27 @@ impl TryFrom<Newest> for Record {
             Newest::Credential { .. }
             | Newest::Administrator { .. }
             | Newest::Acl { .. }
-            | Newest::Quota { .. } => return Err(super::NO_SECURITY),
-            Newest::Condition(_) => return Err(super::NO_CONDITIONS),
-            Newest::MirrorHistory { .. } => return Err(super::NO_HISTORIES),
-            Newest::MirrorStanding { .. } | Newest::Site(_) => return Err(super::NO_STANDBYS),
-            Newest::Handover { .. } => return Err(super::NO_HANDOVERS),
-            Newest::StoreHistory(_) => return Err(super::NO_STAMPS),
-            Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),
-            Newest::Mirror { .. } | Newest::MirroredTopic { .. } => return Err(super::NO_MIRRORS),
-            Newest::RemoteStore(_) | Newest::RemoteLog { .. } | Newest::Backup { .. } => {
-                return Err(super::NO_REMOTE);
+            | Newest::Quota { .. } => return Err(super::SECURITY_UNSUPPORTED),
+            Newest::Condition(_) => return Err(super::CONDITIONS_UNSUPPORTED),
+            Newest::MirrorHistory { .. } => return Err(super::MIRROR_HISTORIES_UNSUPPORTED),
+            Newest::MirrorStanding { .. } | Newest::Site(_) => {
+                return Err(super::STANDBYS_UNSUPPORTED);
             }
-            Newest::UncleanElection { .. } => return Err(super::NO_UNCLEAN_ELECTIONS),
+            Newest::Handover { .. } => return Err(super::HANDOVERS_UNSUPPORTED),
+            Newest::StoreHistory(_) => return Err(super::STORE_STAMPS_UNSUPPORTED),
+            Newest::DirectoryStates { .. } => return Err(super::DIRECTORY_STATES_UNSUPPORTED),
+            Newest::Mirror { .. } | Newest::MirroredTopic { .. } => {
+                return Err(super::MIRRORS_UNSUPPORTED);
+            }
+            Newest::RemoteStore(_) | Newest::RemoteLog { .. } | Newest::Backup { .. } => {
+                return Err(super::REMOTE_STORAGE_UNSUPPORTED);
+            }
+            Newest::UncleanElection { .. } => return Err(super::UNCLEAN_ELECTIONS_UNSUPPORTED),
             Newest::TopicDeletion { .. }
             | Newest::TopicRestoration { .. }
             | Newest::TopicPurge { .. }
-            | Newest::DeferredMarker { .. } => return Err(super::NO_KEPT_TOPICS),
-            Newest::Node { .. } => return Err(super::NO_NODES),
+            | Newest::DeferredMarker { .. } => return Err(super::KEPT_TOPICS_UNSUPPORTED),
+            Newest::Node { .. } => return Err(super::NODE_RECORDS_UNSUPPORTED),
         })
     }
 }
