@@ -83,7 +83,7 @@ pub struct PartitionLog {
     unflushed: Unflushed,
 }
 
-/// The log's start and end offsets, and the counts of truncations (`generation`) and writes that distinguish its views.
+/// The log's start and end offsets, and two counters that tell its views apart: `generation` counts truncations, `writes` counts writes.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     log_start: Offset,
@@ -110,7 +110,7 @@ pub(crate) struct ActiveSegmentState {
 #[derive(Debug)]
 enum Phase {
     Ready,
-    /// The I/O thread has not finished the file work of a truncation.
+    /// Appends must wait, because the I/O thread is still changing the log's files after a truncation.
     Truncating(Arc<TruncationSlot>),
     /// A failed write could not be undone, so the end of the file is unknown.
     Failed,
@@ -137,7 +137,7 @@ pub(crate) struct LoadedLog {
     /// The offset from which batches were replayed to rebuild `producers`.
     pub(crate) replayed_from: Offset,
     pub(crate) transactions: Transactions,
-    /// The names of the `.aside` files, which keep damaged or truncated records for an operator.
+    /// The names of the log's `.aside` files. These files keep damaged or truncated records so that an operator can inspect them.
     pub(crate) set_aside: Vec<String>,
 }
 
@@ -245,7 +245,7 @@ impl PartitionLog {
         self.shared.flushed()
     }
 
-    /// The settings in force.
+    /// The log's current settings.
     pub fn config(&self) -> &Arc<LogConfig> {
         &self.config
     }
@@ -270,12 +270,13 @@ impl PartitionLog {
         self.producers.expire_some(now, expiration)
     }
 
-    /// Why the directory is offline, if it is.
+    /// The failure that took the log's data directory offline, or `None` while the directory is online.
     pub fn directory_failure(&self) -> Option<Arc<DirectoryFailure>> {
         self.shared.directory.failure()
     }
 
-    /// Sets the high watermark, which limits readers and the cleaner. This does no I/O: the log's next journal record stores the value.
+    /// Sets the high watermark, clamped to the log's start and end. The high watermark limits readers and the cleaner.
+    /// This call does no I/O. The value reaches the disk with the log's next record in the partition journal.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.bounds.log_start, self.bounds.log_end);
         if self.transactions.committed(&self.producers, bounded) {
@@ -307,8 +308,8 @@ impl PartitionLog {
         self.shared.request_flush();
     }
 
-    /// Records that `epoch` starts at the log end. A new leader calls this. No sync is needed, because recovery rebuilds the epoch from its
-    /// batches if any of them survive a crash.
+    /// Records that `epoch` starts at the log end. A new leader calls this. No sync is needed: if a batch of the epoch survives a crash,
+    /// recovery restores the epoch from that batch.
     ///
     /// Returns false and changes nothing if the log already has a later epoch (invariant S3).
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) -> bool {
@@ -325,7 +326,7 @@ impl PartitionLog {
     }
 
     fn learn_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
-        // Views share the cache, so changing it makes a copy. The comparison avoids that copy when the epoch is unchanged.
+        // The readers' views share the epoch cache, so `make_mut` copies the cache. Avoid that copy if the epoch is unchanged.
         if self
             .epochs
             .latest()
@@ -343,7 +344,7 @@ impl PartitionLog {
         }
     }
 
-    /// The last segment; a log always has one.
+    /// The last segment, which receives the appends. A log always has at least one segment.
     fn active_segment(&self) -> Option<&Arc<Segment>> {
         self.segments.last()
     }

@@ -5,10 +5,10 @@
 //!
 //! - Startup refuses a directory that another process uses, that belongs to another cluster or node, or that has a newer format. It does so
 //!   before it changes anything.
-//! - Startup reads the journal and opens no log, so a clean directory of any size starts at once. After an unclean stop, it replays the
-//!   write-ahead log. Only the dirty logs are then scanned, and they cannot be opened before their scan.
+//! - Startup reads the journal and opens no log, so a clean directory of any size starts at once. After an unclean stop, startup replays
+//!   the write-ahead log. Recovery then scans the logs that the journal marks as dirty. A dirty log cannot be opened before its scan.
 //! - If a log's subdirectory is missing, all its offsets are marked as missing (one hole). The log is never treated as empty.
-//! - A clean stop durably writes a marker as its last step. Startup durably removes the marker before it serves anything.
+//! - A clean stop durably writes a clean-shutdown file as its last step. Startup durably removes that file before it serves anything.
 //! - Invariant S7: a failed sync takes the directory offline until a restart.
 //!
 //! The files of a directory are described in docs/formats/log-directory.md.
@@ -99,15 +99,15 @@ pub struct Tuning {
     pub ballast_bytes: u64,
     /// The maximum number of requests that may wait for the I/O thread.
     pub queue_capacity: usize,
-    /// How often Kafka's text checkpoints are written.
+    /// How often the directory writes its Kafka-compatible offset checkpoint files.
     pub checkpoint_every: Duration,
     /// The most segment files that may be open at once. Once two thirds of this limit are in use, idle files are closed. The default is
     /// three quarters of the process's descriptor limit. A node sets its own limit through [`LogDir::segment_files`].
     pub open_files: usize,
     /// If the directory has at least this many logs, closing or recovering a small log writes no index and no producer snapshot.
-    /// Reading such a log again takes less time than syncing those files.
+    /// Rereading a small log at the next open takes less time than syncing its index and snapshot files.
     pub crowded_from: usize,
-    /// The size limit of each of the write-ahead log's files, of which at most two exist. The default of 32 MiB is also the maximum.
+    /// The size limit of one file of the write-ahead log. At most two such files exist. The default of 32 MiB is also the maximum.
     pub write_ahead_file_bytes: u64,
 }
 
@@ -176,13 +176,13 @@ pub struct LogDir {
     lock: Mutex<Option<Arc<dyn File>>>,
 }
 
-/// The in-memory state of the directory's logs, which the journal does not record.
+/// The state of the directory's logs that is kept only in memory, such as whether each log is open.
 #[derive(Debug, Default)]
 struct Catalog {
     /// The status of each log. A log without an entry is closed.
     statuses: Mutex<BTreeMap<LogKey, LogStatus>>,
-    /// The logs that are [`LogStatus::Unrecovered`], kept separately because every health probe lists them. This set changes only under the
-    /// lock of `statuses`.
+    /// The logs whose status is [`LogStatus::Unrecovered`]. This separate set spares each health probe a scan of `statuses`.
+    /// The set changes only while `statuses` is locked.
     unrecovered: Mutex<BTreeSet<LogKey>>,
     /// The closed logs that are being scanned or removed. Only one job at a time can hold the [`Claim`] to a log.
     claimed: Mutex<BTreeSet<LogKey>>,
@@ -197,7 +197,7 @@ struct Catalog {
     uncertain_ends: Mutex<BTreeMap<LogKey, recover::UncertainEnd>>,
 }
 
-/// The exclusive right to work on the files of a closed log. Dropping the claim releases it.
+/// A guard that gives one job exclusive access to the files of a closed log, until the guard is dropped.
 struct Claim {
     catalog: Arc<Catalog>,
     key: LogKey,
@@ -265,7 +265,7 @@ impl Catalog {
     fn claim(self: &Arc<Self>, key: LogKey) -> Option<Claim> {
         let catalog = Arc::clone(self);
         let is_free = self.claimed().insert(key);
-        // Construct the `Claim` only on success, because dropping an unused one would release the other job's claim.
+        // Construct the `Claim` only on success. Dropping an unused `Claim` would end the other job's exclusive access.
         is_free.then(|| Claim { catalog, key })
     }
 
@@ -279,7 +279,7 @@ impl Catalog {
 }
 
 impl LogDir {
-    /// The directory's identity.
+    /// The directory's UUID, as stored in `meta.properties`.
     pub fn id(&self) -> DirectoryId {
         self.directory.id
     }
@@ -289,7 +289,7 @@ impl LogDir {
         &self.directory.path
     }
 
-    /// The descriptors that this directory's segments use.
+    /// A handle for counting and limiting the open segment files of this directory.
     pub fn segment_files(&self) -> SegmentFiles {
         SegmentFiles(Arc::clone(&self.directory.open_files))
     }
@@ -300,17 +300,17 @@ impl LogDir {
         self.clean_epoch
     }
 
-    /// The journal's state of every log. It is exact for a closed log, and may lag behind for an open one.
+    /// The state of every log as recorded in the partition journal. The recorded state of an open or unrecovered log may be out of date.
     pub fn logs(&self) -> Vec<(LogKey, LogState)> {
         self.directory.journal.logs()
     }
 
-    /// How many logs there are.
+    /// The number of logs in this directory, open or closed.
     pub fn log_count(&self) -> usize {
         self.directory.journal.len()
     }
 
-    /// The journal's state of one log.
+    /// The state of the log `key` as recorded in the partition journal, or `None` if the journal does not list the log.
     pub fn log(&self, key: LogKey) -> Option<LogState> {
         self.directory.journal.state(key)
     }
@@ -362,7 +362,7 @@ impl LogDir {
         }
     }
 
-    /// Starts recording on disk which logs may have lost synced records. This stays enabled after a restart.
+    /// Enables the file that lists the logs that may have lost synced records. The directory keeps updating that file after a restart.
     pub fn store_doubts(&self) {
         self.write_doubts(Doubts::begin_to_store);
     }
@@ -372,18 +372,20 @@ impl LogDir {
         self.directory.cheap_rolls.allow(is_allowed);
     }
 
-    /// Sets whether small flushes may share a write-ahead log, which needs feature level 23. Disabling it drains and removes its files.
+    /// Sets whether small flushes may use the directory's write-ahead log, which needs feature level 23.
+    /// Disabling the write-ahead log syncs the segments that rely on it, and then removes its files.
     pub fn allow_write_ahead_log(&self, is_allowed: bool) {
         write_ahead::allow(&self.directory, is_allowed);
     }
 
-    /// Whether the write-ahead log is enabled or not yet removed. Once this is false, a release without that feature can open the
-    /// directory.
+    /// Whether the write-ahead log is enabled or its removal is unfinished. While this is true, an older release without write-ahead log
+    /// support cannot use the directory.
     pub fn uses_write_ahead_log(&self) -> bool {
         self.directory.write_ahead.is_allowed() || self.directory.journal.announces_write_ahead()
     }
 
-    /// Makes `allow_cheap_rolls` apply to small files too. Only simulations need this, because their logs have few segments and producers.
+    /// Makes the optimizations of `allow_cheap_rolls` apply to small checksum files and snapshots too.
+    /// Simulations need this to exercise the optimizations, because simulated logs have few segments and producers.
     #[doc(hidden)]
     pub fn treat_files_as_large(&self) {
         self.directory.cheap_rolls.include_small_files();
@@ -404,7 +406,7 @@ impl LogDir {
         self.catalog.salvaged().iter().copied().collect()
     }
 
-    /// Whether a damaged segment of the log was rebuilt since startup. To learn whether records were lost, open the log and list its holes.
+    /// Whether a damaged segment of the log was rebuilt since startup. `LogView::holes` shows whether any records were lost.
     pub fn was_salvaged(&self, key: LogKey) -> bool {
         self.catalog.salvaged().contains(&key)
     }
@@ -424,8 +426,8 @@ impl LogDir {
         self.directory.oldest_call_age()
     }
 
-    /// Takes the directory offline because a call has been blocked for `age`. It stays offline even if the call returns later
-    /// (invariant S7).
+    /// Takes the directory offline because a file system call has been blocked for `age`. The directory stays offline even if the call
+    /// returns later (invariant S7).
     pub fn give_up(&self, age: Duration) {
         let text = format!(
             "the disk hangs: a file system call has not returned for {} ms",
@@ -489,7 +491,7 @@ impl LogDir {
         self.directory.holdups.all()
     }
 
-    /// The open logs that are compacted, for the cleaner.
+    /// The open logs that have compaction enabled. The cleaner picks its work from this list.
     pub fn compacted(&self) -> Vec<CompactedLog> {
         let logs = self.directory.compacted();
         logs.into_iter().map(CompactedLog).collect()
@@ -499,14 +501,14 @@ impl LogDir {
         self.directory.queue.offer(job)
     }
 
-    /// Lets the threads finish the posted work, and joins them.
+    /// Closes the job queue, and waits for the directory's threads to finish their queued work and exit.
     fn end_threads(&self) {
         self.directory.queue.close();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
-            // A callback on the I/O thread may drop the last reference to the directory, and a thread cannot join itself.
+            // Skip the current thread, which cannot join itself. This case arises when a callback on the I/O thread drops the `LogDir`.
             if thread.thread().id() != std::thread::current().id() {
-                // A panic has already been reported, and it leaves the files in the same state as a crash.
+                // Ignore a panic of the thread. The panic was reported when it happened, and recovery handles the files as after a crash.
                 let _ = thread.join();
             }
         }
@@ -517,7 +519,7 @@ impl LogDir {
         *self.lock.lock() = None;
     }
 
-    /// Does everything that is due now, on the calling thread. For directories without threads of their own.
+    /// Runs the queued jobs and the due timers on the calling thread. Use this for a directory whose `Tuning::threads` is 0.
     pub fn run_pending(&self) {
         worker::run_pending(&self.directory);
     }

@@ -52,7 +52,7 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// The file's text.
+    /// Encodes the properties as the text of a `meta.properties` file.
     pub fn encode(&self) -> String {
         let mut out = String::from("#\n");
         properties::write(&mut out, "version", &VERSION.to_string());
@@ -76,7 +76,7 @@ impl MetaProperties {
         bytes.starts_with(b"#\nversion=")
     }
 
-    /// Reads the file.
+    /// Parses the contents of a `meta.properties` file.
     ///
     /// # Errors
     /// See [`MetaPropertiesError`]. The directory must not be used without a valid file.

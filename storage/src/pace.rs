@@ -1,5 +1,5 @@
-//! Exponential back-off and a token bucket, for use by all components. Like [`crate::time`], this module is in the storage crate because
-//! all of them depend on that crate. Pure.
+//! Exponential back-off and a token bucket. Like [`crate::time`], this module is in the storage crate so that every component of the
+//! broker can use it. Pure.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Backoff {
         self.first.saturating_mul(factor).min(self.longest)
     }
 
-    /// Counts a failure. Returns the current pause, and doubles the next one.
+    /// Counts a failure, and returns how long to pause before the retry. The next pause is twice as long, up to the limit.
     pub fn fail(&mut self) -> Duration {
         let pause = self.pause();
         self.failures = self.failures.saturating_add(1);
@@ -41,16 +41,16 @@ impl Backoff {
         self.failures
     }
 
-    /// Starts again with the first pause.
+    /// Clears the failure count, so that the pause returns to its initial length.
     pub const fn reset(&mut self) {
         self.failures = 0;
     }
 }
 
-/// A token bucket whose balance can be negative. The caller does its work first, takes the tokens for it, and then waits until any debt is
-/// paid off.
+/// A token bucket whose balance can be negative (a debt). The caller first does its work and takes the tokens for that work.
+/// The caller then waits until new tokens have brought the balance back to zero.
 ///
-/// `now` is a reading of any steady clock. `rate` is the number of tokens that arrive each second, and may change between calls.
+/// In all methods, `now` is the time on a monotonic clock. `rate` is the number of tokens added per second, and may change between calls.
 #[derive(Clone, Copy, Debug)]
 pub struct TokenBucket {
     tokens: f64,
@@ -60,8 +60,8 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Creates a bucket with an initial balance of `tokens`. Unused tokens accumulate for at most `saved_max`, and the debt is limited to
-    /// `debt_max` tokens.
+    /// Creates a bucket with an initial balance of `tokens`. The balance never falls below `-debt_max`. It never exceeds the tokens that
+    /// are added during `saved_max`: with 2 s and a rate of 100 per second, the bucket holds at most 200 tokens.
     pub const fn new(now: Duration, tokens: f64, saved_max: Duration, debt_max: f64) -> Self {
         Self {
             tokens,
@@ -77,7 +77,7 @@ impl TokenBucket {
         (self.tokens + earned).min(self.saved_seconds * rate)
     }
 
-    /// Takes tokens, and returns how long it takes to pay off the debt.
+    /// Subtracts `tokens` from the balance. Returns how long the caller must wait until the balance is no longer negative.
     pub fn take(&mut self, now: Duration, rate: f64, tokens: f64) -> Duration {
         self.tokens = (self.balance(now, rate) - tokens).max(-self.debt_max);
         self.updated = self.updated.max(now);
@@ -87,7 +87,7 @@ impl TokenBucket {
         Duration::try_from_secs_f64(-self.tokens / rate).unwrap_or(Duration::MAX)
     }
 
-    /// The same as [`Self::take`], for tokens that are bytes.
+    /// Like [`Self::take`], with one token per byte. `rate` is in bytes per second.
     #[expect(clippy::cast_precision_loss, reason = "it is exact up to 8 PiB")]
     pub fn take_bytes(&mut self, now: MonoMillis, rate: u64, bytes: u64) -> Duration {
         self.take(now.since(MonoMillis::ZERO), rate as f64, bytes as f64)

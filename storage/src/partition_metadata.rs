@@ -30,7 +30,7 @@ pub fn encode(id: LogId) -> String {
     format!("version: 0\ntopic_id: {id}")
 }
 
-/// Reads the file.
+/// Parses the contents of a `partition.metadata` file, and returns the topic id.
 ///
 /// # Errors
 /// See [`PartitionMetadataError`]. The caller must not conclude from an error that the log is empty.
@@ -64,7 +64,7 @@ pub fn decode(bytes: &[u8]) -> Result<LogId, PartitionMetadataError> {
 mod tests {
     use super::*;
 
-    /// Written by Kafka 4.4.0's `PartitionMetadataFile`.
+    /// The expected text was written by Kafka 4.4.0's `PartitionMetadataFile`.
     #[test]
     fn the_encoding_matches_kafka() {
         let kafka = "version: 0\ntopic_id: 6vqwWuVFTgiWvyWXgV8mYg";

@@ -2,12 +2,12 @@
 //!
 //! The invariant is that each (producer, epoch, sequence) appears at most once in the log, and in sequence order.
 //!
-//! The leader writes appends in groups. It checks each batch without changing the state, and *stages* the accepted batches so that later
-//! checks in the same group see them. After the write, it commits the staged changes. If the write fails, it drops them.
+//! The leader writes batches in groups. It checks each batch without changing the state, and *stages* each accepted batch so that later
+//! checks in the group see that batch. The leader commits the staged changes after a successful write, and drops them after a failed write.
 //!
 //! - The state is derived from the log, so replaying the log from a snapshot gives the same state. A snapshot keeps only the last batch of
 //!   each producer. Earlier batches are read back from the log when a retry needs them.
-//! - A producer's expiry counts from when the broker last saw it, because its record timestamps may be arbitrarily old.
+//! - A producer's expiry counts from when the broker last received a batch from it, because record timestamps may be arbitrarily old.
 //!
 //! ```text
 //! check(staged, append) -> New ---> staged.add(..) ---> write ---> commit(staged)
@@ -75,14 +75,14 @@ pub enum ProducerError {
         /// The producer.
         id: ProducerId,
     },
-    /// The batch would begin a transaction that the coordinator has not confirmed, or a marker was appended after the confirmation was
-    /// requested. If the client retries, the broker verifies the transaction again.
+    /// The batch would begin a transaction without a valid verification by the coordinator. A verification becomes invalid if a
+    /// transaction marker is appended after it was requested. If the client retries, the broker verifies the transaction again.
     #[error("producer {id} has no transaction open here, and none was verified")]
     NotVerified {
         /// The producer.
         id: ProducerId,
     },
-    /// A later coordinator has written a marker for the producer (`TRANSACTION_COORDINATOR_FENCED`).
+    /// A coordinator with a higher epoch has already written a marker for the producer (`TRANSACTION_COORDINATOR_FENCED`).
     #[error(
         "a marker for producer {id} has coordinator epoch {found}, but the current epoch is {current}"
     )]
@@ -101,7 +101,7 @@ pub enum ProducerError {
 pub enum Verdict {
     /// The batch is new. The caller stages and appends it.
     New,
-    /// The batch is already in the log or staged. The caller responds with these offsets and appends nothing.
+    /// The batch is a retry of a batch that is in the log or about to be written. The caller responds with the original's offsets.
     Duplicate(AppendedBatch),
 }
 
@@ -142,18 +142,18 @@ pub enum ReplayError {
 /// The size limit for decoding a control batch. A valid control batch holds one small record.
 const CONTROL_SIZE_MAX: usize = 1 << 20;
 
-/// The maximum number of table pages that one call of `expire_some` processes. They hold up to about 8 000 producers.
+/// The most pages of the producer table that one call of `expire_some` processes. This many pages hold up to about 8 000 producers.
 const EXPIRY_PAGES_MAX: usize = 64;
 
-/// The producers of one partition as of the end of its log. A clone shares their entries until they change.
+/// The state of one partition's producers at the end of its log. Cloning is cheap, because the entries are copied only on write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: ProducerTable,
     /// The first offsets of the open transactions.
     open: BTreeSet<(Offset, ProducerId)>,
     end: Offset,
-    /// The offset at which this cluster's own batches begin. Earlier batches were mirrored from another cluster, so they are never searched
-    /// for the original of a retry.
+    /// The offset at which the batches produced to this cluster begin. Earlier batches were mirrored from another cluster, so duplicate
+    /// detection ignores them.
     own_from: Offset,
 }
 
@@ -168,7 +168,7 @@ impl ProducerStates {
         }
     }
 
-    /// The state that a snapshot file holds, without the producers that have expired by `now`.
+    /// Decodes a producer snapshot that was taken at the offset `end`. Omits the producers that have expired by `now`.
     ///
     /// # Errors
     /// [`SnapshotError`]. The caller should fall back to an earlier snapshot.
@@ -217,8 +217,8 @@ impl ProducerStates {
         snapshot::size(self.len()) as u64
     }
 
-    /// Encodes a snapshot of the `count` most recent producers whose batches are all below `offset`. A replica whose log starts at `offset`
-    /// needs it, because its own log has no trace of those producers.
+    /// Encodes a snapshot of the `count` most recent producers that have no open transaction and no batch at or above `offset`.
+    /// A replica whose log starts at `offset` needs this snapshot, because it cannot learn of these producers from its own log.
     pub fn encode_below(
         mut producers: Vec<(ProducerId, ProducerEntry)>,
         offset: Offset,
@@ -248,18 +248,18 @@ impl ProducerStates {
         }
     }
 
-    /// Sets the time at which the broker received the batches that are applied next. Their producers' expiry counts from that time. Until
-    /// this is first called, expiry counts from the batches' own timestamps.
+    /// Sets the arrival time for the batches that are applied after this call. A producer's expiry counts from the arrival of its last
+    /// batch. Before the first call, each batch's own timestamp serves as its arrival time.
     pub(crate) fn set_received(&mut self, received: Received) {
         self.entries.received = received;
     }
 
-    /// Advances the time at which a known producer was last seen to `moment`, unless it is already later.
+    /// Raises the producer's last-seen time to at least `moment`. Does nothing if the producer is unknown.
     pub(crate) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
         self.entries.postpone_expiry(id, moment);
     }
 
-    /// Checks whether `append` may follow the log and the staged batches. Changes nothing.
+    /// Checks the epoch and sequence of `append` against the producer's batches in the log and in `staged`. Changes nothing.
     ///
     /// # Errors
     /// See [`ProducerError`]. The caller must reject the batch.
@@ -284,8 +284,8 @@ impl ProducerStates {
         Ok(Verdict::New)
     }
 
-    /// Reads a producer's recent batches back from the log, so that retries of them are recognised. This is needed at most once for each
-    /// producer, because a snapshot keeps only the last batch. `search` must return the batch headers in an offset range, newest first.
+    /// Reloads a producer's recent batches from the log, so that retries of these batches are recognised. A snapshot keeps only the last
+    /// batch, so a producer from a snapshot may need one reload. `search` must return the batch headers in an offset range, newest first.
     pub(crate) fn reload_recent_batches<I: Iterator<Item = BatchHeader>>(
         &mut self,
         staged: &mut StagedProducers,
@@ -301,7 +301,7 @@ impl ProducerStates {
         }
     }
 
-    /// The producer's state, including any staged changes.
+    /// The producer's entry in `staged` (the batches about to be written), or else its committed entry.
     fn latest_entry<'a>(
         &'a self,
         staged: &'a StagedProducers,
@@ -350,7 +350,7 @@ impl ProducerStates {
         self.end = self.end.max(end);
     }
 
-    /// Removes the producers that have no open transaction and have been idle for at least `expiration`. Returns their number.
+    /// Removes the producers that have no open transaction and have been idle for at least `expiration`. Returns how many were removed.
     pub fn expire(&mut self, now: WallMillis, expiration: Duration) -> usize {
         self.entries.expire(now, expiration, usize::MAX)
     }
@@ -360,13 +360,13 @@ impl ProducerStates {
         self.entries.expire(now, expiration, EXPIRY_PAGES_MAX)
     }
 
-    /// A lower bound on the time at which any producer without an open transaction was last seen.
+    /// A lower bound on the last-seen times of the producers that can expire, which are the producers without an open transaction.
     pub(crate) fn idle_since(&self) -> WallMillis {
         self.entries.idle_since()
     }
 
-    /// Forgets the batches that were mirrored from another cluster, because a producer of this cluster may get the same producer id. Those
-    /// are the batches below `offset` whose producer id is below `id`.
+    /// Forgets the batches below `offset` whose producer id is below `id`. These batches were mirrored from another cluster, and a
+    /// producer of this cluster may be assigned one of their producer ids.
     pub(crate) fn forget_mirrored_batches(&mut self, offset: Offset, id: i64) {
         self.own_from = offset;
         self.entries.retain_below(id, |entry| {
@@ -376,7 +376,7 @@ impl ProducerStates {
         });
     }
 
-    /// The log end offset that this state reflects. A snapshot file is named after it.
+    /// The log end offset that this state reflects. A snapshot of the state has this offset in its file name.
     pub const fn end(&self) -> Offset {
         self.end
     }

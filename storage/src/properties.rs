@@ -29,7 +29,7 @@ fn escape(out: &mut String, text: &str, is_key: bool) {
                 out.push('\\');
                 out.push(c);
             }
-            // Unescaped, a space would end a key, and a value's leading space would be skipped as part of the separator.
+            // Escape each space in a key, where it would end the key. Also escape a value's leading space, which a parser would skip.
             ' ' if is_key || index == 0 => out.push_str("\\ "),
             c if c.is_control() => {
                 let _ = write!(out, "\\u{:04x}", u32::from(c));
@@ -80,7 +80,8 @@ fn read_pair(line: &str) -> Option<(String, String)> {
     Some((unescape(key)?, unescape(value)?))
 }
 
-/// A Unicode escape holds one UTF-16 code unit, so a single character may take two escapes.
+/// Resolves the escape sequences in `text`, or returns `None` if a sequence is invalid. The text is decoded as UTF-16, because a single
+/// character may be written as two `\u` escapes.
 fn unescape(text: &str) -> Option<String> {
     let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();

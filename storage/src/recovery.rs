@@ -1,7 +1,7 @@
 //! Loads a log from its files, and recovers it after a crash or damage.
 //!
 //! `load` trusts the files of a cleanly closed log. `scan` checks any other log, starting at the segment with the recovery point. `salvage`
-//! splits a damaged segment into intact segments and holes, and `patch` later fills those holes.
+//! splits a damaged segment into intact segments and holes (ranges of missing offsets). `patch` later fills the holes.
 //!
 //! - Invariant S6: after any crash, the log opens as a prefix of the appended records that includes all synced records. Records that are
 //!   damaged or missing below the recovery point become a hole (invariant S10).
@@ -46,7 +46,7 @@ pub(crate) struct Recovered {
 }
 
 /// Scans a log that is not known to be clean, and rebuilds damaged segments from their intact batches. `suspects` are the base offsets
-/// of segments that have already failed a check. They are rebuilt before the scan.
+/// of segments that have already failed an integrity check. These segments are rebuilt before the scan.
 pub(crate) fn recover(
     site: &LogContext,
     state: &LogState,
@@ -62,7 +62,8 @@ pub(crate) fn recover(
         .map(|first| epochs::start_after_retention(&site.home, first))
         .transpose()?
         .flatten();
-    // If the journal has lost the record that moved the log start, it may have lost a later recovery point too.
+    // If `start` is set, the journal has lost the record that advanced the log start. The journal may have lost a later recovery point
+    // too, so mark the log as possibly incomplete.
     site.mark_in_doubt_if(start.is_some())?;
     let log_start = start.unwrap_or(state.log_start);
     let state = &LogState {
@@ -92,7 +93,8 @@ pub(crate) fn recover(
 
 /// Prepares a closed log for moving its log start back to `start`. Returns whether the segment that would contain `start` is missing.
 ///
-/// The epochs and the producers' snapshots say nothing about the earlier records, so they are rebuilt from the batches.
+/// This deletes the leader epoch checkpoint and the producer snapshots above `start`, because they do not cover the earlier records.
+/// The next open rebuilds the epochs and the producer state from the batches.
 pub(crate) fn prepare_earlier_start(home: &SegmentDir, start: Offset) -> Result<bool, OpenError> {
     epochs::discard(home)?;
     crate::log::files::remove_snapshots_above(home, start)?;
@@ -146,7 +148,7 @@ pub enum OpenError {
     /// The topic id in the log's directory differs from the one in the journal.
     #[error("partition.metadata names the topic id {found}, not {expected}")]
     WrongTopic {
-        /// The topic id asked for.
+        /// The topic id that the journal has for this log.
         expected: LogId,
         /// The topic id in `partition.metadata`.
         found: LogId,
@@ -162,7 +164,7 @@ pub enum OpenError {
     LostSynced {
         /// The offset below which all records had been synced.
         recovery_point: Offset,
-        /// Where the batches end.
+        /// The offset after the last batch that was found.
         found: Offset,
     },
     /// A segment can not be read.
@@ -189,7 +191,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// The base offset of the segment to salvage, if the error reports a damaged segment.
+    /// The base offset of the damaged segment, or `None` if this error does not report a damaged segment.
     pub(crate) fn damaged_segment(&self) -> Option<Offset> {
         match self {
             Self::Read(ReadError::Segment { base, source }) if source.is_damage() => Some(*base),
@@ -229,9 +231,9 @@ pub(crate) struct LogContext {
     pub(crate) home: Arc<SegmentDir>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) now: WallMillis,
-    /// The current time for the purpose of expiring producers.
+    /// The current time to use when deciding whether a producer has expired.
     expiry: WallMillis,
-    /// Whether the directory has so many logs that it writes no index and snapshot files for the small ones.
+    /// Whether the data directory has at least `Tuning::crowded_from` logs. Recovery may then omit a small log's index and snapshot files.
     is_crowded: bool,
     doubts: Arc<Doubts>,
 }
@@ -255,7 +257,8 @@ impl LogContext {
         }
     }
 
-    /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this before removing the evidence of that.
+    /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this before truncating or replacing the
+    /// damaged files, because a later recovery could no longer detect the loss.
     fn mark_in_doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
             self.doubts.raise([self.key])
@@ -276,8 +279,8 @@ pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
     Ok(Some(partition_metadata::decode(&bytes)?))
 }
 
-/// Checks that `partition.metadata` names this log's topic. The journal has the topic id too, so this recreates a missing or damaged file,
-/// and even a missing directory.
+/// Checks that `partition.metadata` holds this log's topic id. If the file is missing or damaged, rewrites it with the topic id from the
+/// journal. Also recreates the log's directory if necessary.
 fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
     let (home, expected) = (&site.home, site.key.log);
     let problem = match read_metadata(&*home.fs, &home.dir) {
@@ -300,7 +303,8 @@ fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
     Ok(home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?)
 }
 
-/// Whether the ids differ in exactly one character, which indicates damage. The random ids of two topics differ in nearly all of them.
+/// Whether the two topic ids differ in exactly one character. Such a difference indicates damage, because the random ids of two
+/// different topics differ in nearly every character.
 pub(crate) fn is_damaged_copy_of(found: LogId, expected: LogId) -> bool {
     let (found, expected) = (found.to_string(), expected.to_string());
     found

@@ -42,7 +42,7 @@ use open_files::OpenFiles;
 use stored_index::{Entries, StoredIndex};
 use trust::Trust;
 
-/// The highest timestamp of a segment and the last offset of the first batch that has it.
+/// The highest timestamp in a segment, together with the last offset of the earliest batch that contains this timestamp.
 pub(crate) type MaxTimestamp = TimestampOffset;
 
 /// The kinds of files a segment consists of.
@@ -100,11 +100,12 @@ pub(crate) struct SegmentDir {
     /// The number of unfinished jobs that have been posted to the I/O thread for this log's files.
     pub(crate) jobs: AtomicUsize,
     pub(crate) checksums: Checksums,
-    /// The log's generation and end offset when its `.txnindex` files were last brought up to date.
+    /// The log's truncation count and end offset when its `.txnindex` files were last brought up to date.
     pub(crate) aborted_saved: Mutex<Option<aborted_files::Saved>>,
     /// The open data directory that holds the log. It is `None` if the log's files are only copied or inspected.
     owner: Option<OwningDirectory>,
-    /// The log, once it is open. A segment file with unsynced writes asks it for a flush, so that the file's descriptor can be closed.
+    /// The log that owns the segments, set when the log is opened. A file with unsynced writes cannot be closed, so it uses this
+    /// reference to request a flush.
     pub(crate) log: OnceLock<Weak<LogShared>>,
 }
 
@@ -152,8 +153,8 @@ impl SegmentDir {
         self.owner.as_ref().map(|owner| owner.clock.wall())
     }
 
-    /// The table that limits the open files of the data directory. It is `None` if the log is only copied or inspected, in which case its
-    /// files stay open until they are dropped.
+    /// The table that limits how many segment files the data directory keeps open. Returns `None` if the log is only being copied or
+    /// inspected. The files of such a log stay open until they are dropped.
     pub(crate) fn open_files(&self) -> Option<&OpenFiles> {
         self.owner.as_ref().map(|owner| &*owner.open_files)
     }
@@ -192,8 +193,8 @@ pub(crate) struct Segment {
     max_timestamp: OnceLock<Option<MaxTimestamp>>,
     /// Whether the segment stands for records that were lost to damage. Its file then holds only a placeholder batch for their offsets.
     is_hole: bool,
-    /// Whether the file holds an `Excerpt`, a part of a log that was stored elsewhere. Reads then skip verification, because the caller
-    /// that supplied the file has verified it.
+    /// Whether the file is an `Excerpt`: a range of batches that was stored outside the log, such as in the object store.
+    /// Reads of an excerpt skip verification, because the code that supplied the file has already verified the bytes.
     pub(crate) is_excerpt: bool,
     /// Whether the segment has failed an integrity check, so that its intact batches must be salvaged into new segments.
     is_suspect: AtomicBool,
@@ -211,7 +212,7 @@ impl Segment {
         Self::with_file(base, home, file)
     }
 
-    /// Creates a segment that shares this segment's file. It represents the part that remains after a truncation.
+    /// Creates a second `Segment` for the same file. A truncation uses the new segment for the batches that remain.
     pub(crate) fn in_same_file(&self) -> Self {
         Self::with_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
     }
@@ -248,8 +249,8 @@ impl Segment {
         }
     }
 
-    /// Like [`Segment::sealed`], but also detects a hole, that is, a file with only a placeholder batch for lost records. Reads the file
-    /// only if it has the size of such a batch.
+    /// Like [`Segment::sealed`], but also detects a hole: a file that holds only a placeholder batch for lost records.
+    /// The file is read only if `size` equals the size of a placeholder batch.
     pub(crate) fn sealed_or_hole(
         base: Offset,
         home: Arc<SegmentDir>,
@@ -274,7 +275,8 @@ impl Segment {
         self.is_suspect.load(Ordering::Acquire)
     }
 
-    /// Marks the segment as possibly damaged, so that its intact batches are salvaged. Only the first call logs and reports that.
+    /// Marks the segment as possibly damaged, so that a repair copies out its intact batches. The first call logs a warning and sends
+    /// `LogEvent::Damaged`. Does nothing if the log is only being copied or inspected.
     pub(crate) fn mark_suspect(&self, why: &dyn std::fmt::Display) {
         if self.home.owner.is_some() && !self.is_suspect.swap(true, Ordering::AcqRel) {
             tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a \
@@ -288,7 +290,8 @@ impl Segment {
         self.checked.is_bad.load(Ordering::Acquire)
     }
 
-    /// Stops using the index files. Also requests their rebuild, unless that was already requested or the segment itself awaits repair.
+    /// Stops using the index files after a failed check. The first call also requests their rebuild, unless the segment itself awaits
+    /// repair or the log is only being copied or inspected.
     pub(crate) fn reject_index(&self, kind: FileKind, why: &io::Error) {
         if !self.checked.is_bad.swap(true, Ordering::AcqRel)
             && self.home.owner.is_some()
@@ -304,7 +307,7 @@ impl Segment {
         self.checked.is_bad.store(false, Ordering::Release);
     }
 
-    /// Marks the segment as suspect if the error means that its file is damaged or missing.
+    /// Flags the segment for repair if `error` means that the segment's file is damaged or missing.
     pub(crate) fn mark_suspect_if_damaged(&self, error: &scan::ScanError) {
         if error.is_damage() {
             self.mark_suspect(error);
@@ -323,7 +326,7 @@ impl Segment {
         self.home.path(self.base, kind)
     }
 
-    /// The size of a sealed segment.
+    /// The segment's final size in bytes, or `None` if the segment is not sealed yet.
     pub(crate) fn sealed_size(&self) -> Option<u64> {
         self.size.get().copied()
     }
@@ -342,8 +345,8 @@ impl Segment {
         Ok(&*self.file)
     }
 
-    /// Returns the descriptor of the log file, and whether this call may have created the file. Only the log's writer calls this, on a
-    /// segment that is not sealed. It must keep the descriptor until it has called [`Segment::mark_unsynced`].
+    /// Returns the descriptor of the log file, and whether this call may have created the file. Only the log's writer calls this, on the
+    /// active segment. The writer must keep the descriptor until after its call of [`Segment::mark_unsynced`].
     pub(crate) fn file_or_create(&self) -> io::Result<(Arc<dyn File>, bool)> {
         self.file.get_or_open_for_write()
     }
@@ -353,14 +356,14 @@ impl Segment {
         self.file.handle_for_range(len)
     }
 
-    /// Returns a handle to the log file for later use. The handle normally lets the descriptor be closed. It keeps the descriptor open only
-    /// after the file has been prepared for a rename or removal.
+    /// Returns a handle to the log file for later use. Holding the handle does not keep the file descriptor open, unless
+    /// `prepare_for_unlink` has prepared the file for a rename or removal.
     pub(crate) fn file_handle(&self) -> Arc<SegmentFile> {
         Arc::clone(&self.file)
     }
 
-    /// Whether `error` means that the log file is closed and can never be reopened. If the file is missing although the log still needs it,
-    /// this also marks the segment as suspect.
+    /// Whether `error` means that the log file cannot be reopened, because the file is missing or its name no longer belongs to this
+    /// segment. A `NotFound` error also flags the segment for repair.
     pub(crate) fn is_file_gone(&self, error: &io::Error) -> bool {
         let is_missing = error.kind() == io::ErrorKind::NotFound;
         if is_missing {
@@ -377,7 +380,7 @@ impl Segment {
     /// Prepares for the log file to be renamed or removed, by opening it if a `FileRange` still refers to it. Returns the file, so that the
     /// caller can call [`SegmentFile::prepare_for_unlink`] again later.
     pub(crate) fn prepare_for_unlink(&self, name: PathState) -> Weak<SegmentFile> {
-        // Ignore a failure to open the file. Reading a `FileRange` of it may then fail, but never returns the bytes of another file.
+        // Ignore a failure to open the file. A later read of a `FileRange` may then fail, but cannot return the bytes of another file.
         let _ = Arc::clone(&self.file).prepare_for_unlink(name);
         Arc::downgrade(&self.file)
     }
@@ -388,7 +391,7 @@ impl Segment {
         self.file.mark_unsynced();
     }
 
-    /// Lets the file be closed without a sync, because nobody will rely on its bytes again.
+    /// Allows the file to be closed without a sync. Call this only if the unsynced bytes are no longer needed.
     pub(crate) fn forgo_sync(&self) {
         self.file.forgo_sync();
     }
@@ -398,7 +401,7 @@ impl Segment {
         self.file.is_unsynced()
     }
 
-    /// Syncs the file if there were writes since the last sync. On the I/O thread only.
+    /// Syncs the file if there were writes since the last sync. Call this only on the I/O thread or one of its helper threads.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }
@@ -435,7 +438,7 @@ impl Segment {
         }
     }
 
-    /// The cached highest timestamp. The outer `None` means that it has not been determined yet.
+    /// The segment's highest timestamp, if it is cached. `None` means not cached yet, and `Some(None)` means that no batch has a timestamp.
     pub(crate) fn cached_max_timestamp(&self) -> Option<&Option<MaxTimestamp>> {
         self.max_timestamp.get()
     }
@@ -482,7 +485,7 @@ pub(crate) fn write_file(
     }
 }
 
-/// If the file of `size` bytes consists of a single placeholder batch, returns that batch's header.
+/// Returns the batch header if the file of `size` bytes consists of a single placeholder batch, which stands for lost records.
 pub(crate) fn placeholder_in(file: &dyn File, size: u64) -> io::Result<Option<BatchHeader>> {
     let mut bytes = [0; HEADER_SIZE];
     if size != HEADER_SIZE as u64 || file.read_at(&mut bytes, 0)? < HEADER_SIZE {

@@ -1,10 +1,10 @@
-//! Reads and writes a log's `.txnindex` files, which list the aborted transactions below its producer snapshots. These functions block on
-//! the disk, so a data core must not call them.
+//! Reads and writes a log's `.txnindex` files. A producer snapshot does not hold the transactions that were aborted before it, so these
+//! files list them. The functions here block on the disk, so a data-plane thread must not call them.
 //!
 //! - The files are durable before a snapshot is written. Transactions that were aborted after the snapshot are found by replaying the log.
-//! - Invariant S8: a log that has aborted transactions has the file [`FLAG`], and an index for every segment, empty or not. So a missing
-//!   index is noticed, and the log is replayed from its start. The same happens if an index does not match its checksum,
-//!   or if `checksums` lists the flag and the flag is missing.
+//! - Invariant S8: a log with aborted transactions has the file [`FLAG`], and an index (possibly empty) for every segment. Recovery can
+//!   therefore detect a missing index, and then replays the log from its start. Recovery also replays the whole log if an index does not
+//!   match its checksum, or if the flag file is missing although the `checksums` file lists it.
 
 use std::io;
 
@@ -21,7 +21,7 @@ pub(crate) const FLAG: &str = "has-aborted-transactions";
 /// The size limit for reading a transaction index. Each entry is smaller than its abort marker, so no index is as large as a segment.
 const FILE_BYTES_MAX: u64 = 1 << 31;
 
-/// How far [`save_new`] has saved the aborted transactions: the log's truncation count and end offset at its last call.
+/// The log's truncation count and end offset at the last call of [`save_new`]. The next call continues from that offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Saved {
     generation: u64,
@@ -35,7 +35,7 @@ fn has_flag_file(home: &SegmentDir) -> io::Result<bool> {
     }
 }
 
-/// The index of a segment, or `None` if it is missing or does not match its checksum.
+/// Reads the transaction index of the segment at `base`. Returns `None` if the file is missing or does not match its checksum.
 pub(crate) fn read(home: &SegmentDir, base: Offset) -> io::Result<Option<Vec<u8>>> {
     match home
         .checksums
@@ -46,8 +46,8 @@ pub(crate) fn read(home: &SegmentDir, base: Offset) -> io::Result<Option<Vec<u8>
     }
 }
 
-/// Merges the indexes of all segments that held `offsets`, even if some of those segments are missing. Returns `None` unless the checksum
-/// file lists the indexes and all of them are intact.
+/// Merges the transaction indexes of the segments that held `offsets`. The segments themselves may be missing. Returns `None` if the
+/// checksum file lists no index at or below `offsets.start`, or if a needed index is missing or damaged.
 pub(crate) fn collect(
     home: &SegmentDir,
     offsets: std::ops::Range<Offset>,
@@ -99,8 +99,8 @@ pub(crate) fn save(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     save_from(home, view, Offset::ZERO)
 }
 
-/// Like [`save`], but skips the segments that an earlier call has saved. Only a truncation outdates their files, because the cleaner
-/// writes the indexes of its copies itself.
+/// Like [`save`], but skips the segments whose indexes an earlier call has saved, unless the log has been truncated since.
+/// Compaction does not outdate the saved indexes, because the cleaner writes a new index for each segment that it rewrites.
 pub(super) fn save_new(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     let saved = home.aborted_saved.lock().take();
     let from = match saved.filter(|saved| saved.generation == view.generation) {
@@ -153,7 +153,8 @@ pub(crate) fn save_cleaned(home: &SegmentDir, base: Offset) -> Result<(), Fault>
     Ok(())
 }
 
-/// The aborted transactions whose markers are below a snapshot at `end`; `None` if a file is missing or damaged.
+/// Loads the aborted transactions whose markers are below `end`, the offset of a producer snapshot.
+/// Returns `None` if an expected file is missing or damaged.
 pub(super) fn load(
     home: &SegmentDir,
     view: &LogView,

@@ -23,13 +23,13 @@ use crate::producer_state::{
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
 
-/// A group takes no further batch beyond this size, so that one partition does not delay the others for long.
+/// The size at which an append group is full. The limit keeps one partition's write from delaying other partitions for long.
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
 /// One batch that a leader is to append.
 #[derive(Debug)]
 pub struct LeaderAppend<'a> {
-    /// Exactly one batch, in the buffer it arrived in: offsets and epoch are stamped in place.
+    /// Exactly one batch, in the buffer that it arrived in. The log writes the base offset and the leader epoch into this buffer.
     pub batch: &'a mut [u8],
     /// The topic's validation rules. They do not apply to a coordinator's own batches.
     pub policy: &'a Policy,
@@ -43,7 +43,7 @@ pub struct LeaderAppend<'a> {
     pub txn: TxnContext,
 }
 
-/// The outcome of preparing a batch. The producer must not get its response before the group is committed.
+/// The outcome of preparing a batch. The caller must commit the `AppendGroup` before it responds to the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prepared {
     /// The batch was added to the group.
@@ -60,10 +60,10 @@ pub enum Prepared {
     },
 }
 
-/// Why a batch was not prepared. The log, its producers and the group are as before.
+/// Why a batch was not prepared. The log's records, the producer state and the group's batches are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
-    /// The batch does not fit the group. Write and commit the group, then prepare the batch again in a new one.
+    /// The batch does not fit into the append group. Write and commit the group, then prepare the batch again in a new group.
     #[error("the group of batches for one write is full")]
     GroupFull,
     /// The I/O thread is still changing the log's files after a truncation. Retry after `LogEvent::FilesReady`.
@@ -72,7 +72,7 @@ pub enum PrepareError {
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
     #[error("no space left on the disk")]
     DiskFull,
-    /// The batch needs a new segment, but the log has too many pending file jobs. Retry the unchanged batch after `LogEvent::CaughtUp`.
+    /// The batch needs a new segment, but too many of the log's jobs wait for the I/O thread. Retry the batch after `LogEvent::CaughtUp`.
     #[error("the data directory has too many pending disk operations")]
     Backlogged,
     /// The directory is offline until a restart.
@@ -84,7 +84,7 @@ pub enum PrepareError {
     /// The log already has a later leader epoch (invariant S3).
     #[error("leader epoch {found} is older than the log's latest epoch {last}")]
     StaleEpoch {
-        /// The epoch in the log.
+        /// The latest leader epoch in the log.
         last: LeaderEpoch,
         /// The epoch of the append.
         found: LeaderEpoch,
@@ -97,7 +97,7 @@ pub enum PrepareError {
     LargerThanSegment {
         /// The batch's size.
         size: u64,
-        /// `segment.bytes`.
+        /// The maximum size of a segment (`segment.bytes`).
         segment_bytes: u32,
     },
     /// The batch's offsets would exceed the highest possible offset.
@@ -109,7 +109,7 @@ pub enum PrepareError {
     /// A coordinator's batch failed its integrity check.
     #[error(transparent)]
     Check(#[from] CheckError),
-    /// The producer's epoch or sequence is wrong.
+    /// The batch conflicts with its producer's state, for example because its epoch or sequence number is wrong.
     #[error(transparent)]
     Producer(#[from] ProducerError),
 }
@@ -191,7 +191,7 @@ impl AppendGroup<'_> {
 }
 
 impl PartitionLog {
-    /// Begins a group at the log end.
+    /// Creates an empty append group, whose first batch will start at the log end offset.
     pub fn begin<'a>(&self) -> AppendGroup<'a> {
         AppendGroup {
             entries: Vec::new(),
@@ -290,7 +290,8 @@ impl PartitionLog {
         })
     }
 
-    /// Checks that the log accepts appends. A coordinator may append even on a full disk, using the space of the deleted reserve file.
+    /// Checks that the log accepts appends. A coordinator may append even when the disk counts as full, because the data directory then
+    /// deletes its reserve file to free some space.
     pub(super) fn check_writable(&mut self, origin: AppendOrigin) -> Result<(), PrepareError> {
         if let Some(failure) = self.shared.directory.failure() {
             return Err(PrepareError::Offline(failure));
@@ -317,7 +318,7 @@ impl PartitionLog {
         }
     }
 
-    /// Rejects a batch that does not fit a segment or the group. This runs before validation changes the batch's buffer.
+    /// Rejects a batch that is larger than a segment or does not fit into `group`. This runs before validation changes the batch's buffer.
     ///
     /// The header is not validated yet. At worst, a false header moves the batch to a new group, where validation rejects it.
     fn check_room(
@@ -338,7 +339,7 @@ impl PartitionLog {
         if group.entries.is_empty() {
             return Ok(());
         }
-        // Recompression can make a batch grow after this size check, so such a batch never joins a non-empty group.
+        // If the topic sets a compression type, recompression can enlarge the batch after this check. The batch then starts a new group.
         let incoming = Incoming::of(claimed, group.next_offset);
         let is_full = policy.compression.is_some()
             || group.bytes + size > GROUP_BYTES_MAX
@@ -390,7 +391,8 @@ impl PartitionLog {
             written
         });
         result.map_err(|source| {
-            // Publish the new write count even though the write failed. Otherwise the log could not be marked clean again.
+            // Publish a view with the new write count although the write failed. The log can be marked clean in the partition journal
+            // only if its view counts every write that has begun.
             self.publish();
             if source.kind() == io::ErrorKind::NotFound {
                 // The log's directory was deleted from outside. Flag the segment for repair, which either recreates the directory or
@@ -447,7 +449,7 @@ impl PartitionLog {
         self.producers.set_received(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);
         if headers().any(|header| header.attributes().is_control()) {
-            // Replay the batches one by one. Their order decides which transaction a marker ends, and which others are open then.
+            // Replay the batches one by one. Their order decides which transaction a marker ends, and which transactions stay open.
             let batches = group
                 .entries
                 .iter()
@@ -463,7 +465,8 @@ impl PartitionLog {
     pub(super) fn register_batch(&mut self, header: &BatchHeader) {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
-            // A roll should have prevented this, so it is a bug. The index is only a cache, so the log continues (invariant S8).
+            // This error is a bug, because the log should have rolled first. The append continues: the index is only a cache
+            // (invariant S8).
             tracing::error!(log = %self.shared.key, %error, "could not update the index of the \
                 active segment; no records are affected, but please report this as a bug");
         }

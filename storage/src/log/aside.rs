@@ -1,6 +1,6 @@
-//! Files that are set aside for a day instead of being deleted: damaged segments, and records that were cut off.
+//! Keeps damaged segments and truncated records in `.aside` files for a day before deleting them.
 //!
-//! Nothing reads them. They exist so that an operator can still get at the bytes.
+//! The broker never reads these files. They let an operator inspect or rescue the data.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::time::WallMillis;
 pub(crate) const SUFFIX: &str = "aside";
 const KEPT_FOR: Duration = Duration::from_hours(24);
 const CHUNK_BYTES: usize = 1 << 20;
-/// A copy is synced after this many bytes, because one sync of a whole segment would look like a disk that hangs.
+/// `copy_bytes` syncs each time it has copied this many bytes. A single sync of a whole segment could be mistaken for a hung disk.
 const SYNC_BYTES: u64 = 16 << 20;
 
 pub(crate) fn name(base: Offset, now: WallMillis) -> String {
@@ -79,7 +79,7 @@ pub(crate) fn copy_bytes(
     to.sync().map_err(Fault::Sync)
 }
 
-/// Schedules the deletion of each named file for one day after it was set aside.
+/// Schedules the deletion of the `.aside` files in `names`. Each file is deleted one day after the timestamp in its name.
 pub(crate) fn expire(directory: &Directory, home: &Arc<SegmentDir>, names: Vec<String>) {
     for name in names {
         let Some(since) = name

@@ -1,10 +1,10 @@
-//! Back-pressure from a log's outstanding file jobs: sealing segments, deleting them, truncations.
+//! Slows down a log's writers while the log has many pending jobs on the I/O thread, such as sealing, deleting or truncating segments.
 //!
 //! The kernel lets a writer saturate the disk. Each sync of the I/O thread then takes a second, deletions fall behind, and the disk fills
 //! up despite retention. So writers are throttled, more strongly with each pending job. If that does not help, a batch that would start a
 //! new segment has to wait for [`LogEvent::CaughtUp`].
 //!
-//! A writer is also throttled if it needs another descriptor while too many of the directory's open files are waiting for a flush.
+//! A writer is also throttled if it must open its segment file while too many of the data directory's open files wait for a flush.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::view::LogView;
 const UNTHROTTLED_JOBS_MAX: usize = 2;
 /// With this many pending jobs, a log refuses appends that would start a new segment.
 const JOBS_MAX: usize = 64;
-/// The pause per byte, which is multiplied by the square of the number of jobs above [`UNTHROTTLED_JOBS_MAX`]. One extra job
-/// limits a writer to 1 GB/s, and ten limit it to 10 MB/s.
+/// A writer pauses this long per byte, times the square of the number of pending jobs above [`UNTHROTTLED_JOBS_MAX`].
+/// One extra job thus limits the writer to 1 GB/s, and ten extra jobs limit the writer to 10 MB/s.
 const PAUSE_NANOS_PER_BYTE: u64 = 1;
-/// The longest pause. It is far below the timeouts of clients.
+/// The longest pause of a throttled writer before one append. The value is far below the request timeouts of clients.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl PartitionLog {
@@ -33,7 +33,7 @@ impl PartitionLog {
 }
 
 impl LogShared {
-    /// Counts a job as done. On the I/O thread only.
+    /// Decrements the log's count of pending jobs, and sends `CaughtUp` when the count falls below `JOBS_MAX`. Runs on the I/O thread.
     pub(super) fn finish_job(&self) {
         let before = self.home.jobs.fetch_sub(1, Ordering::AcqRel);
         if before == JOBS_MAX {
@@ -45,7 +45,8 @@ impl LogShared {
 }
 
 impl LogView {
-    /// How long a writer should wait before it appends `bytes` bytes. This uses the current number of jobs, even on an old view.
+    /// How long a writer should wait before it appends `bytes` bytes. The pause grows with the log's current number of pending file jobs,
+    /// regardless of how old this view is.
     pub fn write_pause(&self, bytes: usize) -> Duration {
         let Some(segment) = self.active_segment() else {
             return Duration::ZERO;

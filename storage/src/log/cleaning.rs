@@ -1,8 +1,8 @@
-//! The writer's part in compaction. It approves the start of a round, and replaces the original segments with the cleaner's copies.
+//! The log writer's part in compaction. The writer approves each pass of the cleaner (a round), and swaps in the cleaned segment copies.
 //!
 //! - The writer accepts a copy only if its originals are still consecutive segments of the log, and the log was not truncated since the
 //!   round began. A truncation may have removed the newer records that allowed the cleaner to drop older ones.
-//! - Invariant S5: no byte in a reader's file range changes. The cleaner removes superseded records, and the others keep their offsets.
+//! - Invariant S5: no byte in a reader's file range changes. The cleaner removes superseded records. The kept records keep their offsets.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl PartitionLog {
         {
             return None;
         }
-        // Write the producer snapshot that a roll may have skipped before compaction was enabled.
+        // While compaction was disabled, a roll may have postponed its producer snapshot. Have that snapshot written now.
         self.post_postponed_snapshot(self.bounds.log_start);
         Some(Box::new(RoundSnapshot {
             view: self.shared.view.load_full(),
@@ -79,7 +79,7 @@ impl PartitionLog {
             index,
             ..
         } = cleaned;
-        // The index files will soon describe the copy, so readers of the originals must stop using them first.
+        // The cleaned copy's indexes will replace the index files, so readers of the original segments must stop using those files now.
         for original in &originals {
             original.disown_index_files();
         }
@@ -131,7 +131,8 @@ impl PartitionLog {
         }
     }
 
-    /// When the active segment exceeds `max.compaction.lag.ms`. Returns `None` if the segment is empty or that limit does not apply.
+    /// The time at which the active segment's age reaches `max.compaction.lag.ms`. Returns `None` if the segment is empty, the log is not
+    /// compacted or the setting is unlimited.
     pub(super) fn roll_due(&self) -> Option<WallMillis> {
         let compaction = &self.config.compaction;
         let lag_max = compaction
@@ -142,8 +143,8 @@ impl PartitionLog {
             created,
             ..
         } = self.active;
-        // Clients choose the timestamps. The lag never counts from before the segment's creation, or else records with old timestamps would
-        // cause a roll on every pass. A timestamp far in the future is ignored, because it would postpone the roll indefinitely.
+        // Clients choose the timestamps, so guard against extremes. Count the lag from the segment's creation at the earliest, or old
+        // timestamps would cause a roll at every check. Ignore a timestamp far in the future, which would postpone the roll indefinitely.
         let latest = self.shared.directory.clock.wall().saturating_add(lag_max);
         let first_timestamp = first_timestamp.filter(|first| *first <= latest);
         Some(first_timestamp.max(created)?.saturating_add(lag_max))

@@ -24,9 +24,9 @@ pub struct LogConfig {
 pub struct SegmentConfig {
     /// `segment.bytes`: the size limit of a segment. A follower still accepts a larger batch, and gives it a segment of its own.
     pub bytes: u32,
-    /// `segment.ms`: the log rolls when a new batch is more than this much newer than the segment's first batch, by their timestamps.
+    /// `segment.ms`: the log rolls when a new batch's timestamp exceeds that of the segment's first batch by more than this duration.
     pub age: Duration,
-    /// This log's random share of `segment.jitter.ms`. It is subtracted from `age`.
+    /// A random duration of at most `segment.jitter.ms`. It is subtracted from `age`, so that logs do not all roll at once.
     pub jitter: Duration,
     /// `segment.index.bytes`: the maximum size of the offset index, and of the time index.
     pub index_bytes: u32,
@@ -51,9 +51,9 @@ impl Default for SegmentConfig {
 pub struct RetentionConfig {
     /// Whether `cleanup.policy` includes `delete`. If not, only segments below the log start are deleted.
     pub is_enabled: bool,
-    /// `retention.bytes`; `None` is Kafka's -1.
+    /// `retention.bytes`: the log size above which old segments are deleted. `None` means no limit (-1 in Kafka).
     pub bytes: Option<u64>,
-    /// `retention.ms`; `None` is Kafka's -1.
+    /// `retention.ms`: the age at which segments are deleted. `None` means no limit (-1 in Kafka).
     pub age: Option<Duration>,
     /// `file.delete.delay.ms`: how long a removed file stays under its `.deleted` name.
     pub file_delete_delay: Duration,
@@ -75,11 +75,11 @@ impl Default for RetentionConfig {
 pub struct CompactionConfig {
     /// Whether `cleanup.policy` includes `compact`.
     pub is_enabled: bool,
-    /// `min.cleanable.dirty.ratio`, in parts per million: the log is cleaned when its dirty share exceeds this.
+    /// `min.cleanable.dirty.ratio`, in parts per million: the cleaner runs when the uncompacted fraction of the log exceeds this ratio.
     pub dirty_ppm_min: u32,
     /// `min.compaction.lag.ms`: records younger than this are not compacted.
     pub lag_min: Duration,
-    /// `max.compaction.lag.ms`: a dirty record older than this causes a round regardless of the dirty ratio. `None` means no limit.
+    /// `max.compaction.lag.ms`: an uncompacted record of this age starts the cleaner regardless of the dirty ratio. `None` means no limit.
     pub lag_max: Option<Duration>,
     /// `delete.retention.ms`: how long a tombstone is kept after the cleaner first processes it.
     pub delete_retention: Duration,

@@ -29,16 +29,16 @@ pub(crate) const DELETED: &str = "deleted";
 /// A log up to this size can be read completely in less time than one sync takes.
 const SMALL_LOG_BYTES_MAX: u64 = 64 << 10;
 
-/// A producer that is loaded from a file is kept for at least this long after the file was written. Files do not record when a batch
-/// arrived, so the producer otherwise expires by its batch's timestamp. An hour is enough for a client's retry, but too short for
-/// repeated restarts to keep producer ids alive.
+/// A producer whose state is loaded from a snapshot or segment does not expire until this long after that file was written.
+/// The files do not record when a batch arrived, so without this window an old batch timestamp could expire the producer at once.
+/// An hour is enough for a client to retry, and short enough that repeated restarts do not keep idle producer ids alive.
 const PRODUCER_RETRY_WINDOW: Duration = Duration::from_hours(1);
-/// The number of batches at the end of a replayed log whose producers have their expiry postponed by `PRODUCER_RETRY_WINDOW`. A segment
-/// may span many days, so its modification time says little about older batches.
+/// When a log is replayed, `PRODUCER_RETRY_WINDOW` applies only to the producers of this many most recent batches.
+/// A segment may span many days, so its modification time says little about when its older batches arrived.
 const RECENT_BATCHES_MAX: usize = 10_000;
 
-/// Whether a log is cheap to open without an index and a snapshot. It must still have its first record, because only a snapshot
-/// remembers the producers of deleted records.
+/// Whether a log is so small that it needs no index file and no producer snapshot to open quickly. The log must start at offset 0,
+/// because only a snapshot remembers the producers of deleted records.
 pub(crate) fn is_small(log_start: Offset, segment_count: usize, active_size: u64) -> bool {
     log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_LOG_BYTES_MAX
 }
@@ -98,8 +98,8 @@ pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Durably creates the active segment's file if the log has no other segment. Even an empty file records the log end in its name, in case
-/// the journal is lost.
+/// Durably creates the active segment's file if that segment is the only one and its base offset is not 0. The name of the empty file
+/// preserves the log end offset in case the partition journal is lost.
 pub(crate) fn ensure_active_file(
     home: &SegmentDir,
     segment_count: usize,
@@ -122,7 +122,7 @@ pub(crate) fn rename_all(home: &SegmentDir, removed: &[RemovedSegment]) -> Resul
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)
 }
 
-/// Removes renamed segments when `delay` has passed.
+/// Deletes the `.deleted` files of the segments in `removed` after `delay`. Retries after a temporary error.
 pub(crate) fn remove_later(
     directory: &Arc<Directory>,
     home: &Arc<SegmentDir>,
@@ -183,12 +183,12 @@ pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(
 pub(crate) struct Rebuilt {
     pub(crate) producers: ProducerStates,
     pub(crate) transactions: Transactions,
-    /// The offset of the snapshot that was used, or the log start.
+    /// The offset at which the replay started: the offset of the loaded producer snapshot, or the log start if no snapshot was usable.
     pub(crate) replayed_from: Offset,
 }
 
-/// Writes the producer snapshot for the end of `view`. Saves the aborted transactions first, because a replay from the snapshot would not
-/// find them.
+/// Writes the producer snapshot for the end of `view`. Saves the aborted transactions first, because a replay that starts at the snapshot
+/// would miss them. Writes nothing if the view's transaction state is incomplete.
 pub(crate) fn write_snapshot(
     home: &SegmentDir,
     view: &LogView,
@@ -218,7 +218,7 @@ pub(crate) fn rebuild_producers(
     let snapshots = snapshot_offsets(home).map_err(fault)?;
     let mut used = None;
     for offset in snapshots.iter().copied().rev() {
-        // A snapshot exactly at the log start is usable. It has the producers whose records are all deleted or in the object store.
+        // A snapshot exactly at the log start is usable. It preserves the producers that have no records left on the local disk.
         if offset < view.log_start || offset > view.log_end {
             continue;
         }
@@ -277,13 +277,13 @@ fn read_snapshot(
 fn last_seen_bounds(home: &SegmentDir, modified: WallMillis, expiry: Duration) -> Received {
     Received {
         earliest: modified.saturating_sub(expiry.saturating_sub(PRODUCER_RETRY_WINDOW)),
-        // Take the later of the two times, because either may come from a clock that was behind.
+        // Take the later of the current time and the file's modification time, because either may come from a clock that was behind.
         latest: home.wall().map_or(WallMillis::MAX, |now| now.max(modified)),
     }
 }
 
-/// Deletes obsolete snapshots, which pile up because every close writes one at the log end. Keeps the snapshot at `used`, and those at a
-/// segment's base offset, which are deleted with their segment.
+/// Deletes obsolete producer snapshots, which pile up because closing a log writes a snapshot. Keeps the snapshot at `used`.
+/// Also keeps each snapshot at a segment's base offset, because such a snapshot is deleted together with its segment.
 fn remove_stray_snapshots(home: &SegmentDir, view: &LogView, snapshots: &[Offset], used: Offset) {
     for offset in snapshots.iter().copied() {
         if offset != used && !view.begins_a_segment(offset) {
@@ -373,8 +373,8 @@ impl PartitionLog {
 
     /// Drops a log that is being removed. No flush will follow, so its files may be closed without a sync.
     pub(crate) fn discard(self) {
-        // Sync the segments that rely on the write-ahead log. Flushed records must stay durable, because the log may be kept as a
-        // stray, or a crash may interrupt its removal.
+        // Sync the segments whose records are durable only in the write-ahead log. The records must stay durable, because the log's
+        // files may be kept as a stray partition, or a crash may interrupt the removal.
         if let Err(fault) = write_ahead::release(&self.shared.directory, self.shared.key) {
             self.shared.directory.handle(fault);
         }
@@ -385,7 +385,7 @@ impl PartitionLog {
         self.stop_file_work();
     }
 
-    /// Stops all work on the log's files, so that their next owner may rename or remove them.
+    /// Stops all background work on the log's files, so that the data directory can reopen, rename or remove the files.
     fn stop_file_work(self) {
         self.shared.close();
         for segment in self.segments.iter() {
@@ -404,14 +404,14 @@ impl PartitionLog {
         let directory = &shared.directory;
         let is_small = is_small(view.log_start, view.segments.len(), view.active.size);
         if is_small && is_ready && shared.jobs() == 0 && directory.is_crowded() {
-            // Write no index and no snapshot. The files are left as after the timed flush of an idle log.
+            // A small log opens quickly without an index or a snapshot, so save those writes and only sync the records.
             let state = directory.journal.state(shared.key);
             if state.is_none_or(|state| state.is_dirty) {
                 shared.sync(&view)?;
             }
         } else if !is_ready || shared.has_changed(&view) || !is_quick_to_open() {
             shared.sync(&view)?;
-            // While file jobs are unfinished, the files do not match the view, and a snapshot would wrongly imply that they do.
+            // Write the snapshot and the indexes only if no truncation or retry is pending. Until then the files do not match the view.
             if is_ready && !shared.has_retries() {
                 self.write_closing_files(&view)?;
             }

@@ -19,12 +19,12 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::{AppendOrigin, ProducerStates, Received};
 use crate::time::WallMillis;
 
-/// The size limit of one write, so that one partition does not occupy a data core for long.
+/// The size limit of a write of several batches, so that one partition does not occupy a data-plane thread for long.
 const RUN_BYTES_MAX: usize = 1 << 20;
 /// The most offsets that one empty filler batch covers. Fillers bridge an offset gap that is too wide for a segment's index.
 const FILLER_OFFSETS_MAX: u64 = i32::MAX as u64 - 1;
-/// The widest offset gap that is bridged with filler batches, which takes about 500 segments. A wider gap may come from a damaged
-/// base offset, because the CRC does not cover that field.
+/// The widest offset gap that a follower bridges with empty filler batches. A gap of this size takes about 500 segments.
+/// A wider gap is not bridged, because it may come from a damaged base offset, a field that the CRC does not cover.
 const OFFSET_GAP_MAX: u64 = 1 << 40;
 
 /// The result of appending fetched records.
@@ -47,7 +47,7 @@ pub enum FollowerAppendError {
     /// The bytes are not a well-formed batch. Fetch them again.
     #[error("the fetched data after offset {log_end} is not a valid batch")]
     Batch {
-        /// The log end so far.
+        /// The offset after the last valid batch.
         log_end: Offset,
         /// Why the batch could not be parsed.
         source: BatchError,
@@ -55,7 +55,7 @@ pub enum FollowerAppendError {
     /// The batch is corrupt, or its offsets or epoch are out of order. Fetch it again.
     #[error("the fetched data after offset {log_end} is not a valid batch")]
     Check {
-        /// The log end so far.
+        /// The offset after the last valid batch.
         log_end: Offset,
         /// The check that failed.
         source: CheckError,
@@ -63,7 +63,7 @@ pub enum FollowerAppendError {
     /// The file system failed.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// The first batch starts below the end of the empty log, and restarting the log at that batch failed.
+    /// The log is empty and had to restart at the first fetched batch, which begins below the log end. The restart failed.
     #[error(transparent)]
     Restart(#[from] TruncateError),
 }
@@ -92,8 +92,8 @@ impl PartitionLog {
         self.append_fetched(records, now, Received::at(now))
     }
 
-    /// Like [`Self::append_as_follower`], for batches that may have been written long ago. Their producers expire by the batches'
-    /// timestamps, so that a replica which copies a week of records does not remember a week of producers.
+    /// Like [`Self::append_as_follower`], for batches that may have been written long ago. Producer expiry counts from each batch's
+    /// timestamp instead of from `now`. Otherwise a replica that copies old records would keep producers that expired long ago.
     ///
     /// # Errors
     /// [`FollowerAppendError`]. The batches before the failure stay in the log.
@@ -130,7 +130,7 @@ impl PartitionLog {
             let (run, fault) = self.next_run(rest, end, now);
             if run.headers.is_empty() {
                 match fault {
-                    // The next batch needs a new segment. An empty segment is not rolled, because the new one would be identical.
+                    // The next batch needs a new segment, so roll. Rolling an empty segment would only create an identical segment.
                     None if self.active.size > 0 && self.is_roll_pending(rest, now) => {
                         if self.is_backlogged() {
                             return Err(PrepareError::Backlogged.into());
@@ -221,8 +221,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Builds a filler batch for part of the offset gap before `records`, if their first batch is too far ahead for the empty active
-    /// segment. Kafka's cleaner leaves such gaps between segments, but in ottla a segment must begin where the previous one ends.
+    /// Builds an empty batch that fills all or part of the offset gap between the log end and `records`. A filler is needed when the gap
+    /// is too wide for one segment's index. Kafka's cleaner leaves such gaps between segments, but ottla's segments must be contiguous.
     fn gap_filler_before(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
         let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
         let gap = batch.header().base_offset().since(end)?;
@@ -232,7 +232,8 @@ impl PartitionLog {
             .then(|| filler(&offsets, batch.header().leader_epoch()))
     }
 
-    /// Adds the producers whose last batches lie below the log start. They come from [`ProducerStates::encode_below`] on another replica.
+    /// Adds the producers in `earlier` that this log does not know, because their last batches lie below the log start.
+    /// Another replica supplies `earlier` through [`ProducerStates::encode_below`].
     #[expect(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
         let now = self.shared.directory.clock.wall();
@@ -240,8 +241,8 @@ impl PartitionLog {
         self.producers.add_missing_from(&earlier);
     }
 
-    /// Forgets the producer state that came from a mirror's source. That state comes from batches with a producer id below `first_id` and a
-    /// leader epoch below `first_epoch`.
+    /// Forgets the producer state of the batches that a mirror copied from its source cluster. A batch counts as copied if its producer id
+    /// is below `first_id` and its leader epoch is below `first_epoch`.
     pub fn forget_foreign_producers(&mut self, first_epoch: i32, first_id: i64) {
         let mut epochs = self.epochs.entries().iter();
         let own = epochs.find(|it| it.epoch.get() >= first_epoch);

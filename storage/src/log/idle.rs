@@ -1,8 +1,8 @@
-//! A compacted log that nobody writes to any more is compacted to its end, so that it loses its last tombstones too.
+//! Compacts an idle log up to its end, including the active segment, so that the log's last tombstones are removed too.
 //!
-//! - A log is idle when its files have not been written for `segment.ms` and for `delete.retention.ms`. The next record would then
-//!   end the active segment anyway. Timestamps do not count, because clients choose them.
-//! - An idle log gets one roll and one round, whatever its dirty ratio is.
+//! - A log is idle when its files have not been written for the longer of `segment.ms` and `delete.retention.ms`. The next append would
+//!   then roll the active segment anyway. Record timestamps are ignored, because clients choose them.
+//! - An idle log is rolled once and compacted once, regardless of its dirty ratio.
 
 use std::io;
 
@@ -30,7 +30,8 @@ impl PartitionLog {
         self.shared.mailbox.set_idle_end(self.bounds.log_end);
     }
 
-    /// When the log becomes idle. Returns `None` if the log is not compacted, or if the cleaner has already been given all its records.
+    /// The time at which the log counts as idle. Returns `None` if compaction is disabled, or if all records are already cleaned or
+    /// scheduled for cleaning.
     pub(super) fn idle_due(&self) -> io::Result<Option<WallMillis>> {
         if !self.config.compaction.is_enabled {
             return Ok(None);

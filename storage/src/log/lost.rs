@@ -1,7 +1,7 @@
-//! Builds the abort markers that replace lost records when an operator skips a hole.
+//! Builds the abort markers to write into a hole (a range of offsets lost to damage) when an operator gives up the hole's records.
 //!
-//! A `read_committed` consumer skips an aborted transaction until it meets its marker, so lost abort markers are made again. A
-//! transaction whose outcome was lost is aborted, because nobody can confirm that it was committed.
+//! A `read_committed` consumer skips the records of an aborted transaction until it reads the abort marker, so lost abort markers must be
+//! recreated. A transaction whose outcome was lost is aborted too, because its commit cannot be confirmed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Detects a retry of one of a producer's earlier batches by reading batch headers backwards. A snapshot stores only the last batch.
+//! Reloads a producer's recent batches from the log, in order to recognize retries. A producer snapshot stores only the very last batch.
 //!
 //! The search does not run when a log is opened. It runs at most once for each producer that was loaded from a snapshot, and only when that
 //! producer's batch would otherwise be rejected as out of order.
@@ -16,11 +16,11 @@ use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::view::{LogView, ReadError};
 
-/// The most batches that a search reads. A producer's in-flight batches lie close together, with only concurrent writes between them.
+/// The most headers that a search for a producer's recent batches reads. Batches that were in flight together lie close together.
 const SEARCH_BATCHES_MAX: usize = 10_000;
 
 impl PartitionLog {
-    /// Checks a producer's batch against the last five that it has written.
+    /// Checks a batch's epoch and sequence, and detects a retry of any of the producer's last five batches.
     pub(super) fn check_producer(
         &mut self,
         staged: &mut StagedProducers,
@@ -44,7 +44,7 @@ struct ReverseHeaders<'a> {
     view: &'a LogView,
     /// The offsets that have not been read yet.
     offsets: Range<Offset>,
-    /// Headers that have been read, in the order of the log.
+    /// The headers that have been read but not yet returned, oldest first.
     pending: VecDeque<BatchHeader>,
 }
 
@@ -93,7 +93,7 @@ impl Iterator for ReverseHeaders<'_> {
     }
 }
 
-/// The batches of a segment that end at or below `last`, from the nearest index entry on.
+/// Reads the headers of the segment's batches that end at or below `last`. Reading starts at the nearest index entry before `last`.
 fn last_headers(
     segment: VisibleSegment<'_>,
     last: Offset,

@@ -1,4 +1,5 @@
-//! Rebuilds the indexes of sealed segments while the log stays open (invariant S8). Until then lookups scan the segment from its start.
+//! Rebuilds damaged indexes of sealed segments while the log stays open (invariant S8).
+//! Until a segment's index is rebuilt, lookups scan that segment from its start.
 
 use std::sync::Arc;
 

@@ -83,7 +83,8 @@ impl PartitionLog {
         let config = Arc::clone(&self.config);
         let removed = self.remove_due_segments(&config.retention, now, high_watermark);
         let postdated = postdated(&config.retention, &self.view(), 0, now);
-        // A segment with a timestamp far in the future never rolls by age. Seal it, so that it can be deleted without later records.
+        // A segment with a timestamp far in the future never rolls by age. Roll it now, so that later records go to a new segment and
+        // the old segment can be deleted on its own.
         let is_active = postdated.is_some() && self.segments.len() == 1;
         if is_active && self.is_ready() && !self.is_swapping() && !self.is_backlogged() {
             self.roll(now);
@@ -118,7 +119,7 @@ impl PartitionLog {
             && (limits.bytes.is_some_and(is_too_much) || limits.age.is_some_and(is_too_old))
     }
 
-    /// Removes only the segments that lie below the log start, whatever the settings say about age and size.
+    /// Removes only the segments that lie entirely below the log start. This ignores `retention.ms` and `retention.bytes`.
     pub fn remove_passed(&mut self, now: WallMillis) -> Removed {
         self.roll_if_passed(now);
         self.shared.set_holdup(Kind::RetentionTimestamp, None);
@@ -146,7 +147,7 @@ impl PartitionLog {
         let due = removable(limits, &view, expiry, high_watermark);
         let count = due.len();
         let is_all = count == view.segments.len();
-        // Deleting all segments needs a new active segment, so a backlogged log leaves that to the next pass.
+        // Deleting all segments would start a new active segment. If the log has too many pending file jobs, wait for the next pass.
         if count == 0 || (is_all && self.is_backlogged()) {
             return Removed::default();
         }
@@ -175,8 +176,9 @@ impl PartitionLog {
         }
     }
 
-    /// When [`PartitionLog::apply_retention`] will next have work, unless the log or its settings change first. Returns `None` if that time
-    /// is unknown, or if a segment is already due, for example one that is still above the high watermark.
+    /// When [`PartitionLog::apply_retention`] will next have work, unless the log or its settings change first.
+    /// Returns `None` if that time is unknown. Also returns `None` if a segment is overdue, for example because an expired segment is
+    /// still above the high watermark.
     pub fn retention_due(&mut self, now: WallMillis) -> Option<WallMillis> {
         if !self.is_ready() || self.is_swapping() {
             return None;
@@ -238,7 +240,7 @@ pub(crate) fn removable(
     due
 }
 
-/// Logs the deletion of segments, with one line for each reason.
+/// Logs the deletion of the first `due.len()` segments of `view`, with one log line for each distinct reason in `due`.
 pub(crate) fn log_deletion(home: &SegmentDir, view: &LogView, due: &[Reason]) {
     for (reason, why) in Reason::ALL {
         let of_it = || (0..due.len()).filter(|at| due.get(*at) == Some(&reason));
@@ -259,7 +261,7 @@ pub(crate) fn log_deletion(home: &SegmentDir, view: &LogView, due: &[Reason]) {
     }
 }
 
-/// Whether the segment at index `at` is older than `retention.ms`. If its age cannot be read, it is kept until a later pass.
+/// Whether the segment at index `at` is older than `retention.ms`. Logs a warning and returns false if the age cannot be read.
 fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMillis) -> bool {
     match expires_at(limits, view, at) {
         Ok(due) => due.is_some_and(|due| now >= due),
@@ -274,7 +276,7 @@ fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMill
     }
 }
 
-/// When the segment at index `at` expires by age, or `None` if it never does.
+/// When the segment at index `at` expires by age. Returns `None` if the segment is empty or missing, or if no age limit applies.
 pub(crate) fn expires_at(
     limits: &RetentionConfig,
     view: &LogView,
@@ -341,8 +343,8 @@ fn remove_segment_files(
 
 /// Renames the files of the removed segments to `.deleted`.
 ///
-/// The new log start is synced first, or else a crash could leave the old log start with some of its segments missing. The active segment's
-/// file is also created first, so that some file always shows where the log ends.
+/// Two steps come before the renames. The new log start is synced, so that a crash cannot restore the old log start without its segments.
+/// The active segment's file is created, so that a file name always shows where the log ends.
 fn rename_all(
     directory: &Directory,
     log: &LogShared,
@@ -350,10 +352,11 @@ fn rename_all(
 ) -> Result<(), Fault> {
     log.journal().map_err(Fault::of_call)?;
     directory.journal.sync().map_err(Fault::Sync)?;
-    // Use the current view, not the one from when the job was posted. Any records appended since then already have a segment file, and
-    // any later deletion runs this function again.
+    // The current view may be newer than this job, which is safe. Records appended since the job was posted already have a segment file,
+    // and each later deletion runs this function again.
     let view = log.view.load();
-    // Write the epoch checkpoint first. Its first entry shows that the deletion was deliberate, even if the journal is damaged later.
+    // Write the leader epoch checkpoint before the renames. Its first entry begins at the new log start, so recovery can tell that the
+    // segments were deleted on purpose even if the journal is damaged.
     log.write_epochs(&view)?;
     files::ensure_active_file(&log.home, view.segments.len(), view.active_base())?;
     files::rename_all(&log.home, removed)

@@ -40,8 +40,8 @@ impl PartitionLog {
         let limits = &self.config.segment;
         let size = self.active.size + pending;
         if size == 0 {
-            // An empty segment rolls only if its index cannot represent the offset. It does not roll because the index is too small for
-            // any entry: the next segment's index would be as small, and a lookup finds the first batch without an entry.
+            // An empty segment rolls only if the offset is out of its index's range. A lack of room in the index is no reason to roll,
+            // because the next segment's index would be just as small, and the first batch needs no index entry.
             return !self.active.index.can_express(incoming.last_offset);
         }
         size + incoming.size > u64::from(limits.bytes)
@@ -79,8 +79,8 @@ impl PartitionLog {
         self.publish();
     }
 
-    /// Creates an active segment at the log end, and returns it with the writer's state of the previous one. The caller must add the new
-    /// segment to `segments`.
+    /// Creates a new active segment at the log end. Returns the new segment, and the writer's state of the previous active segment.
+    /// The caller must add the new segment to `segments`.
     pub(super) fn next_segment(&mut self, now: WallMillis) -> (Arc<Segment>, ActiveSegmentState) {
         let base = self.bounds.log_end;
         let mut growing = ActiveSegmentState::new(base, &self.config.segment);
@@ -126,19 +126,19 @@ impl PartitionLog {
     }
 }
 
-/// A segment whose index and snapshot files are to be written.
+/// A job for the I/O thread that writes a newly sealed segment's index files and producer snapshot.
 struct SealJob {
     segment: Arc<Segment>,
     index: SegmentIndex,
     saving: SnapshotJob,
-    /// Whether this is a retry, in which case later jobs may already have run.
+    /// Whether this job has failed before. Jobs that were posted after this job may then have run already.
     is_retry: bool,
 }
 
 impl SealJob {
     fn finish(self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
-        // The file names may no longer belong to this segment. A closed log may have been removed and replaced by another, and the cleaner
-        // may have replaced the segment before a retry.
+        // Write nothing if the file names may now belong to another segment. A closed log may have been deleted and recreated, and the
+        // cleaner may have replaced this segment while the job waited for a retry.
         if directory.is_offline() || log.is_closed() || self.segment.has_disowned_index_files() {
             return;
         }

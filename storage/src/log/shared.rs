@@ -1,7 +1,7 @@
 //! The state that an open log's writer shares with the I/O thread: the current view, and how much of the log is on stable storage.
 //!
-//! - Invariant S1: `synced <= flushed <= log_end`. Everything below `synced` is durable in the log's own files, and the rest below
-//!   `flushed` is durable in the write-ahead log.
+//! - Invariant S1: `synced <= flushed <= log_end`. The records below `synced` are durable in the log's own files. The records from `synced`
+//!   up to `flushed` are durable in the write-ahead log.
 //! - The log is marked dirty in the journal before its first unsynced write ([`LogShared::begin_write`]). It is marked clean only when
 //!   every write that has begun is synced ([`LogShared::finish_flush`]). Both steps hold the same lock, so no write can begin between the
 //!   check and the clean mark.
@@ -61,18 +61,18 @@ pub(crate) struct LogShared {
 /// The bytes of a segment's file after a truncation point. They are removed once no reader uses them.
 #[derive(Debug)]
 pub(crate) struct Tail {
-    /// The shortened segment. If the file is truncated again, the new `Tail` has this segment as its `before`. This reference
-    /// therefore delays the later cut until this one is done (invariant S5).
+    /// The segment after the truncation. A later truncation of the same file waits until this segment is dropped (see `before`).
+    /// Holding the segment here therefore makes the two cuts happen in order (invariant S5).
     pub(crate) segment: Arc<Segment>,
-    /// The file is held directly, because the segment may leave the log and the file may be renamed before the tail is removed.
+    /// The file to shorten. A handle is needed because the file may be renamed, or its segment removed, before the file is shortened.
     pub(crate) file: Arc<SegmentFile>,
     pub(crate) size: u64,
-    /// The segment as views from before the truncation see it. Once it is dropped, no reader has a range in the tail.
+    /// The segment as it was before the truncation. When its last strong reference is gone, no reader uses the truncated bytes.
     pub(crate) before: Weak<Segment>,
 }
 
 impl Tail {
-    /// Shortens the file. A file that was deleted from outside counts as success, so that it does not block the log's flushes.
+    /// Shortens the file to `size`. Returns `Ok` if another process has deleted the file, because an error would block the log's flushes.
     fn shorten_file(&self) -> Result<(), Fault> {
         match self.file.cut(self.size) {
             Err(Fault::Call(error) | Fault::OutOfResources(error))
@@ -85,15 +85,15 @@ impl Tail {
     }
 }
 
-/// How much of the log is on stable storage, and how much of that the journal has recorded.
+/// How far the log is on stable storage, and which state the partition journal has recorded for the log.
 #[derive(Debug)]
 struct DurabilityState {
-    /// How far the log is durable, in its own files or in the write-ahead log. Acknowledgements wait for this.
+    /// How far the log is durable, in its own files or in the write-ahead log. An acknowledgement that needs a flush waits for this value.
     flushed: FlushPosition,
     /// How far the log is durable in its own files. The recovery point never exceeds this.
     synced: FlushPosition,
     generation: u64,
-    /// Writes begun since the log was opened.
+    /// The number of writes that have begun since the log was opened.
     writes: u64,
     is_dirty: bool,
     /// The number of a journal record that marks the log dirty. That record is synced before a flush is reported.
@@ -112,7 +112,7 @@ struct DurabilityState {
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) view: LogView,
-    /// The leader epochs in the checkpoint file. They differ from the view's if some had to be rebuilt from the batches.
+    /// The leader epochs in the checkpoint file. `view` has different epochs if recovery had to rebuild some epochs from the batches.
     pub(crate) written_epochs: Arc<EpochCache>,
     pub(crate) flushed: Offset,
     pub(crate) high_watermark: Offset,
@@ -205,14 +205,14 @@ impl LogShared {
         }
     }
 
-    /// Whether the log is closed. Jobs must then write neither its files nor its journal record.
+    /// Whether the log is closed. A job must not write the files or the journal record of a closed log.
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        // Unregister the log here, because the list of compacted logs is pruned only if a cleaner runs.
+        // Remove the log from the directory's list of compacted logs now. Otherwise the entry would stay forever if no cleaner runs.
         self.directory.remove_compacted(self.key);
         self.directory.holdups.forget_log(self.key);
         // A queued job may keep `self` alive for a while. Clear these lists now, so that their file descriptors are closed.
@@ -230,7 +230,7 @@ impl LogShared {
         self.removed_unsynced.lock().extend(unsynced.cloned());
     }
 
-    /// Shortens the truncated files whose tails no reader uses any more. With `is_closing`, shortens all of them.
+    /// Shortens each truncated file whose cut-off bytes no reader uses any more. With `is_closing`, shortens the files despite readers.
     pub(crate) fn shorten_cut_files(&self, is_closing: bool) -> Result<(), Fault> {
         let mut tails = self.tails.lock();
         while let Some(at) = tails
@@ -314,7 +314,7 @@ impl LogShared {
         Ok(durable.writes)
     }
 
-    /// Starts the timer that flushes a dirty log, unless it is already running.
+    /// Starts the timer that flushes a dirty log. Does nothing if the timer is already running.
     fn start_settle_timer(self: &Arc<Self>, durable: &mut DurabilityState) {
         if !durable.is_settling {
             durable.is_settling = true;
@@ -327,8 +327,8 @@ impl LogShared {
 
     /// Records a truncation, and lowers the flushed and synced offsets to the new log end. `view` is the new view, not yet published.
     ///
-    /// This marks the log dirty in the journal, and the truncation's job syncs that record before it touches a segment. On an error nothing
-    /// has changed. On success the caller must post the job with [`LogShared::post_counted`].
+    /// This writes a journal record that marks the log dirty. On success, the caller must post the job that truncates the files with
+    /// [`LogShared::post_counted`]. That job syncs the journal record before it touches a segment. After an error, nothing has changed.
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
         let before = durable.synced;
@@ -347,7 +347,7 @@ impl LogShared {
         durable.journaled = durable.synced.end;
         durable.is_dirty = true;
         self.start_settle_timer(&mut durable);
-        // Count the job before the view is published, so that a timer cannot mark the log clean before the job is posted.
+        // Count the truncation's file job as pending now. Otherwise the flush timer could mark the log clean before the job is posted.
         self.home.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
@@ -380,7 +380,7 @@ impl LogShared {
         }
     }
 
-    /// Turns a low-priority flush request into an ordinary one. Returns whether the caller has to queue the log.
+    /// Raises a low-priority flush request to normal priority. Returns true if the caller must add the log to the normal flush queue.
     pub(crate) fn promote_unhurried_flush(&self) -> bool {
         self.is_unhurried_flush_queued
             .store(false, Ordering::Release);
@@ -399,10 +399,10 @@ impl LogShared {
         }
     }
 
-    /// Begins a flush, and returns whether it must sync the log's own files. From now on, a new request queues another flush. So call
-    /// this after taking the log from the queue, and before loading the view to flush.
+    /// Begins a flush, and returns whether the flush must sync the log's own files. A request after this call queues another flush.
+    /// Call this after taking the log from the flush queue and before loading the view, so that no requested record is missed.
     pub(crate) fn begin_flush(&self) -> bool {
-        // Unlike a store, a swap makes this thread see the view of every requester that found the flush already queued.
+        // A requester that finds the flag set relies on this flush. Unlike a store, the swap makes that requester's `LogView` visible here.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
         self.is_sync_due.swap(false, Ordering::AcqRel)
     }
@@ -426,13 +426,14 @@ impl LogShared {
         active.map_or(Ok(()), |segment| segment.file_handle().start_sync())
     }
 
-    /// Syncs the segments, leader epochs and directory entries of `view`. Only on the I/O thread or one of its helper threads.
+    /// Syncs the segments, leader epochs and directory entries of `view`. Call this only on the I/O thread or one of its helper threads.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
         self.recreating_missing_dir(|| self.sync_files(view))
     }
 
-    /// Runs `work` on the log's files. If the log's directory was deleted from outside, this recreates it, flags every segment for repair
-    /// and runs `work` again, so that the other logs on the disk stay online. Only on the I/O thread or one of its helper threads.
+    /// Runs `work` on the log's files. If `work` fails because another process deleted the log's directory, this recreates the directory,
+    /// flags every segment for repair and runs `work` again. The data directory, with its other logs, thus stays online.
+    /// Call this only on the I/O thread or one of its helper threads.
     pub(crate) fn recreating_missing_dir(
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
@@ -441,7 +442,7 @@ impl LogShared {
         let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
         let is_removed = matches!(&result, Err(Fault::Call(error) | Fault::Sync(error)) if is_missing(error))
         && fs.list(&self.home.dir).is_err_and(|error| is_missing(&error))
-        // If the journal is missing too, the whole disk is gone.
+        // Recreate the directory only if the journal file still exists. Otherwise the whole disk is gone.
         && fs.open(&self.directory.path.join(journal::FILE_NAME), OpenMode::Read).is_ok();
         if !is_removed || self.is_closed() {
             return result;
@@ -457,8 +458,8 @@ impl LogShared {
 
     fn sync_files(&self, view: &LogView) -> Result<(), Fault> {
         self.shorten_cut_files(false)?;
-        // Also sync the segments that retention has removed, because a power failure may bring them back. If one came back incomplete,
-        // recovery would discard all later segments.
+        // Also sync the segments that retention has removed, because a power failure may undo the removal. If such a segment
+        // reappeared incomplete, recovery would discard all later segments.
         let removed = std::mem::take(&mut *self.removed_unsynced.lock());
         for segment in removed.iter().chain(view.segments.iter()) {
             segment.sync().map_err(Fault::Sync)?;
@@ -473,8 +474,8 @@ impl LogShared {
         Ok(())
     }
 
-    /// Writes the leader epoch checkpoint if it has changed. This must happen before the recovery point passes a new epoch, because
-    /// recovery reads only the later epochs from the batches.
+    /// Writes the leader epoch checkpoint if the epochs have changed. Call this before the recovery point passes the start of a new epoch,
+    /// because recovery rebuilds epochs only from the batches above the recovery point.
     pub(super) fn write_epochs(&self, view: &LogView) -> Result<(), Fault> {
         let written = Arc::clone(&self.lock().written_epochs);
         if Arc::ptr_eq(&written, &view.epochs) || *written == *view.epochs {
@@ -502,8 +503,8 @@ impl LogShared {
 
     /// Records that everything in `view` is synced, and advances the recovery point in the journal.
     ///
-    /// `is_settling` means that the log's flush timer caused this flush. The log is then also marked clean in the journal, unless it
-    /// has changed meanwhile or has pending file work.
+    /// `is_settling` means that the log's flush timer caused this flush. Such a flush also marks the log clean in the journal, unless the
+    /// log was written or truncated after `view`, or has pending file work.
     pub(crate) fn finish_flush(
         self: &Arc<Self>,
         view: &LogView,
@@ -523,15 +524,16 @@ impl LogShared {
             && (durable.journaled < active_base
                 || self.is_journaled_segment_stale(&durable, active_base));
         let mut noted = Ok(());
-        // Record every sync, because an acknowledgement may depend on it. Recovery needs the record to tell damage from a torn tail.
+        // Write each new recovery point to the journal, because the synced records may get acknowledged. Recovery uses that point to
+        // distinguish damage to synced records from an unsynced write that a crash interrupted.
         if is_clean || is_segment_done || durable.journaled < durable.synced.end {
             let is_dirty = durable.is_dirty && !is_clean;
             let state = self.state(&durable, &now, is_dirty);
             noted = self.directory.journal.put(self.key, state).map(|record| {
                 durable.journaled = durable.synced.end;
                 durable.is_dirty = is_dirty;
-                // This record must be synced too. Without it, the journal shows an empty active segment, and a replay of the write-ahead
-                // log must assume that the segment was truncated.
+                // After a segment's first sync, this journal record must be synced too. Otherwise the journal could show an empty active
+                // segment after a crash, and the replay of the write-ahead log would assume that the segment was truncated.
                 if is_first_of_segment && self.directory.write_ahead.is_allowed() {
                     durable.dirty_mark = record;
                 }
@@ -546,8 +548,8 @@ impl LogShared {
         noted
     }
 
-    /// Whether the journal has the right recovery point but an outdated active segment. That happens when a clean, idle log rolls. The
-    /// record then needs an update, because the cleaner may rewrite the segment that it describes.
+    /// Whether the log's journal record has the right recovery point but names an old segment as active. This happens when a clean, idle
+    /// log rolls. The record must then be updated, because the cleaner may rewrite the old segment.
     fn is_journaled_segment_stale(&self, durable: &DurabilityState, active_base: Offset) -> bool {
         let is_idle = durable.journaled == active_base;
         let journaled = || self.directory.journal.state(self.key);
@@ -580,7 +582,7 @@ impl LogShared {
         Ok(())
     }
 
-    /// Posts a job on the log's files; [`LogShared::jobs`] counts it until it is done.
+    /// Queues `job` for the I/O thread. The job counts as pending in [`LogShared::jobs`] until it has run.
     pub(crate) fn post(
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
@@ -616,7 +618,7 @@ impl LogShared {
         });
     }
 
-    /// Whether an earlier job of this log is waiting for its retry. On the I/O thread only.
+    /// Whether a failed file job of this log is waiting for its retry. Call this only on the I/O thread.
     pub(crate) fn has_retries(&self) -> bool {
         self.retries.load(Ordering::Acquire) > 0
     }

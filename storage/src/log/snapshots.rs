@@ -1,9 +1,9 @@
 //! Decides when an open log writes producer snapshots.
 //!
-//! - A snapshot holds all producers. A roll writes a large one only when the log has grown by several times its size since the last,
-//!   so the snapshots that are written and kept are a fraction of the log, and a replay is bounded.
-//! - A snapshot that a roll has left out is *owed*. It is written before the log start passes the last written one, because only a
-//!   snapshot remembers the producers of deleted records.
+//! - A snapshot holds all producers, so it can be large. A roll may skip a large snapshot until the log has grown by several times the
+//!   snapshot's size. Snapshots thus take a fraction of the log's space, and the replay after a crash stays bounded.
+//! - The latest skipped snapshot stays in memory (`owed`). It is written before the log start passes the newest snapshot on disk, because
+//!   only a snapshot remembers the producers of deleted records.
 //! - A compacted log skips no snapshot. A replay from an old snapshot could miss a marker that the cleaner has removed since.
 //! - The writer only clones the producers. The I/O thread encodes them.
 
@@ -17,7 +17,7 @@ use crate::segment::{FileKind, write_file};
 use crate::time::WallMillis;
 use crate::view::LogView;
 
-/// A roll does not skip a producer snapshot up to this size, which is one disk block.
+/// A producer snapshot up to this size, one disk block, counts as small. A roll normally skips only larger snapshots.
 const SMALL_SNAPSHOT_BYTES_MAX: u64 = 4096;
 /// A large snapshot is written once the log has grown by this multiple of the snapshot's size.
 const LOG_BYTES_PER_SNAPSHOT_BYTE: u64 = 4;
@@ -36,10 +36,10 @@ impl Snapshot {
     }
 }
 
-/// The writer's record of which snapshot was last written, and which was skipped.
+/// Tracks the log's last written producer snapshot, and holds the snapshot that the latest roll skipped, if any.
 #[derive(Debug)]
 pub(super) struct Snapshots {
-    /// The offset at which a replay would begin, which is normally that of the last written snapshot.
+    /// The offset from which a rebuild of the producer state would replay the log. Normally the last written snapshot has this offset.
     written: Offset,
     /// The size of the segments that were sealed since the last snapshot. If it is unknown, the next roll writes a snapshot.
     bytes_since: Option<u64>,
@@ -57,7 +57,7 @@ impl Snapshots {
         }
     }
 
-    /// Expires producers in the snapshot that a roll has postponed (`owed`), so that it does not keep them in memory.
+    /// Expires idle producers in the unwritten snapshot (`owed`), so that the snapshot does not keep expired producers in memory.
     pub(super) fn expire_some(&mut self, now: WallMillis, expiration: Duration) {
         if let Some(owed) = &mut self.owed {
             owed.producers.expire_some(now, expiration);
@@ -75,17 +75,18 @@ impl Snapshots {
 pub(super) struct SnapshotJob {
     view: LogView,
     snapshot: Option<Box<Snapshot>>,
-    /// A superseded snapshot. Dropping it may be slow, so the I/O thread does that.
+    /// A superseded snapshot. Freeing a large snapshot is slow, so the job carries it to the I/O thread to be dropped there.
     _outdated: Option<Box<Snapshot>>,
 }
 
 impl SnapshotJob {
-    /// Writes the files. `is_retry` means that later jobs may already have run. The caller must sync the directory.
+    /// Writes the transaction indexes and the snapshot. The caller must sync the directory afterwards.
+    /// `is_retry` means that jobs that were posted after this job may have run already.
     pub(super) fn write(&self, log: &LogShared, is_retry: bool) -> Result<(), Fault> {
         let view = &self.view;
         let home = &log.home;
-        // A job that runs out of order could overwrite newer transaction indexes, or save a state that depends on an unfinished swap of
-        // cleaned segments. Skipping it is safe, because a replay can start from an earlier snapshot.
+        // If the log has aborted transactions, skip a job that runs out of order. Such a job could overwrite newer transaction indexes, or
+        // save a state that depends on the cleaner's unfinished file swap. Skipping is safe: a replay can start from an earlier snapshot.
         let is_out_of_order = is_retry
             || log.has_retries()
             || view
@@ -136,8 +137,8 @@ impl PartitionLog {
 
     /// Queues the postponed producer snapshot if a replay would otherwise need batches below `offset`, the upcoming log start.
     ///
-    /// Call this while the log still lists the aborted transactions of those batches. The job saves that list before the new log start
-    /// is durable, and a crash in between brings the batches back.
+    /// Call this before the log forgets the aborted transactions below `offset`. The queued job rewrites the transaction indexes before the
+    /// new log start is durable. After a crash at that point, the old batches are readable again and need their index entries.
     pub(super) fn snapshot_before_deleting_below(&mut self, offset: Offset) {
         if self.snapshots.written >= offset {
             return;
@@ -145,7 +146,7 @@ impl PartitionLog {
         self.post_postponed_snapshot(offset.max(self.bounds.log_start));
     }
 
-    /// Queues the write of the producer snapshot that a roll has postponed. Does nothing if it lies below `log_start`, where it is useless.
+    /// Queues the write of the producer snapshot that a roll has postponed. A snapshot below `log_start` is useless and is not written.
     pub(super) fn post_postponed_snapshot(&mut self, log_start: Offset) {
         let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
             return;

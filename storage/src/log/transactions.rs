@@ -2,8 +2,8 @@
 //!
 //! - Invariant R7: the last stable offset never passes the start of a transaction that is open, or whose marker is not below the high
 //!   watermark.
-//! - A view lists every aborted transaction that has records in the view. It lists none whose marker has been removed, because a consumer
-//!   skips the producer's batches until it reads that marker.
+//! - A view lists every aborted transaction that has records in the view. A transaction must leave the list when its abort marker is
+//!   removed, because a consumer would otherwise skip the producer's batches while waiting for that marker.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,7 +34,8 @@ impl VisibleTransactions {
     }
 }
 
-/// A range of lost offsets (a hole) that a replay of the log has passed. It may have held the markers of the transactions open before it.
+/// A range of offsets lost to damage (a hole), found while replaying the log, and the transactions that were open at the hole's start.
+/// The markers of these transactions may have been lost in the hole.
 #[derive(Clone, Debug)]
 pub(crate) struct CrossedHole {
     hole_end: Offset,
@@ -60,7 +61,8 @@ pub(crate) struct Transactions {
     ending: VecDeque<CompletedTxn>,
     first_unstable: Option<Offset>,
     open: OpenTransactions,
-    /// The log end when the producer state was last rebuilt. A transaction verification that began earlier cannot be trusted.
+    /// The log end offset when the producer state was last rebuilt. If the coordinator's verification of a transaction began at a lower
+    /// log end offset, appends ignore that verification.
     known_from: Offset,
     doubts: Vec<CrossedHole>,
 }
@@ -170,10 +172,11 @@ impl Transactions {
         self.first_unstable != before
     }
 
-    /// The provisional state after a truncation at `end`, until the state is rebuilt. A transaction that loses its marker is open again.
+    /// Returns the transaction state to use between a truncation at `end` and the rebuild of the state from the log's files.
+    /// An aborted transaction whose marker is cut off holds back the last stable offset again.
     ///
-    /// The result lists no `CrossedHole`, because the rebuild finds them again. Until then no snapshot is written, and `first_unstable`
-    /// still accounts for them.
+    /// The result omits the ranges of lost offsets (`CrossedHole`), because the rebuild finds these ranges again. The omission is safe:
+    /// no snapshot is written before the rebuild, and `first_unstable` still covers the affected transactions.
     pub(super) fn truncated(&self, end: Offset) -> Self {
         let all = self.aborted.snapshot();
         let reopened = all.ending_from(end).map(|txn| txn.first_offset);

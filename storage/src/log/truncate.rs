@@ -52,12 +52,12 @@ impl TruncationSlot {
 struct CutSegment {
     segment: Arc<Segment>,
     index: SegmentIndex,
-    /// The segment as views from before the truncation see it.
+    /// The segment as it was before the truncation. Readers of older views may still hold it.
     before: Weak<Segment>,
     size: u64,
 }
 
-/// The file work of one truncation.
+/// A job for the I/O thread that applies one truncation to the log's files and rebuilds the producer state.
 #[derive(Debug)]
 struct Truncation {
     removed: Vec<RemovedSegment>,
@@ -69,7 +69,7 @@ struct Truncation {
     producer_expiry: Duration,
     /// Whether the truncated records are kept for a day in `.aside` files, instead of being deleted.
     sets_aside: bool,
-    /// The producers from before the cut. Freeing them may take long, so the I/O thread does that.
+    /// The producer state from before the truncation. Freeing a large state is slow, so the I/O thread drops it.
     outdated: Option<(ProducerStates, Snapshots)>,
 }
 
@@ -101,11 +101,11 @@ pub enum TruncateError {
 impl PartitionLog {
     /// Removes every batch that contains an offset at or above `target`, and the leader epochs that start in the removed range.
     ///
-    /// Returns the new log end, which is the end of the last remaining batch. It is below `target` if `target` lay inside a batch, or if
-    /// compaction had removed the records just before it.
+    /// Returns the new log end, which is the end of the last remaining batch. The new end is below `target` if `target` lay inside a batch,
+    /// or if compaction had removed the records just before `target`.
     ///
-    /// A `target` at or above the log end removes no batch. It still removes epochs, because a leader that failed at once may have left an
-    /// epoch without records. A `target` below the log start empties the log.
+    /// A `target` at or above the log end removes no batch, but still removes the leader epochs that start at or above `target`. A leader
+    /// that failed before its first append leaves such an epoch. A `target` below the log start empties the log.
     ///
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
@@ -208,7 +208,7 @@ impl PartitionLog {
         self.restart_empty(start, start, now, true)
     }
 
-    /// Removes all records, and restarts the empty log at `start`. The new segment has the base offset `base`, which may be lower.
+    /// Removes all records, and restarts the empty log at `start`. The new segment gets the base offset `base`, which may be below `start`.
     pub(super) fn restart_empty(
         &mut self,
         base: Offset,
@@ -228,7 +228,8 @@ impl PartitionLog {
             })
     }
 
-    /// Reports a lack of disk space, descriptors or memory to the directory, and returns `Shortage`. Returns any other error unchanged.
+    /// If `error` is a lack of disk space, file descriptors or memory, reports it to the data directory and returns `Shortage`.
+    /// Returns any other error unchanged.
     fn report_shortage(&self, error: TruncateError) -> TruncateError {
         match error {
             TruncateError::Segment {
@@ -254,7 +255,7 @@ impl PartitionLog {
         }
     }
 
-    /// Builds the shortened version of a segment. It shares the original's file, and has a smaller size and its own index.
+    /// Builds a version of the segment at index `at` that ends after `size` bytes. The result shares the original's file but not its index.
     fn cut_segment(
         &self,
         view: &LogView,
@@ -359,7 +360,8 @@ impl PartitionLog {
     }
 }
 
-/// The position of the first batch that holds `target` or a later offset, and the offset at which the batch before it ends.
+/// Finds where to truncate a segment. Returns the file position of the first batch that holds `target` or a later offset, and the end
+/// offset of the preceding batch.
 ///
 /// The offset can be lower than the found batch's base offset, because compaction leaves gaps. The new segment must start exactly where the
 /// remaining batches end, since a gap between segments would look like lost records.
@@ -407,14 +409,14 @@ impl Truncation {
         if directory.is_offline() || log.is_closed() {
             return;
         }
-        // Wait for the retries of earlier jobs. The truncated log may reuse the names of files that those jobs write or delete.
+        // If an earlier job is waiting for a retry, postpone this job. The truncated log may reuse file names that the earlier job touches.
         if log.has_retries() {
             log.post_retry(move |directory, log| self.run(directory, log));
             return;
         }
         let cut = self.cut.take();
         if let Err(fault) = self.apply_to_files(directory, log, cut.as_ref()) {
-            // The steps so far removed only files that must go, so the job can safely be repeated.
+            // Repeating the job is safe, because the completed steps removed only files that the truncation must remove anyway.
             self.cut = cut;
             if fault.is_passing() {
                 log.post_retry(move |directory, log| self.run(directory, log));
@@ -509,7 +511,7 @@ impl Truncation {
     ) -> Result<(), Fault> {
         write_ahead::release(directory, log.key)?;
         if self.view.log_start == self.view.log_end {
-            // The log restarts empty, and an old snapshot at this offset may describe a different history.
+            // The log restarts empty. Delete any old producer snapshot at the new end offset, because it describes the discarded records.
             files::remove_snapshot(&log.home, self.view.log_end);
         }
         directory.journal.sync().map_err(Fault::Sync)?;

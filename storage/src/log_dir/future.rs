@@ -26,15 +26,15 @@ use crate::partition_metadata;
 use crate::segment::{FileKind, Segment, SegmentDir, write_file};
 use crate::view::LogView;
 
-/// Bytes that are read and written at once.
+/// The number of bytes that a log move copies with one read and one write.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// A copy is synced after this many bytes, because one sync of a whole segment could be mistaken for a hung disk.
+/// A segment's copy is synced each time it has grown by this many bytes. One sync of a whole segment could be mistaken for a hung disk.
 const SYNC_BYTES: u64 = 16 << 20;
 /// An upper bound for the size of an index or a producer snapshot.
 const INDEX_OR_SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
-/// The callback that throttles a copy. It receives the size of the last chunk and an offset below which everything is copied. It may sleep,
-/// and returns false to stop the copy.
+/// The callback that throttles the copying of a log. Its arguments are the size of the chunk just copied, in bytes, and the base offset of
+/// the segment being copied. The callback may sleep, and returns false to stop the copying.
 pub type Pace<'a> = &'a mut dyn FnMut(u64, Offset) -> bool;
 
 /// Why copying a log to another directory stopped.
@@ -46,10 +46,10 @@ pub enum MoveError {
     /// The target disk has too little free space. The copy must leave room for the logs that are already there.
     #[error("the log does not fit on the other disk")]
     NoRoom,
-    /// An earlier log still has the name that the copy needs. Retry later.
+    /// An older log in the target directory still has the subdirectory name that the copy needs. Retry later.
     #[error("an earlier log of this name is still being removed")]
     NameTaken,
-    /// One of the two directories is offline.
+    /// The source or the target data directory is offline.
     #[error("a directory is offline")]
     Offline,
     /// The log's files no longer match the view. Retry with a newer view.
@@ -60,7 +60,7 @@ pub enum MoveError {
     Stopped,
 }
 
-/// A copy of a log that may still be in use.
+/// An unfinished copy of a log in another data directory. The source log can stay in use while it is being copied.
 #[derive(Debug)]
 pub struct FutureLog {
     key: LogKey,
@@ -73,7 +73,7 @@ pub struct FutureLog {
 /// The progress of copying one segment.
 #[derive(Debug)]
 struct SegmentCopy {
-    /// The source segment. The reference is weak, because a segment's file is shortened or released only when nothing refers to it.
+    /// The source segment. A strong reference would keep the segment's file from being shortened or closed.
     of: Weak<Segment>,
     file: Arc<dyn File>,
     size: u64,
@@ -94,7 +94,7 @@ impl LogDir {
         if to.is_offline() || from.directory.is_offline() {
             return Err(MoveError::Offline);
         }
-        // Free the subdirectory name that the copy will need. The retained log of a deleted topic may still have it.
+        // Free the subdirectory name that the copy will need. The log of a deleted topic with the same name may still be using it.
         let (catalog, topic) = (Arc::clone(&self.catalog), Arc::clone(&state.topic));
         to.queue.post(Box::new(move |to| {
             if !to.is_offline()
@@ -118,7 +118,7 @@ impl LogDir {
         }))
     }
 
-    /// Creates the copy's subdirectory and returns its path. The subdirectory shows the next start that a move was in progress.
+    /// Creates the `-future` subdirectory for the copy, and returns its path. After a restart, the subdirectory marks the unfinished move.
     ///
     /// # Errors
     /// [`MoveError`].
@@ -283,7 +283,7 @@ impl FutureLog {
             let len = usize::try_from(bytes).unwrap_or(usize::MAX);
             chunk.resize(len, 0);
             if source.read_at(&mut chunk, copied.size).map_err(reading)? < len {
-                // The name belongs to another file by now, or the file was shortened.
+                // The read was short, so the file has been shortened or replaced. Flag the segment for a check.
                 segment.mark_suspect(&"the file is shorter than the segment");
                 return Err(MoveError::NotAsShown);
             }
@@ -346,11 +346,11 @@ impl FutureLog {
         copied.map_err(|fault| report_fault(&self.to, fault))
     }
 
-    /// Copies the rest of the closed log, and gives the copy the log's name. `view` must be the log's final view. The copy is durable when
-    /// this returns.
+    /// Copies the rest of the closed log, and renames the copy's subdirectory to `<topic>-<partition>`. `view` must be the log's final
+    /// view. The copy is durable when this returns.
     ///
     /// # Errors
-    /// [`MoveError`]. The log stays in its old directory. Unless the target directory has failed, the copy does not have the log's name.
+    /// [`MoveError`]. The log stays in its old directory. The copy keeps its `-future` name, unless the target directory has failed.
     pub fn finish(mut self, view: &LogView) -> Result<(), MoveError> {
         self.catch_up(view, &mut |_, _| true)?;
         let has_all_of = |at| {
@@ -406,7 +406,8 @@ impl FutureLog {
         if to.is_offline() {
             return Err(MoveError::Offline);
         }
-        // This directory may have held the same log before. If a crash undid that removal, the old log end would apply to the copy.
+        // The target directory may have held and removed this log before, so sync the journal's removal records. Otherwise a crash could
+        // restore the old journal record, and recovery would apply its log end to the copy.
         let synced = to.journal.sync_removals();
         synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
         let path = to
@@ -437,7 +438,7 @@ impl FutureLog {
         synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
         if let Some(end) = self.from.cleaned.get(self.key) {
             to.cleaned.set(self.key, end, || true);
-            // A temporary error is harmless. The cleaner's next round writes the checkpoint, and losing it only repeats some cleaning.
+            // Ignore a temporary error. The cleaner writes its checkpoint again later, and a lost checkpoint only repeats some cleaning.
             if let Err(fault) = to.cleaned.write(to)
                 && report_fault(to, fault) == MoveError::Offline
             {

@@ -1,8 +1,8 @@
-//! The identity of a data directory: its own id and those of its node and cluster. They are stored in Kafka's `meta.properties` format.
+//! The identity of a data directory: the directory id, the node id and the cluster id. They are stored in Kafka's `meta.properties` format.
 //!
 //! - A directory gets its identity at its first start, and keeps it. The cluster id is added once it is known.
 //! - Unknown keys in the file are preserved.
-//! - A damaged or missing file is restored from its copy.
+//! - A damaged or missing `meta.properties` is restored from its backup copy.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,9 +26,9 @@ pub enum IdentityError {
     ForeignNode {
         /// The directory.
         path: PathBuf,
-        /// The node in the file.
+        /// The node id in `meta.properties`.
         found: i32,
-        /// This node.
+        /// The id of this node.
         expected: i32,
     },
     /// The directory belongs to another cluster.
@@ -36,12 +36,12 @@ pub enum IdentityError {
     ForeignCluster {
         /// The directory.
         path: PathBuf,
-        /// The cluster in the file.
+        /// The cluster id in `meta.properties`.
         found: String,
         /// This node's cluster.
         expected: String,
     },
-    /// The file has a format version that this release does not read.
+    /// `meta.properties` has a format version that this release does not read.
     #[error("{path} was written with format version {version}: use the newer ottla that wrote it")]
     Newer {
         /// The directory.
@@ -49,7 +49,7 @@ pub enum IdentityError {
         /// The version in the file.
         version: i32,
     },
-    /// The file cannot be parsed.
+    /// `meta.properties` cannot be parsed.
     #[error(
         "{path} is invalid: restore the file, or move the directory away to start with an empty one"
     )]
@@ -116,7 +116,7 @@ impl Identity {
         Ok(properties)
     }
 
-    /// Reads the file, or writes a new one.
+    /// Reads `meta.properties`, and creates or completes the file if necessary. `new_id` becomes the directory id if the file has none.
     pub(super) fn load_or_create(
         fs: &dyn Fs,
         dir: &Path,
@@ -133,7 +133,7 @@ impl Identity {
         properties.node_id = Some(node_id);
         properties.directory_id = Some(id);
         match stored.write_if_outdated(fs, dir, &properties) {
-            // The identity is known, so a full disk need not prevent the start. The next start writes the files.
+            // Ignore a full disk if the node id and the directory id were already stored. The next startup tries the write again.
             Err(error)
                 if is_complete
                     && matches!(
@@ -164,7 +164,7 @@ impl LogDir {
         self.identity.lock().cluster_id.clone()
     }
 
-    /// Binds the directory to a cluster, durably. Blocks for a sync if it was not bound before.
+    /// Durably stores `cluster_id` in `meta.properties`. Blocks for a sync if the file had no cluster id yet.
     ///
     /// # Errors
     /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster.

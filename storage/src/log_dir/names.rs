@@ -15,10 +15,10 @@ pub(super) const FUTURE: &str = "-future";
 
 /// The longest file name that common file systems accept.
 const NAME_BYTES_MAX: usize = 255;
-/// How much of a topic's name is kept in a substitute directory name, to leave room for the topic id and any partition number.
+/// The most bytes of a topic's name that go into a `<topic>~<topic id>-<partition>` directory name, so that the name is not too long.
 const PARKED_TOPIC_BYTES_MAX: usize = 200;
 
-/// The directory of a log: the topic's name and the partition's number.
+/// The name of a log's subdirectory: `<topic>-<partition>`.
 pub(crate) fn log_dir_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
 }
@@ -31,7 +31,8 @@ pub(crate) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
     (!topic.is_empty()).then_some((topic, partition))
 }
 
-/// The directory name of a deleted, stray or future log, depending on `suffix`. It includes the topic id, which makes it unique.
+/// Builds the directory name `<topic>-<partition>.<topic id><suffix>` for a deleted, stray or future log. The topic's name is
+/// shortened if the result would be too long for a file name.
 pub(super) fn renamed(topic: &str, key: LogKey, suffix: &str) -> String {
     let tail = format!("-{}.{}{suffix}", key.partition, key.log.uuid().simple());
     let room = NAME_BYTES_MAX.saturating_sub(tail.len());
@@ -43,13 +44,14 @@ pub(super) fn renamed(topic: &str, key: LogKey, suffix: &str) -> String {
     format!("{topic}{tail}")
 }
 
-/// The substitute topic name of a log whose real name another log uses. It cannot clash, because no topic's name contains a `~`.
+/// Builds the substitute topic name `<topic>~<topic id>`, for a log whose directory name is needed by another log.
+/// The substitute cannot clash with a real topic, because topic names cannot contain `~`.
 pub(super) fn parked(topic: &str, log: LogId) -> String {
     let (topic, _) = topic.split_at(topic.floor_char_boundary(PARKED_TOPIC_BYTES_MAX));
     format!("{topic}~{}", log.uuid().simple())
 }
 
-/// Strips the suffix that [`parked`] adds, if `topic` has one.
+/// Strips the `~<topic id>` suffix from a substitute topic name. Returns any other name unchanged.
 pub(super) fn unparked(topic: &str) -> &str {
     topic.split_once('~').map_or(topic, |(name, _)| name)
 }
@@ -63,12 +65,12 @@ pub(super) fn original_name_of_stray(name: &str) -> Option<&str> {
     (is_last && is_renamed(renamed, "")).then_some(former)
 }
 
-/// Whether [`renamed`] may have given a directory this name.
+/// Whether `name` has the form `<topic>-<partition>.<topic id><suffix>`.
 pub(super) fn is_renamed(name: &str, suffix: &str) -> bool {
     parse_renamed(name, suffix).is_some()
 }
 
-/// Extracts the log's key from a name that [`renamed`] has built.
+/// Extracts the topic id and the partition from a name of the form `<topic>-<partition>.<topic id><suffix>`.
 pub(super) fn parse_renamed(name: &str, suffix: &str) -> Option<LogKey> {
     let (log, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

@@ -17,14 +17,15 @@ use crate::log::{LoadedLog, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, LogContext, OpenError};
 
-/// Logs are opened in groups, whose size in bytes is limited because flushes wait for the whole group. One log counts as at most this.
+/// The most bytes that opening one log counts towards the size limit of a group of parallel jobs.
+/// The size of a group is limited because flushes wait until the whole group is done.
 const OPEN_COST_BYTES_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
 type Loaded = (LogContext, LogState, LoadedLog);
 
 impl LogDir {
-    /// Opens a log; `done` is called on the I/O thread.
+    /// Opens an existing log. `done` runs on the I/O thread, or at once on the calling thread if the queue refuses the request.
     pub fn open(&self, key: LogKey, config: Config, done: OpenDone) {
         let catalog = Arc::clone(&self.catalog);
         let answer = OpenCallback::new(done);
@@ -81,7 +82,7 @@ impl LogDir {
     }
 }
 
-/// The callback of an open request. The job and its submitter share it, so that it is called even if the queue refuses the job.
+/// The callback of an open request, shared by the job and its submitter. If the queue refuses the job, the submitter calls the callback.
 #[derive(Clone)]
 struct OpenCallback(Arc<Mutex<Option<OpenDone>>>);
 
@@ -100,7 +101,7 @@ impl OpenCallback {
         }
     }
 
-    /// A job that answers with the result of `work`.
+    /// Builds a job that runs `work` and passes the result to this callback. In an offline directory, the job passes an error instead.
     fn job(
         &self,
         work: impl FnOnce(&Arc<Directory>) -> Result<PartitionLog, OpenError> + Send + 'static,
@@ -133,7 +134,7 @@ fn create(
             create_on_disk(directory, key, topic)?;
         }
         Some(state) if state.topic != *topic => {
-            // A log cannot be renamed during its scan. Do not open it under its old name, which another log may need.
+            // An unrecovered log cannot be renamed, so refuse the request. Opening the log would keep a name that another log may need.
             if matches!(catalog.status(key), LogStatus::Unrecovered) {
                 return Err(OpenError::Unrecovered);
             }
@@ -144,8 +145,8 @@ fn create(
     open(directory, catalog, key, config)
 }
 
-/// Loads a log whose subdirectory already has the right name, or creates the log if that name is free. Neither affects another log, so
-/// this may run in parallel with their jobs. Returns `None` in all other cases, which [`create`] handles.
+/// Loads a log whose subdirectory already has the right name, after creating the log if it is new and its name is free. These cases affect
+/// no other log, so they may run in parallel with other logs' jobs. Returns `None` in any other case; the caller then uses [`create`].
 fn load_in_group(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -197,7 +198,8 @@ fn create_on_disk(
     key: LogKey,
     topic: &Arc<str>,
 ) -> Result<(), OpenError> {
-    // This directory may have held the same log before. If a crash undid that removal, the old log end would apply to the new log.
+    // This data directory may have held and removed this log before, so sync the journal's removal records. Otherwise a crash could
+    // restore the old journal record, and recovery would apply its log end to the new log.
     directory.journal.sync_removals().map_err(Fault::Sync)?;
     let name = names::log_dir_name(topic, key.partition);
     let dir = directory.path.join(&name);
@@ -303,7 +305,7 @@ fn load(
     config: &Config,
 ) -> Result<Loaded, OpenError> {
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
-    // A log stays dirty if it is closed while a file job waits for its retry. Its files are then as after a crash.
+    // A closed log is still dirty if a file job was waiting for a retry when the log was closed. Recover the log as after a crash.
     if state.is_dirty {
         state = recover(directory, catalog, (key, config), &[])?;
     }
@@ -314,8 +316,8 @@ fn load(
         let site = LogContext::new(directory, key, &name, Arc::clone(config));
         let error = match recovery::load(&site, &state) {
             Ok(Some(found)) => {
-                // The files match the journal, so drop any pending warning about lost records. If a later scan issued it, after further
-                // appends, it would name the wrong offset.
+                // The files match the journal, so discard any pending warning about lost records. Otherwise a later recovery scan would
+                // issue the warning after further appends, and would name the wrong offset.
                 directory.doubts.take_unreported(key);
                 return Ok((site, state, found));
             }
@@ -344,13 +346,13 @@ pub(super) fn open_closed(
     build_writer(directory, load(directory, catalog, key, config)?)
 }
 
-/// Builds the writer of a loaded log. This updates the cleaner's checkpoint, which all logs share, so it must not run in a parallel job.
+/// Builds the writer of a loaded log. Do not call this from a parallel job, because it writes the cleaner checkpoint that all logs share.
 fn build_writer(
     directory: &Arc<Directory>,
     (site, state, mut found): Loaded,
 ) -> Result<PartitionLog, OpenError> {
     let (key, config) = (site.key, &site.config);
-    // Let the `.aside` files expire only if the log lacks no records, because they may hold the last copy of the missing ones.
+    // Schedule the deletion of the `.aside` files only if no records are missing. The files may hold the last copy of missing records.
     if found.view().holes().next().is_none() {
         aside::expire(directory, &site.home, std::mem::take(&mut found.set_aside));
     }

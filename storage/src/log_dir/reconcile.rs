@@ -1,7 +1,7 @@
 //! Reconciles the journal with the logs that are on the disk, at startup.
 //!
-//! Invariant S11: no log is deleted or shortened because a record about it is missing. Where the journal is lost or damaged, the files say
-//! where a log starts, and a scan says where it ends.
+//! Invariant S11: no log is deleted or shortened because its journal record is missing. If the journal is lost or damaged, the log start
+//! is derived from the log's files, and a recovery scan finds the log end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,7 +19,7 @@ use crate::segment::{FileKind, SegmentDir};
 /// The size limit for reading a checkpoint file. It allows for about a million logs with the longest topic names.
 const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 
-/// Kafka's text checkpoints. After a clean stop they are a second copy of the journal's offsets.
+/// The log start offsets and recovery points from the Kafka-format checkpoint files. After a clean stop, they back up the journal.
 #[derive(Default)]
 struct Checkpoints {
     starts: BTreeMap<LogName, Offset>,
@@ -43,12 +43,12 @@ pub(super) fn reconcile(
         if was_clean {
             tracing::error!(path = %path.display(), "the partition journal is damaged: it is rebuilt from the logs, which are scanned");
         } else {
-            // This is only a warning, because a power failure can keep a later page of the journal and lose an earlier one.
+            // Log a warning, not an error: on a healthy disk, a power failure can keep a later journal page and lose an earlier page.
             tracing::warn!(path = %path.display(), "the partition journal has unreadable records, \
                 after a power failure or a fault of the disk: it is rebuilt from the logs, which \
                 are scanned");
         }
-        // Leave the damage in the file until the rewrite at the end, so that the next start repeats this work after a crash.
+        // Leave the journal file damaged until `compact` rewrites it below. After a crash, the next startup then repeats the rebuild.
         false
     } else {
         journal.cut_torn_tail()?
@@ -88,7 +88,7 @@ fn logs_by_dir_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>>
     known
 }
 
-/// Updates the journal for logs that were renamed just before a crash, and returns whether there were any.
+/// Updates the journal for log directories whose rename was not recorded because of a crash. Returns true if it found such a directory.
 fn record_missed_renames(
     directory: &Directory,
     entries: &[DirEntry],
@@ -184,8 +184,8 @@ fn adopt_log(
     let was_retained =
         || epochs::start_after_retention(&home, first).is_ok_and(|start| start.is_some());
     if first > Offset::ZERO && directory.journal.existed_at_start() && !was_retained() {
-        // An intact journal durably lists a log before any of its segments is flushed or deleted. So a power failure must have lost the
-        // first segments. Adopting the log would wrongly imply that they were deleted on purpose.
+        // A power failure must have lost the log's first segments, because an intact journal lists a log before retention can delete any
+        // of its segments. Set the log aside: adding it to the journal would imply that the segments were deleted on purpose.
         tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its \
             first segments are missing; a power failure probably lost them before they were \
             synced");
@@ -199,8 +199,8 @@ fn adopt_log(
         topic: topic.to_owned(),
         partition,
     };
-    // A power failure can lose the log's first segments. Without an intact journal, that looks like a deletion. Treat the missing segments
-    // as damage, because a replica that considered them deleted would make the other replicas delete them too.
+    // Without an intact journal, leading segments that a power failure lost look as if retention had deleted them. Treat such segments as
+    // damage. Otherwise this replica could advance the log start, and the other replicas would delete their copies of the records.
     let may_lack_beginning = !was_clean && !was_retained();
     let deleted_below = if may_lack_beginning {
         Offset::ZERO

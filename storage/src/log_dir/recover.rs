@@ -22,7 +22,7 @@ use crate::segment::FileKind;
 use crate::time::MonoMillis;
 use crate::write_ahead;
 
-/// How long a possible loss of a log's last records is reported. No repair can rule the loss out, so the report simply expires.
+/// How long `uncertain_ends` reports that a log may have lost its last records. No repair can rule out the loss, so the report expires.
 const POSSIBLE_LOSS_REPORTED_FOR: Duration = Duration::from_hours(24);
 
 /// The log end that a recovery scan found, for a log that may have lost synced records after that offset.
@@ -42,7 +42,7 @@ fn next_group(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKe
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
 }
 
-/// The size of the last segment that the journal knows, as an estimate of what a scan reads and syncs.
+/// The file size of the segment that the journal lists as active. The size estimates how much a recovery scan must read and sync.
 fn active_size(directory: &Directory, key: LogKey) -> Option<u64> {
     let state = directory.journal.state(key)?;
     let dir = directory
@@ -152,7 +152,8 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     directory.events.partition(key, event);
 }
 
-/// If the scanned log was newly marked as possibly incomplete, warns of that and records its end offset for `uncertain_ends`.
+/// Warns that the scanned log may have lost its last records, and records its end offset for `uncertain_ends`.
+/// Does nothing unless the log has a possible loss that has not been reported yet.
 fn report_possible_loss(directory: &Directory, catalog: &Catalog, key: LogKey, state: &LogState) {
     if !directory.doubts.take_unreported(key) {
         return;
@@ -170,7 +171,8 @@ fn report_possible_loss(directory: &Directory, catalog: &Catalog, key: LogKey, s
     catalog.uncertain_ends.lock().insert(key, end);
 }
 
-/// Schedules a recovery scan after a delay, and postpones it while the disk is full. Few logs need this, so the I/O thread runs it.
+/// Schedules a recovery scan after a delay, and keeps postponing the scan while the disk is full.
+/// Such scans are rare, so they run on the I/O thread instead of a recovery thread.
 pub(super) fn scan_later(
     directory: &Arc<Directory>,
     catalog: &Arc<Catalog>,
@@ -197,7 +199,7 @@ pub(super) fn recover(
     (key, config): (LogKey, &Config),
     suspects: &[Offset],
 ) -> Result<LogState, OpenError> {
-    // The write-ahead log may still have entries of this log, if a temporary error prevented a clean close.
+    // Release this log's entries in the write-ahead log. Some may remain if a temporary error prevented a clean close.
     write_ahead::release(directory, key)?;
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);

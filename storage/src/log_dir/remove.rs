@@ -61,7 +61,8 @@ impl LogDir {
         self.remove_log(key, log, Some(delay), done);
     }
 
-    /// Deletes a log and its files as soon as the log is closed. Also deletes its `-stray` directories. An unknown log is not an error.
+    /// Deletes a log's files without the usual delay, as soon as the log is closed. Also deletes the log's `-stray` directories.
+    /// An unknown log is not an error.
     pub fn purge(&self, key: LogKey) {
         self.purge_strays(key);
         let catalog = Arc::clone(&self.catalog);
@@ -70,7 +71,8 @@ impl LogDir {
             .post(Box::new(move |directory| purge(directory, catalog, key)));
     }
 
-    /// Sets aside a log that the cluster's metadata does not place here. It is kept under a name that ends in `-stray`.
+    /// Takes a log out of use but keeps its files, in a subdirectory whose name ends in `-stray`.
+    /// This is for a log that the cluster's metadata does not assign to this data directory.
     pub fn set_aside(
         &self,
         key: LogKey,
@@ -123,13 +125,13 @@ fn purge(directory: &Arc<Directory>, catalog: Arc<Catalog>, key: LogKey) {
     removal.begin(directory);
 }
 
-/// A removal in progress.
+/// A job for the I/O thread that deletes one log or renames it to `-stray`. The job is retried after a temporary error.
 struct Removal {
     key: LogKey,
     /// The delay before the files are deleted. `None` means that the log is set aside and kept.
     delay: Option<Duration>,
     catalog: Arc<Catalog>,
-    /// Whether the log's directory has been renamed. A directory under the old name then belongs to another log.
+    /// Whether the rename step is done. A retry must skip that step, because a new log may have taken the old directory name.
     is_renamed: bool,
     done: Done<Result<(), RemoveError>>,
 }
@@ -145,7 +147,7 @@ impl Removal {
     }
 
     fn run(mut self, directory: &Arc<Directory>) {
-        // Wait for a running scan, which would mistake the disappearance of its files for a broken disk.
+        // If a recovery scan is using the log, try again later. The scan would mistake the missing files for a broken disk.
         let Some(claim) = self.catalog.claim(self.key) else {
             return self.run_later(directory);
         };
@@ -181,7 +183,7 @@ impl Removal {
             return Ok(());
         };
         write_ahead::release(directory, self.key)?;
-        // The cleaner's checkpoint lists logs by name. Remove the entry before the name is free, or a new log would inherit it.
+        // The cleaner's checkpoint lists logs by name. Remove this log's entry first, so that a new log of that name cannot inherit it.
         directory.cleaned.forget(self.key);
         directory.cleaned.write(directory)?;
         directory.holdups.forget_log(self.key);
@@ -223,8 +225,8 @@ fn belongs_to_other_log(directory: &Directory, dir: &Path, key: LogKey) -> Resul
     }
 }
 
-/// Renames a log's directory to its `-delete` name. If the replica was moved away and back, an earlier copy may still have that name. That
-/// copy is deleted at once.
+/// Renames a log's directory to its `-delete` name, `to`. If `to` already exists, it is deleted first. Such a leftover exists when the
+/// replica was recently moved away from this data directory and back.
 fn rename_to_delete(directory: &Directory, from: &Path, to: &Path) -> io::Result<()> {
     match directory.fs.rename(from, to) {
         Err(error) if is_taken(&error) => {
@@ -243,7 +245,7 @@ pub(super) fn is_taken(error: &io::Error) -> bool {
     )
 }
 
-/// Renames a log's directory to an unused `-stray` name. Earlier strays of the log are kept, because an operator may need any of them.
+/// Renames a log's directory to an unused `-stray` name. Older `-stray` directories of the log stay, because an operator may need them.
 pub(super) fn set_aside(
     directory: &Directory,
     dir: &Path,
@@ -261,7 +263,7 @@ pub(super) fn set_aside(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Deletes a log's directory, one segment at a time. A single call for a large log could be mistaken for a hung disk.
+/// Deletes a log's directory, one segment at a time. Deleting a large log in one file system call could be mistaken for a hung disk.
 pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> {
     for entry in directory.fs.list(dir).unwrap_or_default() {
         if matches!(FileKind::parse(&entry.name), Some((_, FileKind::Log))) {
@@ -282,7 +284,7 @@ pub(super) fn remove_later(directory: &Directory, dir: PathBuf, delay: Duration)
             return;
         };
         tracing::warn!(path = %dir.display(), %error, "could not remove the files of a deleted log");
-        // After a permanent error, leave the files to the next start. Their name blocks no other log.
+        // Retry only after a temporary error. Otherwise leave the files in place: the directory's name blocks no other log.
         if Fault::of_call(error).is_passing() {
             remove_later(directory, dir, RETRY_AFTER);
         }

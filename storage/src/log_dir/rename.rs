@@ -1,9 +1,9 @@
 //! Renames the subdirectory of a closed log.
 //!
-//! The log of a deleted topic may be kept, so a new log can find its name taken. The old log is then *parked*: it gets a name that no topic
-//! can have. When it is opened again, it is renamed after the topic that the caller passes.
+//! The log of a deleted topic may be kept, so a new log can find its directory name taken. The old log is then *parked*: it gets the
+//! substitute name `<topic>~<topic id>`. When `LogDir::create` opens a parked log, the log is renamed to the topic name in that call.
 //!
-//! - On a file system that ignores case, the topics `Orders` and `orders` clash. The later log then runs under its parked name.
+//! - On a file system that ignores case, the topics `Orders` and `orders` clash. The log that is created second keeps a substitute name.
 //! - The journal records each log's name. A rename is durable in the journal before the old name can be reused.
 //! - If a crash comes between the rename and its journal record, the next start identifies the log by its `partition.metadata`.
 
@@ -38,7 +38,8 @@ fn other_log_with_name(
         .map(|state| (owner, state.topic)))
 }
 
-/// Returns `topic`, or a unique substitute name if it clashes with another topic on a file system that ignores case.
+/// The topic name to use in the log's directory name. This is `topic`, unless a file system that ignores case makes `topic` clash with
+/// another topic. In that case the result is `<topic>~<topic id>`.
 pub(super) fn distinct_name(
     directory: &Directory,
     key: LogKey,
@@ -52,7 +53,7 @@ pub(super) fn distinct_name(
     })
 }
 
-/// Frees the subdirectory name for `topic` and the partition of `key`. If another closed log has it, that log gets a substitute name.
+/// Frees the subdirectory name `<topic>-<partition>` for the log `key`. A closed log that has this name is renamed to a substitute name.
 pub(super) fn free_name(
     directory: &Directory,
     catalog: &Catalog,
@@ -67,8 +68,8 @@ pub(super) fn free_name(
     Ok(())
 }
 
-/// Renames a closed log's subdirectory to match `topic`. If that name cannot be freed, the log gets a substitute name instead, so that
-/// it does not block its old name.
+/// Renames a closed log's subdirectory to match `topic`. If another log keeps that name, this log gets a substitute name instead.
+/// Either way, the log's old name becomes available to other logs.
 pub(super) fn take_name(
     directory: &Directory,
     catalog: &Catalog,
@@ -93,7 +94,7 @@ fn rename(
         catalog.status(key),
         LogStatus::Closed | LogStatus::Offline(_)
     );
-    // This needs no `Claim` on the files: a scan has finished with them before it changes the status, and removals run on this thread.
+    // No other job can be using the files: a recovery scan sets the status only when it is done, and removals run on this thread.
     let state = directory.journal.state(key);
     let Some(state) = state.filter(|_| is_at_rest && !catalog.is_being_removed(key)) else {
         return Ok(false);
@@ -101,7 +102,7 @@ fn rename(
     if *state.topic == *topic {
         return Ok(true);
     }
-    // The cleaner's checkpoint lists logs by name, so the next log with the old name would inherit this entry.
+    // Remove this log from the cleaner's checkpoint, which lists logs by name. A new log with the old name must not inherit the entry.
     directory.cleaned.forget(key);
     directory.cleaned.write(directory)?;
     // Sync pending removals first, so that a power failure cannot restore the record of a removed log that had the new name.

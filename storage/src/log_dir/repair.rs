@@ -1,6 +1,7 @@
 //! Repairs a log's files. A repair closes the log, changes its files on a separate thread, and reopens it.
 //!
-//! The log counts as open throughout, so nothing else touches it. Readers keep using their views of the old files (invariant S5).
+//! The log's status stays `Open` during the repair, so no other job touches its files. Readers keep using their views of the old files
+//! (invariant S5).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,13 +24,13 @@ use crate::verify::view_of_closed_log;
 use crate::view::Scrubbed;
 use crate::write_ahead;
 
-/// The most attempts to reopen a repaired log while disk space, descriptors or memory are short.
+/// The maximum number of attempts to reopen a repaired log when disk space, file descriptors or memory have run out.
 const OPEN_ATTEMPTS: u32 = 10;
 
 /// A kind of repair. Every kind includes `Salvage` for the segments that have failed an integrity check.
 #[derive(Clone, Debug)]
 pub enum Repair {
-    /// Keep the intact batches of the segments that have failed a check. Their other offsets become *holes*: ranges known to be missing.
+    /// Keep the intact batches of the segments that have failed a check. The damaged batches become *holes*: ranges of missing offsets.
     Salvage,
     /// Fill all or part of a missing range with batches from another replica.
     Patch {
@@ -40,20 +41,20 @@ pub enum Repair {
     },
     /// Accept the loss of all missing records, so that readers can continue past them.
     Skip,
-    /// Move the log start back to this offset. The records that the log no longer has become a hole.
+    /// Move the log start back to this offset. Offsets whose records were already deleted are marked as missing (a hole).
     StartEarlier(Offset),
 }
 
 /// The result of a repair.
 #[derive(Debug)]
 pub struct Repaired {
-    /// The log, open again. An error means that it is offline.
+    /// The reopened log, or the error that prevented reopening it.
     pub log: Result<PartitionLog, OpenError>,
-    /// Whether the repair was applied. It is false if the repair does not match the log, lacks disk space, or fails.
+    /// Whether the repair was applied. False if the patch does not fit the log's missing offsets, disk space is short, or a step failed.
     pub is_done: bool,
 }
 
-/// A repair under way.
+/// The part of a repair that runs after the log is closed: changing the files, and reopening the log.
 struct RepairJob {
     key: LogKey,
     config: Config,
@@ -65,11 +66,12 @@ struct RepairJob {
 }
 
 impl LogDir {
-    /// Repairs an open log. `done` gets the log back, and is called on one of the directory's threads.
+    /// Closes, repairs and reopens a log. `done` receives the reopened log, on the I/O thread or on the repair's own thread.
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
         let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
         self.directory.queue.post(Box::new(move |directory| {
-            // Remove this log's entries from the write-ahead log now. Closing does that too, but the repair continues if the close fails.
+            // Release this log's entries in the write-ahead log now. `log.close()` also releases them, but the repair continues even if
+            // the close fails.
             let is_released = || {
                 write_ahead::release(directory, log.key())
                     .map_err(|fault| directory.handle(fault))
@@ -85,7 +87,7 @@ impl LogDir {
             let view = log.view();
             let mut suspects = Vec::new();
             for segment in view.segments.iter().filter(|segment| segment.is_suspect()) {
-                // Open the file now, so that readers of earlier views do not later open its replacement under the same name.
+                // Open the damaged file now. Otherwise a reader of an old view could later open the repaired file, which has the same name.
                 let _ = segment.file();
                 segment.prepare_for_unlink(PathState::Lost);
                 segment.disown_index_files();
@@ -110,8 +112,8 @@ impl LogDir {
         }));
     }
 
-    /// Like [`LogView::scrub`](crate::LogView::scrub), for a closed log, which stays closed. `None` means that the log is open, or
-    /// has to be opened because something is wrong with it.
+    /// Verifies part of a closed log like [`LogView::scrub`](crate::LogView::scrub), without opening the log.
+    /// Returns `None` if the log is unknown or not cleanly closed, or if it is unreadable, is damaged or lacks records.
     pub fn scrub(&self, key: LogKey, from: Offset, bytes_max: u64) -> Option<Scrubbed> {
         let state = self
             .log(key)
@@ -125,8 +127,8 @@ impl LogDir {
     }
 }
 
-/// The batches that a repair will write into the log's missing ranges. Returns `None` if they do not fit those ranges, or if the
-/// directory is offline or lacks the space for the repair.
+/// The batches that a repair will write into the log's ranges of missing offsets. Returns `None` if the batches do not fit such a range,
+/// or if the directory is offline or lacks the space for the repair.
 fn plan_patches(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Vec<Patch>> {
     let view = log.view();
     let suspects = view
@@ -153,7 +155,7 @@ fn plan_patches(directory: &Directory, log: &PartitionLog, repair: &Repair) -> O
         }
     };
     let space = directory.fs.space(&directory.path);
-    // If the free space cannot be read, go ahead. The repair then runs into the underlying error.
+    // If the free space cannot be read, attempt the repair anyway. If the disk is broken, the repair itself fails.
     let has_room = space
         .ok()
         .is_none_or(|space| space.available > bytes + directory.ballast_bytes);
@@ -192,7 +194,7 @@ impl RepairJob {
         let name = names::log_dir_name(&state.topic, self.key.partition);
         let site = LogContext::new(directory, self.key, &name, Arc::clone(&self.config));
         for patch in &self.patches {
-            // The patch must be cleaned again, because it may contain records that this replica's cleaner had already dropped.
+            // Make the cleaner process the patched offsets again. The patch may contain records that this replica had compacted away.
             directory.cleaned.lower(self.key, patch.start());
             directory.cleaned.write(directory)?;
             patch.apply(&site)?;

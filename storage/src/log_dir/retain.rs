@@ -23,8 +23,8 @@ use crate::segment::FileKind;
 use crate::time::WallMillis;
 use crate::view::LogView;
 
-/// Called if retention needs the log to be opened. Either the log needs recovery, or it has expired records above its recorded high
-/// watermark, and only the leader knows whether they are committed.
+/// A callback that asks the caller to open a closed log, because retention cannot proceed otherwise. Either the log needs recovery, or it
+/// has expired records above its recorded high watermark. Only the leader knows whether such records are committed.
 pub type NeedsLeader = Box<dyn FnOnce() + Send>;
 
 /// The closed logs that are waiting for a retention check.
@@ -34,7 +34,7 @@ pub(super) struct Waiting(Mutex<CheckQueue>);
 #[derive(Default)]
 struct CheckQueue {
     logs: BTreeMap<LogKey, (Config, NeedsLeader)>,
-    /// Whether a job is posted that will check the next log.
+    /// Whether a job that checks the next log is queued or running on the I/O thread.
     is_job_posted: bool,
 }
 
@@ -49,7 +49,7 @@ impl std::fmt::Debug for CheckQueue {
 pub(super) struct RetentionCheck {
     /// The settings that the check used.
     config: Config,
-    /// The earliest time at which a segment expires under those settings.
+    /// When the log's oldest segment expires under `config`, or `WallMillis::MAX` if no further check is needed.
     due: WallMillis,
 }
 
@@ -60,7 +60,8 @@ impl Waiting {
 }
 
 impl LogDir {
-    /// Queues a retention check of a closed log, and returns at once. Does nothing if the log is open or is waiting for its scan.
+    /// Queues a retention check of a closed log, and returns at once. Does nothing if the log's status is not `Closed`, or if the last
+    /// check shows that no segment is due yet.
     pub fn retain(&self, key: LogKey, config: Config, needs_leader: NeedsLeader) {
         if !matches!(self.status(key), LogStatus::Closed)
             || self.retention_due(key, &config).is_some()
@@ -75,8 +76,8 @@ impl LogDir {
         }
     }
 
-    /// When [`LogDir::retain`] will next have a segment to delete from a closed log. Returns `None` if the log is not closed, or if it
-    /// needs a check with these settings now.
+    /// When [`LogDir::retain`] will next have a segment to delete from a closed log. Returns `None` if that time has been reached, if the
+    /// log has not been checked with `config` yet, or if the log is not closed.
     pub fn retention_due(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
         if !matches!(self.status(key), LogStatus::Closed) {
             return None;
@@ -88,8 +89,8 @@ impl LogDir {
         (used == *config && self.directory.clock.expiry() < due).then_some(due)
     }
 
-    /// When a closed compacted log with one segment becomes idle, and has to be opened for the cleaner. Returns `None` if the segment's
-    /// modification time cannot be read.
+    /// When a closed compacted log with one segment will have gone unwritten long enough to be compacted to its end. The caller must then
+    /// open the log for the cleaner. Returns `None` if the log is unknown or the segment's modification time cannot be read.
     pub fn idle_at(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
         let state = self.directory.journal.state(key)?;
         let home = self
@@ -145,7 +146,7 @@ fn check_log(
     }
 }
 
-/// Deletes the segments that are due, and returns when the next one expires. Returns `None` if the log has to be opened first.
+/// Applies retention to a closed log, and returns when its oldest remaining segment expires. Returns `None` if the log must be opened.
 fn retain(
     directory: &Arc<Directory>,
     key: LogKey,

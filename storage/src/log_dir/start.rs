@@ -51,7 +51,7 @@ pub enum StartError {
         /// The names of a few of Kafka's files and subdirectories.
         found: String,
     },
-    /// The directory has foreign subdirectories that would be mistaken for logs.
+    /// The directory has subdirectories that ottla did not create, but that are named like logs.
     #[error(
         "{path} is not ottla's data directory, and has subdirectories that would be mistaken for partitions ({found}): \
          give --data an empty directory"
@@ -59,7 +59,7 @@ pub enum StartError {
     OfOthers {
         /// The directory.
         path: PathBuf,
-        /// The names of a few of those subdirectories.
+        /// The names of a few of the subdirectories that are named like logs.
         found: String,
     },
     /// The path is a file or a broken link.
@@ -110,7 +110,8 @@ pub enum StartError {
 }
 
 impl LogDir {
-    /// Starts a directory. Opens no log: see [`LogDir::unrecovered`] and [`LogDir::recover`].
+    /// Locks and starts a data directory, without opening any log. Call [`LogDir::recover`] next to scan the logs that
+    /// [`LogDir::unrecovered`] lists.
     ///
     /// # Errors
     /// [`StartError`]: one line that says what is wrong and what to do.
@@ -161,13 +162,14 @@ impl LogDir {
         let entries = directory.fs.list(&path).map_err(at)?;
         reconcile(&directory, &entries, stop.is_some()).map_err(at)?;
         if stop.is_some() {
-            // Remove the marker durably before serving anything, so that the next crash does not look like a clean stop.
+            // Remove the clean-shutdown file durably before serving anything, so that the next crash does not look like a clean stop.
             directory
                 .fs
                 .remove(&path.join(clean_shutdown::FILE))
                 .map_err(at)?;
         }
-        // Sync even if there was no marker. A killed process may have removed a write-ahead file, which a power failure must not restore.
+        // Sync the directory after an unclean stop too. The previous process may have deleted a file of the write-ahead log without a
+        // sync, and a power failure must not bring that file back.
         directory.fs.sync_dir(&path).map_err(at)?;
         replay_write_ahead_log(&directory, &entries)?;
         let is_complete = set_initial_statuses(&directory, &catalog, &entries);
@@ -207,8 +209,8 @@ impl LogDir {
     }
 }
 
-/// Replays the write-ahead log. If the disk is full, deletes the reserve file and tries again. The replay needs new space, because a
-/// power failure frees the blocks of unsynced records.
+/// Replays the write-ahead log. If the disk is full, deletes the file that reserves emergency space and tries again.
+/// The replay needs free space, because a segment loses the disk blocks of its unsynced records in a power failure.
 fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
     let mut replayed = replay::at_start(directory, entries);
     if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_full(source)) {
@@ -267,7 +269,8 @@ fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[Dir
             first.is_some_and(|first| first.starts_with(&renamed))
         });
         if is_taken_away && !there.contains(name.as_str()) {
-            // The process exited after the rename, before it recorded the removal. If this write fails, the next start repeats it.
+            // The previous process renamed the log's directory but did not record the removal. Record it now. An error can be ignored,
+            // because the next startup tries again.
             let _ = directory.journal.remove(key);
         } else if !there.contains(name.as_str()) {
             tracing::error!(%key, name, "the log's directory is missing: its records have to come from another replica");

@@ -1,7 +1,7 @@
 //! Closes logs, and stops a data directory cleanly.
 //!
-//! The owner first closes every log. The stop then removes the write-ahead log, writes the checkpoints, syncs the journal, and finally
-//! writes a marker. The marker guarantees that no log needs a scan, so it is not written if any log is still dirty.
+//! The caller first closes every log. `LogDir::stop` then removes the write-ahead log, writes the checkpoints, syncs the journal, and
+//! writes the clean-shutdown marker. The marker guarantees that no log needs recovery, so it is not written if any log is still dirty.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::journal::{LogKey, LogState};
 use crate::log::PartitionLog;
 use crate::write_ahead;
 
-/// Why a log was not closed cleanly. The log is scanned once a temporary error has cleared, or else at the next start.
+/// Why a log was not closed cleanly. After a temporary error, the log is recovered in the background. Otherwise a restart recovers it.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseError {
     /// The disk is full.
@@ -35,13 +35,13 @@ pub enum CloseError {
     Offline,
 }
 
-/// Why a stop was not clean.
+/// Why a data directory did not shut down cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
     /// Some logs are still open or need recovery, so the clean-shutdown marker was not written.
     #[error("{count} logs were not closed cleanly")]
     Unclean {
-        /// The number of such logs.
+        /// The number of logs that are still open or need recovery.
         count: usize,
     },
     /// The file system failed, so the clean-shutdown marker was not written.
@@ -50,8 +50,8 @@ pub enum StopError {
 }
 
 impl LogDir {
-    /// Flushes a log, writes the index and snapshot that speed up its next open, and marks it clean. If file work is unfinished, the log
-    /// stays dirty, and is scanned before it is next opened.
+    /// Closes a log: flushes its records, writes the index and snapshot that speed up the next open, and marks the log clean.
+    /// If one of the log's file jobs is unfinished, the log stays dirty and gets a recovery scan before it is next opened.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);
         let (key, topic) = (log.key(), Arc::clone(&log.shared().topic));
@@ -144,8 +144,8 @@ impl LogDir {
     }
 }
 
-/// Writes the checkpoints if the journal has changed, and schedules the next run. `written` is the number of the journal's last record when
-/// they were last written.
+/// Writes the offset checkpoint files if the journal has changed, and schedules the next run. `written` is the number of the last journal
+/// record that the existing checkpoint files reflect.
 fn checkpoint_and_reschedule(
     directory: &Arc<Directory>,
     every: Duration,
@@ -179,7 +179,8 @@ fn write_clean_shutdown_marker(directory: &Directory, broker_epoch: i64) -> Resu
         .map_err(Fault::of_sync_dir)
 }
 
-/// Writes Kafka's three text checkpoints from the journal. They are for Kafka's tools, and for rebuilding a damaged journal.
+/// Writes the recovery point, high watermark and log start checkpoints in Kafka's text format, using the journal's offsets.
+/// The files serve Kafka's tools and the rebuild of a damaged journal.
 fn write_checkpoints(directory: &Directory) -> Result<(), Fault> {
     let logs = directory.journal.logs();
     write_checkpoint(directory, RECOVERY_POINT_FILE, &logs, |state| {
@@ -188,7 +189,7 @@ fn write_checkpoints(directory: &Directory) -> Result<(), Fault> {
     write_checkpoint(directory, REPLICATION_FILE, &logs, |state| {
         Some(state.high_watermark)
     })?;
-    // Kafka omits a log start that equals the first segment's base offset. This omits only a log start of 0.
+    // Omit the logs that start at offset 0. Kafka omits more: every log that starts at its first segment's base offset.
     let log_start = |state: &LogState| (state.log_start > Offset::ZERO).then_some(state.log_start);
     write_checkpoint(directory, LOG_START_FILE, &logs, log_start)?;
     directory

@@ -1,4 +1,4 @@
-//! Gives offline tools access to the data directory of a stopped node. Opening it takes the node's lock, but repairs and removes nothing.
+//! Gives offline tools access to the data directory of a stopped node. `StoppedDir::open` locks the directory but changes no data.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +18,7 @@ use crate::segment::{FileKind, SegmentDir};
 use crate::time::WallMillis;
 use crate::write_ahead::replay::WriteAheadFiles;
 
-/// A locked data directory.
+/// The data directory of a stopped node, locked for use by an offline tool.
 #[derive(Debug)]
 pub struct StoppedDir {
     fs: Arc<dyn Fs>,
@@ -27,7 +27,7 @@ pub struct StoppedDir {
     _lock: Arc<dyn File>,
 }
 
-/// A log, as its own files describe it.
+/// A summary of one log in the data directory of a stopped node.
 #[derive(Clone, Debug)]
 pub struct StoredLog {
     /// The topic's id and the partition.
@@ -40,7 +40,7 @@ pub struct StoredLog {
     pub last_epoch: Option<LeaderEpoch>,
     /// Whether the log was taken out of use and renamed with the suffix `-stray`.
     pub is_stray: bool,
-    /// Whether the log has a substitute name, because another topic's log needed the real one.
+    /// Whether the log's directory has the substitute name `<topic>~<topic id>-<partition>`, because another log needed the usual name.
     pub is_parked: bool,
     /// The log's directory.
     pub dir: PathBuf,
@@ -50,7 +50,7 @@ impl StoppedDir {
     /// Locks an existing directory until the result is dropped.
     ///
     /// # Errors
-    /// A node uses the directory, it belongs to another node, or it cannot be read.
+    /// The directory is locked by another process, belongs to another node, or cannot be read.
     pub fn open(fs: Arc<dyn Fs>, path: &Path, node_id: i32) -> Result<Self, StartError> {
         let lock = lock(&*fs, path, 0)?;
         Ok(Self {
@@ -90,7 +90,8 @@ impl StoppedDir {
         Ok(leftovers.copy_to_segments(&states)?)
     }
 
-    /// Every log, including those that were set aside. One without a readable `partition.metadata` has the nil topic id.
+    /// Lists every log, including the logs in `-stray` directories. A log whose `partition.metadata` is missing or damaged gets the nil
+    /// topic id.
     ///
     /// # Errors
     /// The file system failed.
@@ -139,7 +140,8 @@ impl StoppedDir {
         let home = SegmentDir::new(Arc::clone(&self.fs), dir.clone());
         let checkpoint = epochs::read(&home).map_err(io::Error::other)?;
         let key = LogKey { log, partition };
-        // The checkpoint can lag behind. The journal knows the epochs of the synced batches, and an epoch that has no batch yet.
+        // Consult the journal too, because the leader epoch checkpoint can be out of date. The journal's epoch covers the synced batches,
+        // and also a new epoch that has no batch yet.
         let state = states
             .get(&key)
             .filter(|it| former.is_none() && it.last_epoch.is_some());
@@ -163,7 +165,7 @@ impl StoppedDir {
         }))
     }
 
-    /// When a segment of the log was last modified, if it has one.
+    /// The latest modification time of the log's segment files, or `None` if the log has no segment file.
     ///
     /// # Errors
     /// The file system failed.
@@ -182,7 +184,7 @@ impl StoppedDir {
         Ok(last)
     }
 
-    /// Renames a stray back to a regular log, so that the next start adopts and scans it.
+    /// Renames a `-stray` directory back to a regular log directory, so that the next startup adds the log to the journal and recovers it.
     ///
     /// # Errors
     /// The file system failed.
@@ -203,7 +205,7 @@ impl StoppedDir {
     }
 }
 
-/// The highest leader epoch in the last segment that has a batch at or after `from`. `segments` has the size for each base offset.
+/// The latest leader epoch of the readable batches at or after the offset `from`. `segments` maps each base offset to its file size.
 fn last_epoch_in(
     home: &SegmentDir,
     segments: &BTreeMap<Offset, u64>,
@@ -214,8 +216,8 @@ fn last_epoch_in(
             .fs
             .open(&home.path(*base, FileKind::Log), OpenMode::Read)?;
         let mut scan = HeaderScan::new(&*file, 0, *size);
-        // Stop at the first unreadable batch without an error, so that it cannot block a quorum recovery. The node checks the epochs
-        // again when it opens the log.
+        // Treat an unreadable batch as the end of the segment, because an error would block the offline recovery of the quorum.
+        // The node checks the epochs again when it opens the log.
         let headers = std::iter::from_fn(|| scan.next().ok()?);
         let later = headers.filter(|(_, it)| it.last_offset() >= from);
         let epoch = later.filter_map(|(_, it)| it.leader_epoch()).max();

@@ -1,4 +1,4 @@
-//! The directories of logs that were set aside, because the metadata do not place them on this broker.
+//! Tracks stray logs: logs that were taken out of use and renamed to `-stray`, usually because they are not assigned to this broker.
 
 use std::collections::BTreeSet;
 use std::sync::MutexGuard;
@@ -23,8 +23,8 @@ impl Directory {
 }
 
 impl LogDir {
-    /// The stray logs and the names of their subdirectories. The list comes from memory, so it includes strays that an operator has
-    /// deleted.
+    /// The stray logs and the names of their `-stray` subdirectories. The list is kept in memory, so it may still include a subdirectory
+    /// that an operator has deleted by hand.
     pub fn strays(&self) -> Vec<(LogKey, String)> {
         self.directory.strays().iter().cloned().collect()
     }

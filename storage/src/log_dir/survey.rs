@@ -3,7 +3,8 @@
 //! - A directory with a journal belongs to ottla.
 //! - A directory without a journal is accepted if none of its entries has a name that ottla uses. It is also accepted if ottla wrote its
 //!   `meta.properties`, which means that a first start was interrupted or that the journal was lost.
-//! - A directory of Apache Kafka is refused. Kafka uses the same names, so ottla would rename its logs and remove its deleted ones.
+//! - A directory of Apache Kafka is refused. Kafka uses the same file names, so ottla would rename Kafka's logs and remove Kafka's
+//!   `-delete` directories.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,8 +33,8 @@ const KAFKA_FILES: [&str; 7] = [
 const LISTED_NAMES_MAX: usize = 3;
 
 impl LogDir {
-    /// Checks whether the node may use a directory, without changing it. Returns the directory's cluster id, if it has one. `all` lists the
-    /// node's data directories, because one may be nested in another.
+    /// Checks whether the node may use the directory at `path`, and returns the cluster id stored there, if any. Changes nothing on disk.
+    /// `all` lists the node's data directories, so that a data directory nested in `path` is not mistaken for foreign data.
     ///
     /// # Errors
     /// [`LogDir::start`] would refuse the directory, or the directory holds another program's data.
@@ -66,7 +67,7 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
     if identity.as_deref().is_some_and(MetaProperties::is_of_ottla) {
         return Ok(());
     }
-    // A start would rename or remove any unknown entry that is named like a log.
+    // Find the entries that startup could overwrite, rename or remove: Kafka's files, and subdirectories that are named like logs.
     let is_endangered = |entry: &&DirEntry| {
         let is_named_like_a_log = names::is_renamed(&entry.name, names::DELETE)
             || names::parse_log_dir_name(&entry.name).is_some();
@@ -87,7 +88,8 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
             path: path.to_owned(),
             found: format_first_names(endangered),
         }),
-        // A lone unreadable `meta.properties` may be damaged or come from a later ottla. The identity check gives a better error.
+        // The only finding is an unreadable `meta.properties`, which may be damaged or come from a newer ottla. Leave the error to
+        // `Identity::read`, whose message is more precise.
         ([_], [_]) if identity.as_deref().is_some_and(is_unreadable) => Ok(()),
         (of_kafka, _) => Err(StartError::OfKafka {
             path: path.to_owned(),
@@ -107,7 +109,7 @@ fn holds_a_log(fs: &dyn Fs, path: &Path, entry: &DirEntry) -> bool {
             .is_ok_and(|files| files.iter().any(is_of_log))
 }
 
-/// Whether `meta.properties` is invalid for Kafka too. Kafka writes version 1, or version 0 in `ZooKeeper` mode.
+/// Whether `meta.properties` is neither a valid version 1 file nor a version 0 file, which Kafka writes in `ZooKeeper` mode.
 fn is_unreadable(identity: &[u8]) -> bool {
     !matches!(
         MetaProperties::decode(identity),

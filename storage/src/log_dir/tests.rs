@@ -1,10 +1,10 @@
-//! The tests that need no disk. The others are in `tests/logs/directory.rs`.
+//! Unit tests of the data directory that need no disk. The tests that use a disk are in `tests/logs/directory.rs`.
 
 use super::*;
 use crate::LogId;
 
-/// Regression: a removal's failed attempt to claim a log released the claim of a running scan. The removal's retry then renamed the log
-/// during the scan, which took the whole directory offline.
+/// Regression test: when a removal failed to get exclusive access to a log (a `Claim`), it released the recovery scan's `Claim` by mistake.
+/// The removal's retry then renamed the log during the scan, which took the whole directory offline.
 #[test]
 fn a_refused_claim_does_not_release_the_existing_one() {
     let catalog = Arc::new(Catalog::default());

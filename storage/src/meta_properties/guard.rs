@@ -1,7 +1,7 @@
 //! Protects `meta.properties` with a checksum and a second copy.
 //!
-//! The checksum is a comment on the last line, so an earlier release ignores it, and drops it when rewriting the file. Operators may also
-//! edit the file. A file without a valid checksum is therefore trusted, unless its changes look like disk corruption.
+//! The checksum is a comment on the last line. An earlier release ignores that comment and drops it when rewriting the file. Operators may
+//! also edit the file. A file without a valid checksum is therefore trusted, unless its changes look like disk corruption.
 
 use std::io;
 use std::path::Path;
@@ -9,15 +9,15 @@ use std::path::Path;
 use super::{FILE, MetaProperties, MetaPropertiesError};
 use crate::fs::{Fs, read_all, replace};
 
-/// The name of the second copy.
+/// The file name of the backup copy of `meta.properties`.
 const COPY_FILE: &str = "meta.properties.copy";
 const FILE_BYTES_MAX: u64 = 64 << 10;
-/// The name under which the last damaged file is kept.
+/// The file name under which a damaged `meta.properties` is saved before it is restored.
 const DAMAGED_FILE: &str = "meta.properties.aside";
 /// The length of the line `#crc32=01234567`, with its newline.
 const CHECKSUM_LINE_SIZE: usize = 16;
-/// A readable file that differs from its copy in at most this many bits counts as damaged, unless the difference looks like an edit of
-/// `version` or `node.id`. For comparison, replacing a UUID changes about 60 bits.
+/// A parsable `meta.properties` that differs from its backup copy in at most this many bits counts as damaged rather than edited.
+/// Edits of `version` or `node.id` also change few bits, so they are detected separately. Replacing a UUID changes about 60 bits.
 const FLIPPED_BITS_MAX: u32 = 8;
 /// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.
 const BIT_FLIP_SEARCH_BYTES_MAX: usize = 1 << 10;
@@ -41,7 +41,7 @@ impl MetaFiles {
         })
     }
 
-    /// Returns the original contents if `meta.properties` is damaged or missing and they can be recovered.
+    /// Recovers the contents of a damaged or missing `meta.properties`. Returns `None` if the file needs no repair or cannot be recovered.
     pub(crate) fn restored_contents(&self) -> Option<Vec<u8>> {
         let copy = self.copy.as_ref().filter(|copy| is_intact(copy));
         match (&self.file, copy) {

@@ -5,7 +5,7 @@ use crate::batch::{BatchHeader, EndTxnMarker};
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// A client may have five batches in flight, so a retry can be of any of the last five.
+/// How many of a producer's latest batches are remembered for duplicate detection. A client may have five batches in flight.
 const REMEMBERED_BATCHES_MAX: usize = 5;
 
 /// The producer fields from the header of an idempotent batch.
@@ -67,7 +67,7 @@ impl AppendedBatch {
     }
 }
 
-/// One of the last batches of a producer.
+/// The sequence numbers and offsets of one of a producer's latest batches, kept in order to recognise a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RememberedBatch {
     pub(super) first_sequence: Sequence,
@@ -93,8 +93,8 @@ pub struct ProducerEntry {
     /// The coordinator epoch in the producer's last transaction marker, or -1 before its first marker.
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
-    /// The offset of the last `TxnVersion::V1` marker that this replica appended as the leader. A verification of the producer's
-    /// transaction that began before this marker is outdated. The offset is not stored in snapshots.
+    /// The offset of the producer's last `TxnVersion::V1` marker that this replica appended as the leader. Snapshots do not store it.
+    /// If the broker asked the coordinator to verify a transaction before this marker was appended, the verification is invalid.
     pub(super) last_v1_marker: Option<Offset>,
 }
 
@@ -133,7 +133,7 @@ impl ProducerEntry {
         self.last_timestamp
     }
 
-    /// The epoch of the coordinator that wrote the last marker, or -1.
+    /// The epoch of the coordinator that wrote the producer's last transaction marker, or -1 if no marker is known.
     pub const fn coordinator_epoch(&self) -> i32 {
         self.coordinator_epoch
     }
@@ -154,8 +154,8 @@ impl ProducerEntry {
         self.batches.iter().find(is_same).map(|batch| batch.at)
     }
 
-    /// If this entry may lack recent batches because it was loaded from a snapshot, returns the offset below which to search the log for
-    /// them.
+    /// The offset below which to search the log for this producer's recent batches, or `None` if no search is needed.
+    /// An entry that was loaded from a snapshot may need the search, because a snapshot keeps only the last batch.
     pub(super) fn missing_batches_end(&self) -> Option<Offset> {
         let earliest = self.batches.first()?;
         let has_room = self.batches.len() < REMEMBERED_BATCHES_MAX;
@@ -229,8 +229,8 @@ impl ProducerEntry {
         if let Some(append) = ProducerAppend::of(header) {
             self.append_at(&append, at);
         } else {
-            // Leaders reject a client's batch without a sequence. If the log has one anyway, still update the epoch, the timestamp and the
-            // transaction.
+            // The batch has no sequence number, so it cannot be remembered for duplicate detection. Leaders reject such a batch from a
+            // client. If the log holds such a batch anyway, update only the epoch, the timestamp and the open transaction.
             self.enter_epoch(header.producer_epoch());
             self.update_timestamp_and_txn(at, header.attributes().is_transactional());
         }

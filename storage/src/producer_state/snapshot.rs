@@ -70,7 +70,7 @@ pub(super) const fn size(count: usize) -> usize {
     HEADER_SIZE + count * ENTRY_SIZE
 }
 
-/// `entries` must yield exactly `count` producers, in ascending order of id.
+/// Encodes a producer snapshot file. `entries` must yield exactly `count` producers, in ascending order of id.
 pub(super) fn encode<'a>(
     count: usize,
     entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,

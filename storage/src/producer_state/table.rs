@@ -1,7 +1,7 @@
 //! A table of a partition's producers, sorted by id and stored in copy-on-write pages.
 //!
 //! A partition may have millions of producers. Cloning the table copies only one reference for each page, and expiry visits only the pages
-//! that may hold an expired producer. Neither blocks the partition's writer for long.
+//! that may hold an expired producer. So neither cloning nor expiry blocks the partition's writer for long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Slot {
 
 #[derive(Clone, Debug)]
 struct Page {
-    /// A lower bound on the ids in this page. It is greater than all ids in the previous page.
+    /// A lower bound on the producer ids in this page. The bound is greater than all producer ids in the previous page.
     first: ProducerId,
     /// A lower bound on the `idle_since` of all producers in this page.
     idle_since: WallMillis,
@@ -94,7 +94,7 @@ impl Page {
         })
     }
 
-    /// Removes the producers for which `keeps` returns false, and returns their number.
+    /// Removes the producers for which `keeps` returns false, and returns how many were removed.
     fn retain(&mut self, keeps: impl FnMut(&mut Slot) -> bool) -> usize {
         let slots = Arc::make_mut(&mut self.slots);
         let before = slots.len();
@@ -159,12 +159,13 @@ impl ProducerTable {
         Arc::make_mut(slots).get_mut(at)
     }
 
-    /// Unlike `update`, this does not refresh the time at which the producer was last seen. The caller must not open or end a transaction.
+    /// Returns the producer's entry for modification, without refreshing its last-seen time. Use `update` to open or end a transaction,
+    /// because that changes when the producer can expire.
     pub(super) fn get_mut(&mut self, id: ProducerId) -> Option<&mut ProducerEntry> {
         self.slot_mut(id).map(|slot| &mut slot.entry)
     }
 
-    /// Advances the time at which a known producer was last seen to `moment`, unless it is already later.
+    /// Raises the producer's last-seen time to at least `moment`. Does nothing if the producer is unknown.
     pub(super) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
         if let Some(slot) = self.slot_mut(id) {
             slot.seen = slot.seen.max(moment);
@@ -208,13 +209,14 @@ impl ProducerTable {
         result
     }
 
-    /// A lower bound on the `idle_since` of all producers. It may be too early until [`Self::expire`] has processed the oldest page.
+    /// A lower bound on the times from which the producers' expiry counts. The bound may be earlier than the true minimum, because an
+    /// append never raises a page's bound. [`Self::expire`] recomputes the bound of each page that it visits.
     pub(super) fn idle_since(&self) -> WallMillis {
         let oldest = self.pages.iter().map(|page| page.idle_since).min();
         oldest.unwrap_or(WallMillis::MAX)
     }
 
-    /// Removes the expired producers from up to `pages_max` pages, and returns their number.
+    /// Removes the expired producers from up to `pages_max` pages, and returns how many producers were removed.
     pub(super) fn expire(
         &mut self,
         now: WallMillis,

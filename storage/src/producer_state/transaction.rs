@@ -9,7 +9,7 @@ use crate::batch::EndTxnMarker;
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// Which protocol a transaction follows.
+/// The version of Kafka's transaction protocol that a transaction follows (KIP-890).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TxnVersion {
     /// A producer keeps its epoch from one transaction to the next.
@@ -36,15 +36,15 @@ pub struct MarkerAppend {
     pub id: ProducerId,
     /// The producer epoch in the marker's batch.
     pub epoch: ProducerEpoch,
-    /// The outcome, and the coordinator's epoch.
+    /// Whether the transaction commits or aborts, and the coordinator's epoch.
     pub marker: EndTxnMarker,
     /// The protocol of the transaction.
     pub version: TxnVersion,
 }
 
 impl ProducerStates {
-    /// Checks that a transactional batch continues an open transaction or may begin one. Call it after [`Self::check`] has found the batch
-    /// to be new.
+    /// Checks that a transactional batch either continues an open transaction or is allowed to begin a new transaction.
+    /// Call this after [`Self::check`] has returned `Verdict::New` for the batch.
     ///
     /// # Errors
     /// [`ProducerError::NotVerified`], or [`ProducerError::OutOfOrderSequence`].
@@ -64,7 +64,7 @@ impl ProducerStates {
         if !context.verified_from.is_some_and(is_verified) {
             return Err(ProducerError::NotVerified { id });
         }
-        // In version 2, each transaction has a new epoch and starts at sequence 0. Any other start means that a batch was lost.
+        // In version 2, each transaction starts at sequence 0. Reject any other first sequence from an unknown producer: a batch was lost.
         let is_first = entry.is_none() && context.version == TxnVersion::V2;
         if is_first && append.first_sequence != Sequence::ZERO {
             return Err(ProducerError::OutOfOrderSequence {
@@ -76,7 +76,7 @@ impl ProducerStates {
         Ok(())
     }
 
-    /// Checks whether a marker may follow the log and the staged batches.
+    /// Checks that a transaction marker's producer epoch and coordinator epoch are not outdated, according to the log and `staged`.
     ///
     /// # Errors
     /// [`ProducerError::InvalidEpoch`], [`ProducerError::CoordinatorFenced`].
@@ -89,9 +89,9 @@ impl ProducerStates {
         let Some(entry) = self.latest_entry(staged, id) else {
             return Ok(());
         };
-        // A version 2 marker carries the epoch after that of its transaction. A transaction that is open in the marker's epoch is therefore
-        // the next transaction, and the marker must not end it. The exception is the maximum epoch, which cannot be bumped. If no
-        // transaction is open, a marker with the current epoch is a harmless retry (KAFKA-19999).
+        // In version 2, the marker of a transaction with producer epoch N carries epoch N + 1. If a transaction is open in epoch N + 1,
+        // it is the producer's next transaction, so the marker is rejected. The exception is the maximum epoch, which cannot be bumped.
+        // If no transaction is open, a marker with the current epoch is a harmless retry (KAFKA-19999).
         let is_of_earlier_transaction = append.version == TxnVersion::V2
             && entry.open_epoch() == Some(found)
             && found != ProducerEpoch::MAX;

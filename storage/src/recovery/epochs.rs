@@ -1,4 +1,4 @@
-//! Loads a log's leader epochs from their checkpoint, and rebuilds missing ones from the batches.
+//! Loads a log's leader epochs from the checkpoint file, and reads any missing epochs from the batches.
 //!
 //! Invariant R6: a log must know the epochs of all its records. Without them, a follower could not find where its log diverges from the
 //! leader's.
@@ -13,12 +13,12 @@ use crate::fs::OpenMode;
 use crate::log::files::ignore_missing;
 use crate::segment::scan::HeaderScan;
 
-/// The checkpoint has one line per election, so it never reaches this size. A larger file is treated as damaged.
+/// The size limit for reading the leader epoch checkpoint. With one line per election, a larger file is implausible and counts as damaged.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 const DAMAGED: &str = "the checkpoint of leader epochs is damaged: they are read from the batches";
 
-/// The epochs of a log.
+/// A log's leader epochs. `all` combines the epochs in the checkpoint file with the epochs that were read from batches.
 #[derive(Debug)]
 pub(super) struct Epochs {
     pub(super) all: EpochCache,
@@ -26,10 +26,10 @@ pub(super) struct Epochs {
     pub(super) written: EpochCache,
 }
 
-/// Loads the epochs from the checkpoint. If its first entry is above `log_start`, reads the earlier epochs from the batches in `segments`,
-/// which yields each segment's base offset and size.
+/// Loads the leader epochs from the checkpoint file. If the checkpoint does not reach back to `log_start`, reads the earlier epochs from
+/// the batches. `segments` yields each segment's base offset and size.
 ///
-/// That is needed only if the checkpoint was lost or damaged, or if a crash restored an older log start after the checkpoint was shortened.
+/// The batches are needed, for example, if the checkpoint was damaged or a crash has restored an older log start.
 pub(super) fn find(
     site: &LogContext,
     log_start: Offset,
@@ -56,8 +56,8 @@ pub(crate) fn read(home: &SegmentDir) -> Result<EpochCache, OpenError> {
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
-        // This is not always damage. A crash between writing the file and its checksum causes a mismatch too, and so does a release that
-        // writes no checksums.
+        // Log this only as information, because a checksum mismatch need not be damage. A crash between writing the file and its
+        // checksum also causes a mismatch, and so does an older release that writes no checksums.
         Err(error) if is_damage(&error) => {
             tracing::info!(path = %path.display(), %error, "the leader epochs are read from the batches instead of their checkpoint");
             Ok(EpochCache::new())
@@ -66,7 +66,8 @@ pub(crate) fn read(home: &SegmentDir) -> Result<EpochCache, OpenError> {
     }
 }
 
-/// Where the log starts, if the checkpoint shows that everything below the segment at `first` was deleted on purpose.
+/// Returns the log start if the leader epoch checkpoint shows that the records below `first` were deleted on purpose.
+/// `first` is the base offset of the first segment on disk.
 ///
 /// Retention shortens the checkpoint before it removes a segment, so this works even if the journal has lost the new log start.
 pub(crate) fn start_after_retention(
@@ -80,7 +81,7 @@ pub(crate) fn start_after_retention(
         .filter(|start| *start >= first))
 }
 
-/// Shortens the checkpoint of a closed log to a new log start. The caller syncs the directory.
+/// Removes the offsets below the new log start `start` from a closed log's leader epoch checkpoint. The caller syncs the directory.
 pub(crate) fn note_start(home: &SegmentDir, start: Offset) -> Result<(), OpenError> {
     let mut epochs = read(home)?;
     if epochs.truncate_from_start(start) {
@@ -90,8 +91,8 @@ pub(crate) fn note_start(home: &SegmentDir, start: Offset) -> Result<(), OpenErr
     Ok(())
 }
 
-/// Writes `epochs` to the checkpoint if they differ. An unchanged file needs no sync, because it was synced before its rename. The caller
-/// syncs the directory.
+/// Writes `epochs` to the checkpoint file, unless the file already holds exactly these epochs. An unchanged file needs no sync, because
+/// it was synced when it was written. The caller syncs the directory.
 pub(crate) fn write_if_changed(home: &SegmentDir, epochs: &EpochCache) -> Result<(), Fault> {
     let text = encode_epochs(epochs);
     let files = [(LEADER_EPOCH_FILE, text.as_bytes())];

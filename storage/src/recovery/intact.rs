@@ -1,7 +1,8 @@
 //! Finds out which batches of a damaged segment are intact, and which offsets are lost. It changes nothing.
 //!
 //! - A batch is intact if its CRC is right and its base offset and epoch fit its neighbours, the index and the log's epochs.
-//! - Damage that begins at or above the recovery point is a torn tail, and nothing after it counts. Damage below it is a hole.
+//! - Damage that begins at or above the recovery point counts as an interrupted write (a torn tail), and all later batches are dropped.
+//!   Damage below the recovery point leaves a range of lost offsets (a hole).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::segment::{FileKind, Segment, SegmentDir};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The facts about a segment that are known without reading it.
+/// The offsets and leader epochs that a segment's batches must agree with. These values come from outside the segment's file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outline<'a> {
     pub(crate) base: Offset,
@@ -35,7 +36,7 @@ pub(crate) struct Piece {
     pub(crate) offsets: Range<Offset>,
 }
 
-/// Lost offsets, and the epoch of the batch before them.
+/// A range of lost offsets, and the leader epoch of the last intact batch before the range.
 pub(crate) type Hole = (Range<Offset>, Option<LeaderEpoch>);
 
 /// The ranges of intact batches in a segment's file, and the ranges of offsets that are lost.
@@ -45,7 +46,7 @@ pub(crate) struct Contents {
     pub(crate) holes: Vec<Hole>,
     /// Whether several batches in a row contradict the leader epoch checkpoint. The checkpoint is then taken to be wrong.
     pub(crate) are_epochs_wrong: bool,
-    /// Whether a torn tail was dropped, together with any batches after it.
+    /// Whether the end of the file was dropped because of damage at or above the recovery point. Intact batches may be dropped with it.
     pub(crate) has_cut_tail: bool,
 }
 
@@ -56,13 +57,14 @@ struct BatchRun {
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
     is_single: bool,
-    /// Whether the run directly follows a zeroed range, which may have overwritten part of its base offset.
+    /// Whether the run directly follows zeroed bytes. The zeros may extend into the first batch's base offset, which the CRC omits.
     is_after_zeros: bool,
-    /// Whether a neighbour, the index or an end of the segment confirms the offsets.
+    /// Whether the run's offsets are corroborated by an adjacent batch, by the offset index, or by the segment's start or end offset.
     is_confirmed: bool,
 }
 
-/// Reads a whole segment, and finds its intact pieces and its holes. `file` is the file with its size, or `None` if it is missing.
+/// Reads a whole segment, and finds its intact batches and its lost offsets. `file` holds the segment's file and the file's size,
+/// or is `None` if the file is missing.
 pub(crate) fn survey(
     home: &Arc<SegmentDir>,
     outline: Outline<'_>,
@@ -104,7 +106,7 @@ fn read_runs(
     let index_crc = home
         .checksums
         .expected_crc(&FileKind::OffsetIndex.name(base));
-    // Drop a batch that contradicts the index only if the index has a checksum. Without one, the index itself may be damaged.
+    // Trust the index over a contradicting batch only if the index has a checksum. An index without a checksum may itself be damaged.
     let is_index_guarded = index_crc
         .map_err(|source| ScanError::Io {
             position: 0,
@@ -138,8 +140,8 @@ fn read_runs(
         if is_index_guarded && is_as_indexed == Some(false) {
             continue;
         }
-        // A truncation can leave batches after the segment's end. Start a new run there, so that the valid batches are not dropped with
-        // them.
+        // A truncation can leave stale batches from the next segment's base offset on. Start a new run at that offset, so that the
+        // stale batches can be dropped without the valid batches before them.
         match runs.last_mut().filter(|_| Some(offsets.start) != next) {
             Some(run)
                 if (run.bytes.end, run.offsets.end, run.epoch)
@@ -167,7 +169,7 @@ fn follows_zeros(file: &dyn File, position: u64) -> Result<bool, ScanError> {
     Ok(before == [0; 8])
 }
 
-/// The position of the first intact batch after the damaged one at `damaged`.
+/// The file position of the first intact batch after the damaged batch at position `damaged`, or `None` if no intact batch follows.
 pub(crate) fn next_batch(
     file: &dyn File,
     damaged: u64,
@@ -197,7 +199,7 @@ pub(crate) fn next_batch(
             };
             let end = position + header.size() as u64;
             if position == damaged {
-                // The damaged batch's own length is tried first, because its records may themselves contain batches.
+                // First try to skip the damaged batch by its length field. A bytewise search could mistake a record's value for a batch.
                 if end == size {
                     return Ok(None);
                 }
@@ -251,7 +253,7 @@ impl Outline<'_> {
         known.is_some() && known != run.epoch
     }
 
-    /// Whether the run's offsets are possible in this segment, after the run `before`.
+    /// Whether the offsets of the batches in `run` are plausible for this segment. `before` is the last run that was accepted.
     fn are_offsets_possible(&self, run: &BatchRun, before: Option<&BatchRun>) -> bool {
         let is_inside =
             run.offsets.start >= self.base && self.next.is_none_or(|next| run.offsets.end <= next);
@@ -267,7 +269,8 @@ impl Outline<'_> {
     }
 }
 
-/// Appends `run` to `kept`. If its offsets or its epoch contradict the previous run, drops the less credible of the two, or both.
+/// Appends `run` to `kept`, unless its offsets or epoch conflict with the last kept run and that run is corroborated.
+/// An uncorroborated conflicting run is removed from `kept`. If two uncorroborated runs overlap, both are dropped.
 fn push_resolving_conflicts(kept: &mut Vec<BatchRun>, run: BatchRun) {
     while let Some(last) = kept.last() {
         let overlaps = run.offsets.start < last.offsets.end;

@@ -21,7 +21,7 @@ impl Listing {
         self.files.binary_search(&(base, kind)).is_ok()
     }
 
-    /// The highest offset that any file is named after.
+    /// The highest offset in the name of any segment, index or snapshot file.
     pub(super) fn highest_offset(&self) -> Option<Offset> {
         self.files.last().map(|(offset, _)| *offset)
     }
@@ -65,9 +65,9 @@ fn remove(home: &SegmentDir, name: &str) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(name))).map_err(Fault::of_call)
 }
 
-/// Replaces the original segments with their complete copy, in the same order of steps as `compact::swap`.
+/// Finishes an interrupted swap: replaces the original segments with the `.swap` file at `base`. The steps follow `compact::swap`.
 ///
-/// A copy ends where its last original ended, so every segment that starts within the copy's offsets is one of its originals.
+/// The `.swap` file ends where the last original segment ended, so the originals are the segments that start within its offsets.
 fn finish_swap(
     home: &SegmentDir,
     base: Offset,

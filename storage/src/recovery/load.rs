@@ -42,7 +42,8 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
     found.epochs = all;
     found.written_epochs = written;
     check_segment_ends(&found.view())?;
-    // Drop the checksums of segments that no longer exist. Until the check above had passed, they were evidence of a missing segment.
+    // Drop the checksums of segments that no longer exist. This must follow the check above, because the repair of a lost segment uses
+    // the checksum entries to find that segment's indexes.
     let has_segment = |base| {
         found
             .segments
@@ -110,7 +111,7 @@ pub(crate) fn load_segments(
     }))
 }
 
-/// Checks that each segment ends where the next one begins, and the last one at the log end.
+/// Checks that each segment ends where the next segment begins, and that the last segment ends at the log end.
 fn check_segment_ends(view: &LogView) -> Result<(), ReadError> {
     for at in view.segment_at(view.log_start)..view.segments.len() {
         let Some(segment) = view.visible_segment(at) else {
@@ -202,7 +203,8 @@ fn find_sealed_and_active(
         match base.cmp(&state.active_base) {
             std::cmp::Ordering::Less => sealed.push((*base, size)),
             std::cmp::Ordering::Equal if size == state.active_size => active = Some(file),
-            // The active segment has another size, or a later segment exists. The journal may have missed writes before a power failure.
+            // The active segment's size differs from the journal's, or a later segment exists. A power failure may have lost journal
+            // records, so the log needs recovery.
             _ => return Ok(None),
         }
     }

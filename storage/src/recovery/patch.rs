@@ -1,7 +1,7 @@
-//! Fills all or part of a hole in a closed log with batches. On disk, a hole is a segment with a single *placeholder* batch.
+//! Writes batches into a hole (a range of lost offsets) of a closed log. On disk, a hole is a segment with a single *placeholder* batch.
 //!
 //! The batches become a segment of their own, so no other segment is read or written. Any unfilled offsets on either side remain a hole. A
-//! crash between the steps leaves a placeholder that overlaps the next segment, and the next open shortens it.
+//! crash between the steps leaves a placeholder that overlaps the next segment. The next open of the log shortens that placeholder.
 
 use std::ops::Range;
 
@@ -18,18 +18,18 @@ use crate::view::LogView;
 pub(crate) struct Patch {
     /// The offsets of the whole hole, and the leader epoch that the log assumes for them.
     hole: (Range<Offset>, Option<LeaderEpoch>),
-    /// The offsets that are filled.
+    /// The part of the missing range that this patch fills.
     offsets: Range<Offset>,
     bytes: Vec<u8>,
-    /// Whether the batches belong to other epochs than the log had assumed for the hole.
+    /// Whether any batch of the patch has a leader epoch other than the epoch that the log assumed for the missing range.
     has_other_epochs: bool,
     /// The leader epoch at the end of the patch. Any remaining hole after the patch gets at least this epoch.
     last_epoch: Option<LeaderEpoch>,
 }
 
 impl Patch {
-    /// Builds a patch from `records`, which must be all the batches within `offsets`. Returns `None` if no hole contains these offsets, or
-    /// if a batch is damaged, out of order or outside of them.
+    /// Builds a patch from `records`, which must be all the batches within `offsets`. Returns `None` if `offsets` is empty or does not lie
+    /// within one hole. Also returns `None` if a batch is damaged, out of order or outside `offsets`.
     pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
         let at = view.segment_at(offsets.start);
         let hole = view
@@ -40,7 +40,7 @@ impl Patch {
         if offsets.is_empty() || offsets.end > hole.end {
             return None;
         }
-        // The first batch may begin below the log start.
+        // The log start may lie inside the first batch. In that case, extend the patch back to that batch's base offset.
         let first = BatchHeader::decode(records)
             .ok()
             .filter(|first| !is_filler(first) && first.last_offset() >= hole.start && at == 0);
@@ -61,7 +61,7 @@ impl Patch {
         let mut order = LogOrder::new(patch.offsets.start, None);
         for batch in Batches::new(records) {
             let batch = batch.ok()?;
-            // Drop filler batches. They only mark where the other replica's segments end, and may reach beyond the hole.
+            // Drop empty filler batches. They only pad the other replica's segments, and may reach beyond the missing range.
             if !is_filler(batch.header()) {
                 order.check(&batch).ok()?;
                 patch.has_other_epochs |= batch.header().leader_epoch() != epoch;
@@ -98,7 +98,8 @@ impl Patch {
             epochs::discard(home)?;
         }
         if site.config.compaction.is_enabled {
-            // Force a replay of the patched range, because the other replica's cleaner may have dropped different aborted transactions.
+            // Delete the later producer snapshots, so that the next open rebuilds the list of aborted transactions from the batches.
+            // The patch comes from a replica whose cleaner may have removed different aborted transactions.
             remove_snapshots_above(home, hole.start)?;
         }
         if offsets.end < hole.end {

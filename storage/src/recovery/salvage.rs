@@ -1,8 +1,8 @@
-//! Turns a damaged segment into intact segments and holes, on a closed log.
+//! Replaces a damaged segment of a closed log with new segments for its intact batches, and placeholders for its lost offsets (holes).
 //!
 //! - Invariant S10: the log keeps its end and its epochs, and no intact batch below the recovery point is dropped.
-//! - Invariant S5: the damaged file is not changed. Its intact pieces are copied into new files, and it is set aside.
-//! - The pieces are renamed into place from last to first. After a crash, the damaged file merely overlaps them and is salvaged again.
+//! - Invariant S5: the damaged file is not changed. Its intact pieces are copied into new files, and the file is renamed to `.aside`.
+//! - The new files are renamed into place from last to first. After a crash, the damaged file overlaps the new files and is salvaged again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -70,7 +70,8 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         epochs::discard(home)?;
         epochs.clear();
     }
-    // Keep the file only if it is intact on the disk too. If only the page cache has the right bytes, copying them repairs the file.
+    // Keep an apparently intact file only if it is intact on the disk too. If only the page cache has the right bytes, the file is
+    // replaced with a copy of the cached bytes.
     let is_whole = matches!(&pieces[..], [Piece { bytes, .. }] if *bytes == (0..size))
         && is_intact_on_disk(home, base, size)?;
     let copies = pieces.iter().filter(|_| !is_whole).zip(file.iter().cycle());
@@ -99,7 +100,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .last()
         .filter(|(hole, _)| next.is_none() && hole.end > end)
     {
-        // The log ends with a hole, so create an empty active segment after it.
+        // The log ends with lost offsets. Their placeholder segment cannot take appends, so create an empty active segment after it.
         home.fs
             .open(&home.path(hole.end, FileKind::Log), OpenMode::Create)
             .map_err(Fault::of_call)?;
@@ -114,7 +115,8 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .map(|(start, part)| (*start, part.size()))
         .collect();
     sizes.extend(is_whole.then_some((base, size)));
-    // A hole at the end may also span missing segments, which this segment's transaction index does not cover.
+    // Lost offsets at the segment's end may extend over later segments whose files are missing. Merge the transaction indexes of all
+    // these segments, because this segment's index does not cover the later offsets.
     let last_hole = holes
         .last()
         .map(|(hole, _)| hole.clone())
@@ -144,7 +146,8 @@ fn open(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault>
         .map_err(Fault::of_call)
 }
 
-/// The modification time of the segment at `base`, if it exists. Retention expires a hole by the modification time of its file.
+/// The modification time of the segment at `base`, if that segment exists. The caller copies this time to placeholder segments, which have
+/// no record timestamps and so expire by their modification time.
 pub(super) fn modified_time(
     home: &SegmentDir,
     base: Option<Offset>,
@@ -154,7 +157,7 @@ pub(super) fn modified_time(
         .transpose()
 }
 
-/// Whether the disk holds the same batches as the page cache.
+/// Whether the segment has the same batches on the disk as in the page cache. Assumes so if the page cache cannot be bypassed.
 fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
     let (Some(cached), Some(stored)) = (open(home, base)?, open(home, base)?) else {
         return Ok(false);
@@ -181,8 +184,8 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
-        // Do not split at the first epoch entry. Its offset moves with the log start, which may lie inside a batch. That batch would
-        // then fit neither part when the lost range is refilled.
+        // Do not split at the start of the first epoch. That offset moves with the log start, so it may lie inside a lost batch.
+        // When another replica later supplies that batch, the batch would fit into neither placeholder.
         let next_epoch = epochs
             .entries()
             .iter()
@@ -205,8 +208,9 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     parts
 }
 
-/// Writes `parts` as the segments that replace a damaged one, whose intact batches span `intact`. `aborted` is the transaction index for
-/// the offsets after `intact`, if it is known. If `replaced` is set, the damaged file is set aside with that timestamp.
+/// Writes `parts` as the new segments that replace a damaged segment. `intact` runs from the damaged segment's base offset to the end of
+/// its last intact batch. `aborted` is the transaction index for the later offsets, if known. If `replaced` is set, the damaged file gets
+/// an `.aside` name with that timestamp.
 fn replace_damaged_segment(
     home: &SegmentDir,
     (intact, aborted): (Range<Offset>, Option<&[u8]>),

@@ -37,7 +37,7 @@ struct ScannedSegment {
 /// The result of scanning a whole log, before any file is changed.
 #[derive(Debug)]
 struct ScannedLog {
-    /// Segments before the recovery point, with their sizes.
+    /// The base offsets and sizes of the segments that lie entirely below the recovery point and need no scan.
     trusted: Vec<(Offset, u64)>,
     scanned: Vec<ScannedSegment>,
     /// The base offsets of the segments after the recovered log end.
@@ -63,7 +63,7 @@ pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, 
     }
     site.mark_in_doubt_if(outcome.may_have_been_longer(state, &listing))?;
     if outcome.log_end < state.log_start {
-        // The log was restarted beyond its old end, and the crash came before the old segments were deleted.
+        // The log was emptied and restarted at a higher offset, and a crash left the old segments behind. Drop all of them now.
         outcome.drop_everything(&listing);
         outcome.log_end = state.log_start;
     }
@@ -75,8 +75,8 @@ pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, 
 }
 
 fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<ScannedLog, OpenError> {
-    // Always scan the segment that the journal lists as active. If a log is marked clean but its files differ, it was written to after
-    // its last journal record.
+    // Start the scan no later than the segment that the journal lists as active. Even if the journal marks the log clean, that segment
+    // may have been written to after the log's last journal record.
     let from = state
         .recovery_point
         .min(state.active_base.max(state.log_start));
@@ -92,14 +92,14 @@ fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Scanne
     };
     let mut order: Option<LogOrder> = None;
     let written_epochs = epochs::read(&site.home)?;
-    // The log start is durable before earlier segments are deleted. So if the first segment starts above it, records are missing.
+    // Segments are deleted only after the new log start is durable. So if the first segment begins above the log start, records are lost.
     let mut is_broken = listing
         .bases
         .first()
         .is_some_and(|first| *first > state.log_start);
     for (at, base) in listing.bases.iter().copied().enumerate() {
         let next = listing.bases.get(at + 1).copied();
-        // Every segment must begin exactly where the previous one ends. Otherwise the scanned log ends here, and the rest is surplus.
+        // Each segment must begin exactly where the previous segment ends. Otherwise the log ends here, without the later segments.
         is_broken = is_broken || order.is_some_and(|order| order.next_offset() != base);
         if is_broken {
             outcome.surplus.push(base);
@@ -120,8 +120,8 @@ fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Scanne
     Ok(outcome)
 }
 
-/// The valid size of a segment below the recovery point. This is its file size, unless a truncation started the next segment and crashed
-/// before it shortened this file.
+/// The number of valid bytes in a segment below the recovery point. Normally this is the file size. The file is longer if a crash
+/// interrupted a truncation after the next segment was started but before this file was shortened.
 fn trusted_size(site: &LogContext, base: Offset, next: Option<Offset>) -> Result<u64, OpenError> {
     let file = open(site, base, OpenMode::Read)?;
     let size = file.stat().map_err(Fault::of_call)?.len;
@@ -138,7 +138,8 @@ fn trusted_size(site: &LogContext, base: Offset, next: Option<Offset>) -> Result
         .map_err(|source| ReadError::Segment { base, source })?
         .flatten();
     match (beyond, next) {
-        // A damaged base offset can look like a truncation's leftover. In that case the batches before it do not end at `next`.
+        // The file has a batch that reaches into the next segment's offsets. If the preceding batches end exactly at `next`, a truncation
+        // left that batch behind. Otherwise a base offset is damaged.
         (Some((position, _)), Some(next)) => match visible.end_before(position) {
             Ok(end) if end == next => Ok(position),
             found => {
@@ -191,7 +192,8 @@ fn scan_segment(
 }
 
 impl ScannedSegment {
-    /// Reads up to the first batch that is torn, or that belongs to the next segment. An error means that the segment must be salvaged.
+    /// Reads the segment's batches, and stops at the first batch that is invalid or belongs to the next segment.
+    /// `ScanError::Corrupt` means that the segment must be rebuilt from its intact batches (salvaged).
     fn read(
         &mut self,
         next: Option<Offset>,
@@ -215,7 +217,8 @@ impl ScannedSegment {
                 Err(error) => return Err(error),
             };
             let (header, from) = (batch.header(), self.end.next_offset());
-            // The CRC covers neither the base offset nor the epoch, but below the recovery point both are known.
+            // The CRC covers neither the base offset nor the leader epoch. For a synced batch, check the offset against the recovery
+            // point and the epoch against the epoch checkpoint.
             let is_synced = (state.log_start..state.recovery_point).contains(&from);
             let epoch = epochs
                 .epoch_for_offset(header.last_offset())
@@ -232,7 +235,7 @@ impl ScannedSegment {
             }
             match self.end.check(&batch) {
                 Ok(()) => self.add(header),
-                // The previous batch may be the damaged one. Return an error, so that `salvage` examines the whole segment.
+                // Either this batch or the previous batch is damaged. Return an error, so that `salvage` examines the whole segment.
                 Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
                     return Err(damaged);
                 }
@@ -265,18 +268,20 @@ impl ScannedSegment {
 }
 
 impl ScannedLog {
-    /// Whether the files suggest that the log was longer. The journal's recovery point may be out of date, so what looks like an
-    /// unfinished write may be a synced record that was damaged later.
+    /// Whether the files suggest that the log once extended beyond the recovered end. The journal's recovery point may be out of date, so
+    /// an apparently unfinished write may really be a synced batch that was damaged later.
     fn may_have_been_longer(&self, state: &LogState, listing: &Listing) -> bool {
         let has_cut_tail = self.scanned.last().is_some_and(ScannedSegment::has_tail);
-        // A roll leaves a snapshot that is named after the next segment, even if that segment is now empty or missing.
+        // Detect a lost segment by the file names. A roll names its producer snapshot after the new segment's base offset, and the
+        // snapshot remains even if that segment is now empty or missing.
         let has_lost_segment = listing
             .highest_offset()
             .is_some_and(|named| named >= self.log_end && named > state.recovery_point);
         has_cut_tail || has_lost_segment || !self.surplus.is_empty()
     }
 
-    /// Whether the log is small and has no index files. Existing ones must be rewritten, because they may describe truncated bytes.
+    /// Whether the log is small and has no index files, so that recovery need not write any. If index files exist, recovery must rewrite
+    /// them, because they may point to truncated bytes.
     fn is_small_and_unindexed(&self, state: &LogState, listing: &Listing) -> bool {
         let has_index = |base| {
             listing.has(base, FileKind::OffsetIndex) || listing.has(base, FileKind::TimeIndex)
@@ -303,7 +308,7 @@ fn apply_scan(
 ) -> Result<LogState, OpenError> {
     let home = &site.home;
     let stays_bare = site.is_crowded && outcome.is_small_and_unindexed(state, listing);
-    // Remove them from last to first, so that another crash still leaves a prefix of the log.
+    // Set aside the segments beyond the recovered log end. Go from last to first, so that another crash still leaves a prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
         aside::rename(home, *base, site.now)?;
@@ -381,8 +386,8 @@ fn apply_scan(
     finish_recovery(site, state, &found, stays_bare)
 }
 
-/// Truncates a segment's file to `size` bytes, syncs it and returns it. A hard-linked file must not change, so it is replaced with a copy
-/// if it is too long or will be appended to.
+/// Truncates a segment's file to `size` bytes, syncs the file and returns it. A file with another hard link must not be modified, so such
+/// a file is replaced with a copy if it is too long or belongs to the active segment.
 fn truncate_and_sync(
     site: &LogContext,
     (base, file): (Offset, Arc<dyn File>),
@@ -411,8 +416,8 @@ fn epochs_of(
 ) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
     let mut epochs = epochs::find(site, state.log_start, trusted)?.all;
-    // Drop the checkpoint's entries for the scanned range, and take the epochs from the batches. An entry may belong to an epoch whose
-    // batches were truncated. If the entries stayed, assigning an epoch that began before the range would also move its start forward.
+    // For the scanned offsets, replace the checkpoint's entries with the epochs found in the batches. A checkpoint entry may describe
+    // batches that were truncated. Stale entries could also make `assign` move the start of an older epoch forward.
     if let Some(first) = outcome.scanned.first() {
         epochs.truncate_from_end(first.base);
     }
@@ -437,7 +442,7 @@ fn finish_recovery(
     if !stays_bare {
         let expiry = site.config.producers.expiry;
         let mut rebuilt = files::rebuild_producers(&view, home, site.expiry, expiry)?;
-        // Drop expired producers first, because being in a new snapshot would extend their lifetime.
+        // Drop expired producers before writing the snapshot. A producer that is loaded from a recent snapshot gets a later expiry.
         rebuilt.producers.expire(site.expiry, expiry);
         view.transactions = rebuilt.transactions.visible();
         files::write_snapshot(home, &view, &rebuilt.producers.encode())?;

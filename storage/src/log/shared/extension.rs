@@ -1,4 +1,4 @@
-//! A log's side of the [write-ahead log](crate::write_ahead): which flushes may use it, and what they make durable.
+//! Decides whether a log's flush may use the [write-ahead log](crate::write_ahead), and tracks how far such flushes have reached.
 
 use std::io;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use crate::segment::file::SegmentFile;
 use crate::view::LogView;
 use crate::write_ahead::EXTENSION_BYTES_MAX;
 
-/// The batches that were appended to a durable segment since the last flush.
+/// The batches that were appended to the active segment since the last flush. The write-ahead log is to make them durable.
 #[derive(Debug)]
 pub(crate) struct Extension {
     pub(crate) file: Arc<SegmentFile>,
@@ -25,7 +25,8 @@ pub(crate) struct Extension {
 }
 
 impl LogShared {
-    /// The bytes of `view` that are not durable yet. Returns `None` if they are too many, or if the log's own files need a sync.
+    /// Describes the unflushed bytes of `view`, for copying into the write-ahead log. Returns `None` if the log's own files must be synced
+    /// instead, for example because there are more than `EXTENSION_BYTES_MAX` such bytes.
     pub(crate) fn extension(&self, view: &LogView) -> Option<Extension> {
         let durable = self.lock();
         let FlushPosition { base, size, .. } = durable.flushed;
@@ -49,7 +50,7 @@ impl LogShared {
         })
     }
 
-    /// Advances the flushed end after the write-ahead log has made these batches durable, unless the log was truncated meanwhile.
+    /// Advances the flushed offset after the write-ahead log has made `extension` durable. Does nothing if the log was truncated meanwhile.
     pub(crate) fn finish_extension(&self, extension: &Extension) {
         let mut durable = self.lock();
         if durable.generation == extension.generation {
@@ -65,8 +66,8 @@ impl LogShared {
     pub(crate) fn note_segment_synced(&self, base: Offset) -> io::Result<()> {
         let mut durable = self.lock();
         let view = self.view.load();
-        // Do nothing if a truncation has written its journal record but not yet published its view. A record made from the old view
-        // would supersede the truncation's.
+        // Do nothing if a truncation has written its journal record but not yet published its view. A journal record built from the old
+        // view would supersede the truncation's record.
         let is_view_current = durable.generation == view.generation;
         let has_advanced = durable.flushed.base == base && durable.synced.end < durable.flushed.end;
         if self.is_closed() || !is_view_current || !has_advanced {
