@@ -19,7 +19,7 @@ use crate::epoch_cache::EpochCache;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::index::AbortedIndex;
 use crate::journal::LogState;
-use crate::log::{ActiveSegmentState, SegmentConfig, Transactions, observe};
+use crate::log::{ActiveSegmentState, SegmentConfig, Transactions, add_batch_to_index};
 use crate::producer_state::ProducerStates;
 use crate::segment::FileKind;
 use crate::time::WallMillis;
@@ -253,7 +253,7 @@ fn read_segment(
         let header = batch.header();
         let fits = header.last_offset() < limit && replay.apply_batch(batch);
         if fits {
-            observe(&mut segment.index, None, header, segment.size);
+            add_batch_to_index(&mut segment.index, None, header, segment.size);
             segment.size += header.size() as u64;
             each(batch);
         }

@@ -63,7 +63,7 @@ pub(crate) use retention::{expires_at, log_deletion, postdated, removable};
 pub(crate) use shared::{Extension, LogShared, Opened};
 pub(crate) use transactions::{CrossedHole, Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
-pub(crate) use truncate::{TruncationSlot, observe};
+pub(crate) use truncate::{TruncationSlot, add_batch_to_index};
 
 /// The writer of one log.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ pub struct PartitionLog {
     snapshots: Snapshots,
     transactions: Transactions,
     /// The first offset of the oldest open transaction, as last reported to the data directory. Only a change is reported again.
-    noted_transaction: Option<Offset>,
+    reported_transaction_offset: Option<Offset>,
     phase: Phase,
     unflushed: Unflushed,
 }
@@ -209,7 +209,7 @@ impl PartitionLog {
             snapshots: Snapshots::new(&view, &found.producers, found.replayed_from),
             producers: found.producers,
             transactions: found.transactions,
-            noted_transaction: None,
+            reported_transaction_offset: None,
             phase: Phase::Ready,
             unflushed: Unflushed::default(),
         }
@@ -279,18 +279,21 @@ impl PartitionLog {
     /// This call does no I/O. The value reaches the disk with the log's next record in the partition journal.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.bounds.log_start, self.bounds.log_end);
-        if self.transactions.committed(&self.producers, bounded) {
+        if self
+            .transactions
+            .advance_high_watermark(&self.producers, bounded)
+        {
             self.publish();
         }
         let open = self.transactions.first_unstable();
         let stable_end = open.map_or(bounded, |open| open.min(bounded));
         self.shared.note_high_watermark(bounded, stable_end);
-        self.note_oldest_transaction();
+        self.report_oldest_transaction();
     }
 
-    fn note_oldest_transaction(&mut self) {
+    fn report_oldest_transaction(&mut self) {
         let first_offset = self.producers.first_open_transaction();
-        if std::mem::replace(&mut self.noted_transaction, first_offset) == first_offset {
+        if std::mem::replace(&mut self.reported_transaction_offset, first_offset) == first_offset {
             return;
         }
         let oldest = self.producers.open_transactions().next().zip(first_offset);
@@ -320,12 +323,12 @@ impl PartitionLog {
         {
             return false;
         }
-        self.learn_epoch(epoch, self.bounds.log_end);
+        self.record_epoch_start(epoch, self.bounds.log_end);
         self.publish();
         true
     }
 
-    fn learn_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
+    fn record_epoch_start(&mut self, epoch: LeaderEpoch, start: Offset) {
         // The readers' views share the epoch cache, so `make_mut` copies the cache. Avoid that copy if the epoch is unchanged.
         if self
             .epochs
@@ -349,7 +352,7 @@ impl PartitionLog {
         self.segments.last()
     }
 
-    fn next_view(&self) -> LogView {
+    fn build_view(&self) -> LogView {
         LogView {
             log_start: self.bounds.log_start,
             log_end: self.bounds.log_end,
@@ -363,7 +366,7 @@ impl PartitionLog {
     }
 
     fn publish(&self) {
-        self.shared.view.store(Arc::new(self.next_view()));
+        self.shared.view.store(Arc::new(self.build_view()));
     }
 
     /// Whether the log accepts appends. If a truncation has just finished, this first installs the rebuilt producer state.

@@ -502,7 +502,7 @@ impl LogDir {
     }
 
     /// Closes the job queue, and waits for the directory's threads to finish their queued work and exit.
-    fn end_threads(&self) {
+    fn join_threads(&self) {
         self.directory.queue.close();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
@@ -528,7 +528,7 @@ impl LogDir {
 impl Drop for LogDir {
     /// Stops the directory's threads, so that nothing touches its files after the lock is released.
     fn drop(&mut self) {
-        self.end_threads();
+        self.join_threads();
     }
 }
 

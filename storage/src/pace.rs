@@ -101,7 +101,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_debt_is_paid_off_at_the_current_rate() {
+    fn the_wait_for_a_negative_balance_uses_the_current_rate() {
         let mut bucket = TokenBucket::new(Duration::ZERO, 0.0, SECOND, f64::INFINITY);
         assert_eq!(bucket.take(Duration::ZERO, 1.0, 100.0), 100 * SECOND);
         assert_eq!(bucket.take(SECOND, 0.0, 0.0), Duration::MAX);

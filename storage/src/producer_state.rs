@@ -140,7 +140,7 @@ pub enum ReplayError {
 }
 
 /// The size limit for decoding a control batch. A valid control batch holds one small record.
-const CONTROL_SIZE_MAX: usize = 1 << 20;
+const CONTROL_BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The most pages of the producer table that one call of `expire_some` processes. This many pages hold up to about 8 000 producers.
 const EXPIRY_PAGES_MAX: usize = 64;
@@ -154,7 +154,7 @@ pub struct ProducerStates {
     end: Offset,
     /// The offset at which the batches produced to this cluster begin. Earlier batches were mirrored from another cluster, so duplicate
     /// detection ignores them.
-    own_from: Offset,
+    first_unmirrored_offset: Offset,
 }
 
 impl ProducerStates {
@@ -164,7 +164,7 @@ impl ProducerStates {
             entries: ProducerTable::new(),
             open: BTreeSet::new(),
             end,
-            own_from: Offset::ZERO,
+            first_unmirrored_offset: Offset::ZERO,
         }
     }
 
@@ -197,7 +197,7 @@ impl ProducerStates {
         expiration: Duration,
     ) -> Result<Self, ReadSnapshotError> {
         let mut states = Self::new(end);
-        states.set_received(received);
+        states.set_arrival_time(received);
         snapshot::read(snapshot, size, |id, entry| {
             let seen = received.clamp_timestamp(entry.last_timestamp);
             if entry.txn_first_offset.is_some() || now < seen.saturating_add(expiration) {
@@ -250,7 +250,7 @@ impl ProducerStates {
 
     /// Sets the arrival time for the batches that are applied after this call. A producer's expiry counts from the arrival of its last
     /// batch. Before the first call, each batch's own timestamp serves as its arrival time.
-    pub(crate) fn set_received(&mut self, received: Received) {
+    pub(crate) fn set_arrival_time(&mut self, received: Received) {
         self.entries.received = received;
     }
 
@@ -296,7 +296,7 @@ impl ProducerStates {
         if let Some(entry) = latest.or_else(|| self.entries.get_mut(id))
             && let Some(end) = entry.missing_batches_end()
         {
-            let earlier = search(self.own_from..end);
+            let earlier = search(self.first_unmirrored_offset..end);
             entry.reload_recent_batches(earlier.filter(|header| header.producer_id() == Some(id)));
         }
     }
@@ -368,7 +368,7 @@ impl ProducerStates {
     /// Forgets the batches below `offset` whose producer id is below `id`. These batches were mirrored from another cluster, and a
     /// producer of this cluster may be assigned one of their producer ids.
     pub(crate) fn forget_mirrored_batches(&mut self, offset: Offset, id: i64) {
-        self.own_from = offset;
+        self.first_unmirrored_offset = offset;
         self.entries.retain_below(id, |entry| {
             entry.batches.retain(|batch| batch.at.base_offset >= offset);
             entry.coordinator_epoch = -1;
@@ -419,7 +419,7 @@ impl ProducerStates {
     ) -> Result<Option<CompletedTxn>, ReplayError> {
         let header = batch.header();
         let base = header.base_offset();
-        let records = batch.records(CONTROL_SIZE_MAX);
+        let records = batch.records(CONTROL_BATCH_BYTES_MAX);
         let records = records.map_err(|source| ReplayError::Records { base, source })?;
         // Compaction may have removed the marker and left an empty batch.
         let Some(record) = records.iter().next() else {

@@ -39,14 +39,14 @@ fn escape(out: &mut String, text: &str, is_key: bool) {
     }
 }
 
-const BLANK: [char; 3] = [' ', '\t', '\x0c'];
+const WHITESPACE: [char; 3] = [' ', '\t', '\x0c'];
 
 /// Splits the text into lines. Joins continuation lines, and drops comments and blank lines.
 fn logical_lines(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut open: Option<String> = None;
     for line in text.replace("\r\n", "\n").split(['\n', '\r']) {
-        let line = line.trim_start_matches(BLANK);
+        let line = line.trim_start_matches(WHITESPACE);
         let is_silent = line.is_empty() || line.starts_with(['#', '!']);
         if open.is_none() && is_silent {
             continue;
@@ -67,16 +67,16 @@ fn logical_lines(text: &str) -> Vec<String> {
 fn read_pair(line: &str) -> Option<(String, String)> {
     let mut is_escaped = false;
     let end = line.find(|c: char| {
-        let is_end = !is_escaped && (matches!(c, '=' | ':') || BLANK.contains(&c));
+        let is_end = !is_escaped && (matches!(c, '=' | ':') || WHITESPACE.contains(&c));
         is_escaped = c == '\\' && !is_escaped;
         is_end
     });
     let (key, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start_matches(BLANK);
+    let rest = rest.trim_start_matches(WHITESPACE);
     let value = rest
         .strip_prefix(['=', ':'])
         .unwrap_or(rest)
-        .trim_start_matches(BLANK);
+        .trim_start_matches(WHITESPACE);
     Some((unescape(key)?, unescape(value)?))
 }
 

@@ -52,8 +52,8 @@ pub(crate) fn recover(
     state: &LogState,
     suspects: &[Offset],
 ) -> Result<Recovered, OpenError> {
-    check_metadata(site)?;
-    let first = leftovers::tidy(&site.home)?
+    verify_or_restore_metadata(site)?;
+    let first = leftovers::clean_up_and_list(&site.home)?
         .bases
         .first()
         .copied()
@@ -99,7 +99,7 @@ pub(crate) fn prepare_earlier_start(home: &SegmentDir, start: Offset) -> Result<
     epochs::discard(home)?;
     crate::log::files::remove_snapshots_above(home, start)?;
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
-    Ok(leftovers::tidy(home)?
+    Ok(leftovers::clean_up_and_list(home)?
         .bases
         .first()
         .is_none_or(|first| *first > start))
@@ -269,7 +269,7 @@ impl LogContext {
 }
 
 /// Reads the topic id from `partition.metadata` in `dir`. Returns `None` if the file is missing.
-pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, OpenError> {
+pub(crate) fn read_topic_id(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, OpenError> {
     let bytes = match crate::fs::read_all(fs, &dir.join(partition_metadata::FILE), 4096) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -281,9 +281,9 @@ pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
 
 /// Checks that `partition.metadata` holds this log's topic id. If the file is missing or damaged, rewrites it with the topic id from the
 /// journal. Also recreates the log's directory if necessary.
-fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
+fn verify_or_restore_metadata(site: &LogContext) -> Result<(), OpenError> {
     let (home, expected) = (&site.home, site.key.log);
-    let problem = match read_metadata(&*home.fs, &home.dir) {
+    let problem = match read_topic_id(&*home.fs, &home.dir) {
         Ok(Some(found)) if found == expected => return Ok(()),
         Ok(Some(found)) if !is_damaged_copy_of(found, expected) => {
             return Err(OpenError::WrongTopic { expected, found });

@@ -101,7 +101,7 @@ pub(crate) struct SegmentDir {
     pub(crate) jobs: AtomicUsize,
     pub(crate) checksums: Checksums,
     /// The log's truncation count and end offset when its `.txnindex` files were last brought up to date.
-    pub(crate) aborted_saved: Mutex<Option<aborted_files::Saved>>,
+    pub(crate) aborted_saved: Mutex<Option<aborted_files::SaveProgress>>,
     /// The open data directory that holds the log. It is `None` if the log's files are only copied or inspected.
     owner: Option<OwningDirectory>,
     /// The log that owns the segments, set when the log is opened. A file with unsynced writes cannot be closed, so it uses this
@@ -187,7 +187,7 @@ pub(crate) struct Segment {
     index: ArcSwapOption<StoredIndex>,
     checked: IndexChecks,
     /// Whether the index files with this base offset may now belong to another segment, such as a compacted copy.
-    is_disowned: AtomicBool,
+    are_index_files_disowned: AtomicBool,
     /// The final size of the log file in bytes. It is set when the segment is sealed.
     size: OnceLock<u64>,
     max_timestamp: OnceLock<Option<MaxTimestamp>>,
@@ -213,7 +213,7 @@ impl Segment {
     }
 
     /// Creates a second `Segment` for the same file. A truncation uses the new segment for the batches that remain.
-    pub(crate) fn in_same_file(&self) -> Self {
+    pub(crate) fn new_sharing_file(&self) -> Self {
         Self::with_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
     }
 
@@ -224,7 +224,7 @@ impl Segment {
             file,
             index: ArcSwapOption::empty(),
             checked: IndexChecks::default(),
-            is_disowned: AtomicBool::new(false),
+            are_index_files_disowned: AtomicBool::new(false),
             size: OnceLock::new(),
             max_timestamp: OnceLock::new(),
             is_hole: false,
@@ -262,7 +262,7 @@ impl Segment {
                 .home
                 .fs
                 .open(&segment.path(FileKind::Log), OpenMode::Read)?;
-            segment.is_hole = placeholder_in(&*file, size)?.is_some();
+            segment.is_hole = read_placeholder_header(&*file, size)?.is_some();
         }
         Ok(segment)
     }
@@ -412,13 +412,13 @@ impl Segment {
     }
 
     /// Frees the in-memory index. Call it after the index files have been written.
-    pub(crate) fn drop_index(&self) {
+    pub(crate) fn drop_in_memory_index(&self) {
         self.index.store(None);
     }
 
     /// Stops this segment from using its index files, because their names may soon belong to another segment.
     pub(crate) fn disown_index_files(&self) {
-        self.is_disowned.store(true, Ordering::Release);
+        self.are_index_files_disowned.store(true, Ordering::Release);
     }
 
     /// When the log file was last changed.
@@ -427,7 +427,7 @@ impl Segment {
     }
 
     pub(crate) fn has_disowned_index_files(&self) -> bool {
-        self.is_disowned.load(Ordering::Acquire)
+        self.are_index_files_disowned.load(Ordering::Acquire)
     }
 
     /// Searches the index of a sealed segment.
@@ -486,7 +486,10 @@ pub(crate) fn write_file(
 }
 
 /// Returns the batch header if the file of `size` bytes consists of a single placeholder batch, which stands for lost records.
-pub(crate) fn placeholder_in(file: &dyn File, size: u64) -> io::Result<Option<BatchHeader>> {
+pub(crate) fn read_placeholder_header(
+    file: &dyn File,
+    size: u64,
+) -> io::Result<Option<BatchHeader>> {
     let mut bytes = [0; HEADER_SIZE];
     if size != HEADER_SIZE as u64 || file.read_at(&mut bytes, 0)? < HEADER_SIZE {
         return Ok(None);

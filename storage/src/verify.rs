@@ -13,12 +13,12 @@ use crate::fs::{Fs, OpenMode, open_if_exists};
 use crate::ids::{LogId, Offset};
 use crate::index::INDEX_BYTES_MAX;
 use crate::journal::{self, JournalError, LogKey, LogState};
-use crate::log::aborted_files::FLAG;
+use crate::log::aborted_files::FLAG_FILE_NAME;
 use crate::log_dir::names;
 use crate::meta_properties::guard::MetaFiles;
 use crate::producer_state::ProducerStates;
 use crate::recovery::intact::{self, Outline};
-use crate::recovery::{epochs, read_metadata};
+use crate::recovery::{epochs, read_topic_id};
 use crate::segment::{FileKind, Segment, SegmentDir};
 use crate::time::WallMillis;
 use crate::view::LogView;
@@ -255,7 +255,7 @@ impl Checker<'_> {
     ) -> Result<(), VerifyError> {
         self.summary.logs += 1;
         let home = Arc::new(SegmentDir::new(Arc::clone(self.fs), dir.to_owned()));
-        let found: Option<LogId> = read_metadata(&**self.fs, dir).ok().flatten();
+        let found: Option<LogId> = read_topic_id(&**self.fs, dir).ok().flatten();
         if found.is_none() || known.is_some_and(|(key, _)| Some(key.log) != found) {
             self.report(
                 dir.join(partition_metadata::FILE),
@@ -272,7 +272,7 @@ impl Checker<'_> {
         let indexes = bases
             .iter()
             .flat_map(|base| crate::compact::swap::INDEX_KINDS.map(|kind| kind.name(*base)));
-        for name in indexes.chain([LEADER_EPOCH_FILE, FLAG].map(str::to_owned)) {
+        for name in indexes.chain([LEADER_EPOCH_FILE, FLAG_FILE_NAME].map(str::to_owned)) {
             self.check_file_checksum(&home.checksums, dir, &name)?;
         }
         for (offset, _) in files

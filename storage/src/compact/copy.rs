@@ -16,7 +16,7 @@ use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode, read_exact_at, write_all_at};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::index::SegmentIndex;
-use crate::log::{LogConfig, LogShared, empty_index, observe};
+use crate::log::{LogConfig, LogShared, add_batch_to_index, empty_index};
 use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
@@ -182,7 +182,7 @@ impl SegmentCopy {
             return Err(CleanError::TooLarge { base });
         }
         let header = BatchHeader::decode(bytes).unwrap_or(*original);
-        observe(&mut self.index, None, &header, position);
+        add_batch_to_index(&mut self.index, None, &header, position);
         if self.file.is_some() {
             self.pending.extend_from_slice(bytes);
         }

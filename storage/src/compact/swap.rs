@@ -96,7 +96,7 @@ impl Swap {
         }
         match self.replace_original_files(directory, log) {
             Ok(()) => {
-                self.copy.drop_index();
+                self.copy.drop_in_memory_index();
                 let others = std::mem::take(&mut self.others);
                 files::remove_later(directory, &log.home, others, self.delete_after);
                 log.mailbox.answer(MailboxState::Swapped);

@@ -10,7 +10,7 @@ use crate::compact::swap::SWAP_SUFFIX;
 use crate::epoch_cache::EpochCache;
 use crate::fs::{Fs, OpenMode, StdFs, read_all};
 use crate::ids::Offset;
-use crate::recovery::intact::next_batch;
+use crate::recovery::intact::next_intact_batch_position;
 use crate::segment::FileKind;
 use crate::segment::reader::BatchReader;
 use crate::segment::scan::ScanError;
@@ -79,7 +79,7 @@ pub fn read_batches(
     }
     let is_early = position < size;
     let hides_batches = is_early
-        && next_batch(&*file, position, size)
+        && next_intact_batch_position(&*file, position, size)
             .map_err(|error| unreadable(io::Error::other(error)))?
             .is_some();
     Ok(FileEnd {

@@ -19,7 +19,7 @@ use crate::batch::{
 use crate::directory::Fault;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::LogState;
-use crate::log::{ActiveSegmentState, SegmentConfig, observe};
+use crate::log::{ActiveSegmentState, SegmentConfig, add_batch_to_index};
 use crate::producer_state::ProducerEntry;
 use crate::time::WallMillis;
 
@@ -140,7 +140,7 @@ impl RestoredLog {
                 header.last_offset() < self.options.offsets.end && self.replay.apply_batch(batch);
             if is_next {
                 first_timestamp.get_or_insert_with(|| header.max_timestamp());
-                observe(&mut segment.index, None, header, segment.size);
+                add_batch_to_index(&mut segment.index, None, header, segment.size);
                 segment.size += header.size() as u64;
             }
             is_next
@@ -240,7 +240,7 @@ impl RestoredLog {
         if !self.replay.apply_batch(batch) {
             return Err(self.invalid_batch_error());
         }
-        observe(&mut active.segment.index, None, header, active.segment.size);
+        add_batch_to_index(&mut active.segment.index, None, header, active.segment.size);
         active.segment.size += header.size() as u64;
         let file = self.active.insert(active).file.as_mut();
         file.map_or(Ok(()), |file| file.write_all(batch.bytes()))

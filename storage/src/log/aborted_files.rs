@@ -2,8 +2,8 @@
 //! files list them. The functions here block on the disk, so a data-plane thread must not call them.
 //!
 //! - The files are durable before a snapshot is written. Transactions that were aborted after the snapshot are found by replaying the log.
-//! - Invariant S8: a log with aborted transactions has the file [`FLAG`], and an index (possibly empty) for every segment. Recovery can
-//!   therefore detect a missing index, and then replays the log from its start. Recovery also replays the whole log if an index does not
+//! - Invariant S8: a log with aborted transactions has the file [`FLAG_FILE_NAME`], and an index (possibly empty) for every segment.
+//!   Recovery can thus detect a missing index, and then replays the whole log. Recovery also replays the whole log if an index does not
 //!   match its checksum, or if the flag file is missing although the `checksums` file lists it.
 
 use std::io;
@@ -17,19 +17,19 @@ use crate::index::{AbortedIndex, AbortedTransaction};
 use crate::segment::{FileKind, SegmentDir, write_file};
 use crate::view::LogView;
 
-pub(crate) const FLAG: &str = "has-aborted-transactions";
+pub(crate) const FLAG_FILE_NAME: &str = "has-aborted-transactions";
 /// The size limit for reading a transaction index. Each entry is smaller than its abort marker, so no index is as large as a segment.
 const FILE_BYTES_MAX: u64 = 1 << 31;
 
 /// The log's truncation count and end offset at the last call of [`save_new`]. The next call continues from that offset.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Saved {
+pub(crate) struct SaveProgress {
     generation: u64,
     end: Offset,
 }
 
 fn has_flag_file(home: &SegmentDir) -> io::Result<bool> {
-    match home.fs.open(&home.dir.join(FLAG), OpenMode::Read) {
+    match home.fs.open(&home.dir.join(FLAG_FILE_NAME), OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         opened => opened.map(|_| true),
     }
@@ -48,7 +48,7 @@ pub(crate) fn read(home: &SegmentDir, base: Offset) -> io::Result<Option<Vec<u8>
 
 /// Merges the transaction indexes of the segments that held `offsets`. The segments themselves may be missing. Returns `None` if the
 /// checksum file lists no index at or below `offsets.start`, or if a needed index is missing or damaged.
-pub(crate) fn collect(
+pub(crate) fn merge_indexes(
     home: &SegmentDir,
     offsets: std::ops::Range<Offset>,
 ) -> io::Result<Option<Vec<u8>>> {
@@ -108,7 +108,7 @@ pub(super) fn save_new(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
         _ => Offset::ZERO,
     };
     save_from(home, view, from)?;
-    *home.aborted_saved.lock() = (!view.transactions.aborted.is_empty()).then_some(Saved {
+    *home.aborted_saved.lock() = (!view.transactions.aborted.is_empty()).then_some(SaveProgress {
         generation: view.generation,
         end: view.log_end,
     });
@@ -117,12 +117,12 @@ pub(super) fn save_new(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
 
 fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Fault> {
     let aborted = &view.transactions.aborted;
-    let flag = home.dir.join(FLAG);
+    let flag = home.dir.join(FLAG_FILE_NAME);
     if aborted.is_empty() {
-        home.checksums.remove(FLAG)?;
+        home.checksums.remove(FLAG_FILE_NAME)?;
         return ignore_missing(home.fs.remove(&flag)).map_err(Fault::of_call);
     }
-    let mut files = vec![(FLAG.to_owned(), Vec::new())];
+    let mut files = vec![(FLAG_FILE_NAME.to_owned(), Vec::new())];
     for (base, end) in segment_ranges(view, from, view.log_end) {
         let bytes = AbortedTransaction::encode_all(aborted.ending_in(base, end));
         if read(home, base).map_err(Fault::of_call)?.as_ref() != Some(&bytes) {
@@ -164,7 +164,7 @@ pub(super) fn load(
     if !has_flag_file(home)? {
         return Ok(home
             .checksums
-            .expected_crc(FLAG)?
+            .expected_crc(FLAG_FILE_NAME)?
             .is_none()
             .then_some(aborted));
     }

@@ -9,7 +9,7 @@
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
-use super::roll::Incoming;
+use super::roll::IncomingBatch;
 use super::{PartitionLog, Phase};
 use crate::batch::{BatchError, BatchHeader, BatchMut, BatchView, CheckError, LogOrder};
 use crate::compact::rules::marker_of;
@@ -223,7 +223,7 @@ impl PartitionLog {
         self.check_writable(origin)?;
         let claimed = *BatchView::parse(batch)?.header();
         self.check_epoch(leader_epoch)?;
-        self.check_room(group, &claimed, policy, now)?;
+        self.check_batch_fits(group, &claimed, policy, now)?;
         let valid = match origin {
             AppendOrigin::Client => Some(validate(batch, policy, arrival)?),
             AppendOrigin::Coordinator => {
@@ -254,7 +254,7 @@ impl PartitionLog {
             self.producers.check_marker(&group.staged, marker)?;
         }
         let base = group.next_offset;
-        let incoming = Incoming::of(&header, base);
+        let incoming = IncomingBatch::of(&header, base);
         let next_offset = incoming
             .last_offset
             .checked_add(1)
@@ -321,7 +321,7 @@ impl PartitionLog {
     /// Rejects a batch that is larger than a segment or does not fit into `group`. This runs before validation changes the batch's buffer.
     ///
     /// The header is not validated yet. At worst, a false header moves the batch to a new group, where validation rejects it.
-    fn check_room(
+    fn check_batch_fits(
         &self,
         group: &AppendGroup<'_>,
         claimed: &BatchHeader,
@@ -340,7 +340,7 @@ impl PartitionLog {
             return Ok(());
         }
         // If the topic sets a compression type, recompression can enlarge the batch after this check. The batch then starts a new group.
-        let incoming = Incoming::of(claimed, group.next_offset);
+        let incoming = IncomingBatch::of(claimed, group.next_offset);
         let is_full = policy.compression.is_some()
             || group.bytes + size > GROUP_BYTES_MAX
             || self.is_roll_due(incoming, group.bytes, now);
@@ -446,7 +446,7 @@ impl PartitionLog {
                 self.active.size - entry.header.size() as u64,
             )
         });
-        self.producers.set_received(group.received);
+        self.producers.set_arrival_time(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);
         if headers().any(|header| header.attributes().is_control()) {
             // Replay the batches one by one. Their order decides which transaction a marker ends, and which transactions stay open.
@@ -457,7 +457,7 @@ impl PartitionLog {
             batches.flatten().for_each(|batch| self.replay(&batch));
         }
         self.producers.commit(group.staged, group.next_offset);
-        self.transactions.appended(&self.producers, headers());
+        self.transactions.finish_append(&self.producers, headers());
         self.finish_commit(first_offset, bytes)
     }
 
@@ -474,7 +474,7 @@ impl PartitionLog {
             self.active.first_timestamp = Some(header.max_timestamp());
         }
         if let Some(epoch) = header.leader_epoch() {
-            self.learn_epoch(epoch, header.base_offset());
+            self.record_epoch_start(epoch, header.base_offset());
         }
         self.active.size += header.size() as u64;
         self.bounds.log_end = header.next_offset();

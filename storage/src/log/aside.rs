@@ -14,10 +14,10 @@ use crate::segment::{FileKind, SegmentDir};
 use crate::time::WallMillis;
 
 pub(crate) const SUFFIX: &str = "aside";
-const KEPT_FOR: Duration = Duration::from_hours(24);
+const FILE_RETENTION: Duration = Duration::from_hours(24);
 const CHUNK_BYTES: usize = 1 << 20;
 /// `copy_bytes` syncs each time it has copied this many bytes. A single sync of a whole segment could be mistaken for a hung disk.
-const SYNC_BYTES: u64 = 16 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 
 pub(crate) fn name(base: Offset, now: WallMillis) -> String {
     format!("{}.{}.{SUFFIX}", FileKind::Log.name(base), now.as_millis())
@@ -72,7 +72,7 @@ pub(crate) fn copy_bytes(
         }
         write_all_at(to, &chunk[..count], copied).map_err(Fault::of_call)?;
         copied += count as u64;
-        if copied % SYNC_BYTES == 0 {
+        if copied % SYNC_INTERVAL_BYTES == 0 {
             to.sync().map_err(Fault::Sync)?;
         }
     }
@@ -80,7 +80,7 @@ pub(crate) fn copy_bytes(
 }
 
 /// Schedules the deletion of the `.aside` files in `names`. Each file is deleted one day after the timestamp in its name.
-pub(crate) fn expire(directory: &Directory, home: &Arc<SegmentDir>, names: Vec<String>) {
+pub(crate) fn schedule_deletion(directory: &Directory, home: &Arc<SegmentDir>, names: Vec<String>) {
     for name in names {
         let Some(since) = name
             .rsplit('.')
@@ -93,7 +93,8 @@ pub(crate) fn expire(directory: &Directory, home: &Arc<SegmentDir>, names: Vec<S
             .clock
             .expiry()
             .millis_since(WallMillis::from_millis(since));
-        let left = KEPT_FOR.saturating_sub(Duration::from_millis(age.try_into().unwrap_or(0)));
+        let left =
+            FILE_RETENTION.saturating_sub(Duration::from_millis(age.try_into().unwrap_or(0)));
         let home = Arc::clone(home);
         directory.after(left, move |_| {
             let path = home.dir.join(name);

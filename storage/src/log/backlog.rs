@@ -23,7 +23,7 @@ const JOBS_MAX: usize = 64;
 /// One extra job thus limits the writer to 1 GB/s, and ten extra jobs limit the writer to 10 MB/s.
 const PAUSE_NANOS_PER_BYTE: u64 = 1;
 /// The longest pause of a throttled writer before one append. The value is far below the request timeouts of clients.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+const WRITE_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl PartitionLog {
     /// Whether the log has too many pending file jobs to roll. [`LogEvent::CaughtUp`] reports when it can roll again.
@@ -54,7 +54,7 @@ impl LogView {
         let jobs = segment.home().jobs.load(Ordering::Relaxed);
         let excess = jobs.min(JOBS_MAX).saturating_sub(UNTHROTTLED_JOBS_MAX) as u64;
         Duration::from_nanos((PAUSE_NANOS_PER_BYTE * excess * excess).saturating_mul(bytes as u64))
-            .min(PAUSE_MAX)
+            .min(WRITE_PAUSE_MAX)
             .max(pause_before_opening(segment))
     }
 }
@@ -62,7 +62,7 @@ impl LogView {
 fn pause_before_opening(segment: &Segment) -> Duration {
     match segment.home().open_files().map(OpenFiles::excess_percent) {
         Some(percent @ 1..) if segment.opened_file().is_none() => {
-            PAUSE_MAX / 100 * u32::try_from(percent).unwrap_or(100)
+            WRITE_PAUSE_MAX / 100 * u32::try_from(percent).unwrap_or(100)
         }
         _ => Duration::ZERO,
     }

@@ -28,7 +28,7 @@ impl PartitionLog {
                 false
             }
             Some(MailboxState::Offered(cleaned)) => {
-                let is_taken = self.swap_in(*cleaned);
+                let is_taken = self.swap_in_cleaned_copy(*cleaned);
                 if !is_taken {
                     self.shared.mailbox.answer(MailboxState::Refused);
                 }
@@ -63,7 +63,7 @@ impl PartitionLog {
     }
 
     /// Puts the cleaned copy into the view, and posts the job that swaps the files. Returns false if the copy is refused.
-    fn swap_in(&mut self, cleaned: CleanedCopy) -> bool {
+    fn swap_in_cleaned_copy(&mut self, cleaned: CleanedCopy) -> bool {
         let Some(at) = self
             .first_original_index(&cleaned)
             .filter(|_| self.is_ready())
@@ -126,14 +126,14 @@ impl PartitionLog {
     /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`. The cleaner processes only sealed segments, and
     /// a log without appends would not roll in time otherwise.
     pub(super) fn roll_if_overdue(&mut self, now: WallMillis) {
-        if self.roll_due().is_some_and(|due| due < now) && !self.is_backlogged() {
+        if self.compaction_roll_deadline().is_some_and(|due| due < now) && !self.is_backlogged() {
             self.roll(now);
         }
     }
 
     /// The time at which the active segment's age reaches `max.compaction.lag.ms`. Returns `None` if the segment is empty, the log is not
     /// compacted or the setting is unlimited.
-    pub(super) fn roll_due(&self) -> Option<WallMillis> {
+    pub(super) fn compaction_roll_deadline(&self) -> Option<WallMillis> {
         let compaction = &self.config.compaction;
         let lag_max = compaction
             .lag_max

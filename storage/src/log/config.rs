@@ -144,7 +144,7 @@ impl Default for ProducerConfig {
 
 impl FlushConfig {
     /// How long after its first unflushed write a log is flushed.
-    pub(crate) fn settle_after(&self) -> Duration {
+    pub(crate) fn flush_delay(&self) -> Duration {
         let age = self.age.unwrap_or(self.dirty_age);
         age.min(self.dirty_age)
     }

@@ -115,7 +115,10 @@ pub(crate) fn ensure_active_file(
 }
 
 /// Durably renames the files of the segments to `.deleted`.
-pub(crate) fn rename_all(home: &SegmentDir, removed: &[RemovedSegment]) -> Result<(), Fault> {
+pub(crate) fn rename_to_deleted(
+    home: &SegmentDir,
+    removed: &[RemovedSegment],
+) -> Result<(), Fault> {
     for segment in removed {
         segment.rename(home)?;
     }
@@ -180,7 +183,7 @@ pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(
 
 /// The producer and transaction state that was rebuilt from a log's files.
 #[derive(Debug)]
-pub(crate) struct Rebuilt {
+pub(crate) struct RebuiltState {
     pub(crate) producers: ProducerStates,
     pub(crate) transactions: Transactions,
     /// The offset at which the replay started: the offset of the loaded producer snapshot, or the log start if no snapshot was usable.
@@ -207,7 +210,7 @@ pub(crate) fn rebuild_producers(
     home: &SegmentDir,
     now: WallMillis,
     expiry: Duration,
-) -> Result<Rebuilt, ReadError> {
+) -> Result<RebuiltState, ReadError> {
     let fault = |source| ReadError::Segment {
         base: view.log_start,
         source: ScanError::Io {
@@ -249,10 +252,10 @@ pub(crate) fn rebuild_producers(
         let producers = ProducerStates::new(view.log_start);
         (view.log_start, producers, AbortedIndex::default())
     });
-    let doubts = replay_batches(view, &mut producers, &mut aborted, from, expiry)?;
+    let crossed_holes = replay_batches(view, &mut producers, &mut aborted, from, expiry)?;
     remove_stray_snapshots(home, view, &snapshots, from);
-    let transactions = Transactions::new(aborted, &producers, doubts);
-    Ok(Rebuilt {
+    let transactions = Transactions::new(aborted, &producers, crossed_holes);
+    Ok(RebuiltState {
         producers,
         transactions,
         replayed_from: from,
@@ -306,7 +309,7 @@ fn replay_batches(
     from: Offset,
     expiry: Duration,
 ) -> Result<Vec<CrossedHole>, ReadError> {
-    let mut doubts = Vec::new();
+    let mut crossed_holes = Vec::new();
     let mut recent = VecDeque::new();
     for at in view.segment_at(from)..view.segments.len() {
         let Some(visible) = view
@@ -316,7 +319,7 @@ fn replay_batches(
             continue;
         };
         if visible.segment.is_hole() {
-            doubts.push(CrossedHole::new(view.end_of(at), producers));
+            crossed_holes.push(CrossedHole::new(view.end_of(at), producers));
             continue;
         }
         let fault = |source| visible.read_error(source);
@@ -328,7 +331,7 @@ fn replay_batches(
             })
         })?;
         let received = last_seen_bounds(visible.segment.home(), stat.modified, expiry);
-        producers.set_received(Received::by(received.latest));
+        producers.set_arrival_time(Received::no_later_than(received.latest));
         let mut reader = CheckedReader::new(
             view.expected_contents(at, visible),
             file,
@@ -356,7 +359,7 @@ fn replay_batches(
         producers.postpone_expiry(id, seen);
     }
     producers.advance_to(view.log_end);
-    Ok(doubts)
+    Ok(crossed_holes)
 }
 
 impl PartitionLog {
@@ -365,7 +368,7 @@ impl PartitionLog {
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::release(&shared.directory, shared.key)
-            .and_then(|()| shared.recreating_missing_dir(|| self.write_last_state()));
+            .and_then(|()| shared.recreating_missing_dir(|| self.persist_before_close()));
         // Even after a failure, pending jobs must not touch the files any more, because the log may be reopened.
         self.stop_file_work();
         result
@@ -393,7 +396,7 @@ impl PartitionLog {
         }
     }
 
-    fn write_last_state(&mut self) -> Result<(), Fault> {
+    fn persist_before_close(&mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let is_ready = self.is_ready();
         // The log has no more readers, so the files of truncated segments can be shortened at once.

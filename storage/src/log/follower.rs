@@ -9,7 +9,7 @@ use std::io::IoSlice;
 
 use super::PartitionLog;
 use super::append::{PrepareError, WriteError};
-use super::roll::Incoming;
+use super::roll::IncomingBatch;
 use super::truncate::TruncateError;
 use crate::batch::{
     BatchError, BatchHeader, BatchView, Batches, CheckError, HEADER_SIZE, LogOrder, filler,
@@ -102,7 +102,7 @@ impl PartitionLog {
         records: &[u8],
         now: WallMillis,
     ) -> Result<FollowerAppend, FollowerAppendError> {
-        self.append_fetched(records, now, Received::by(now))
+        self.append_fetched(records, now, Received::no_later_than(now))
     }
 
     fn append_fetched(
@@ -112,13 +112,13 @@ impl PartitionLog {
         received: Received,
     ) -> Result<FollowerAppend, FollowerAppendError> {
         self.check_writable(AppendOrigin::Client)?;
-        self.producers.set_received(received);
+        self.producers.set_arrival_time(received);
         if let Ok(first) = BatchView::parse(records)
             && let Some(rest) = rest_of_filler(&first, self.bounds.log_end)
         {
             return self.append_fetched(&rest, now, received);
         }
-        let first = self.make_room_for_straddling(records, now)?;
+        let first = self.restart_if_batch_spans_log_end(records, now)?;
         let mut appended = 0;
         let mut rest = records;
         loop {
@@ -131,7 +131,7 @@ impl PartitionLog {
             if run.headers.is_empty() {
                 match fault {
                     // The next batch needs a new segment, so roll. Rolling an empty segment would only create an identical segment.
-                    None if self.active.size > 0 && self.is_roll_pending(rest, now) => {
+                    None if self.active.size > 0 && self.first_batch_needs_roll(rest, now) => {
                         if self.is_backlogged() {
                             return Err(PrepareError::Backlogged.into());
                         }
@@ -177,7 +177,7 @@ impl PartitionLog {
                 Err(source) if source.is_truncation() => break,
                 Err(source) => return (run, Some(FollowerAppendError::Batch { log_end, source })),
             };
-            let incoming = Incoming::of(batch.header(), batch.header().base_offset());
+            let incoming = IncomingBatch::of(batch.header(), batch.header().base_offset());
             let is_full = run.bytes > 0 && run.bytes + batch.header().size() > RUN_BYTES_MAX;
             if is_full || self.is_roll_due(incoming, run.bytes as u64, now) {
                 break;
@@ -191,10 +191,10 @@ impl PartitionLog {
         (run, None)
     }
 
-    fn is_roll_pending(&self, records: &[u8], now: WallMillis) -> bool {
+    fn first_batch_needs_roll(&self, records: &[u8], now: WallMillis) -> bool {
         BatchView::parse(records).is_ok_and(|batch| {
             self.is_roll_due(
-                Incoming::of(batch.header(), batch.header().base_offset()),
+                IncomingBatch::of(batch.header(), batch.header().base_offset()),
                 0,
                 now,
             )
@@ -216,7 +216,7 @@ impl PartitionLog {
             self.replay(&batch);
         }
         self.transactions
-            .appended(&self.producers, run.headers.iter());
+            .finish_append(&self.producers, run.headers.iter());
         self.finish_commit(first_offset, bytes.len() as u64);
         Ok(())
     }
@@ -237,7 +237,7 @@ impl PartitionLog {
     #[expect(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
         let now = self.shared.directory.clock.wall();
-        self.producers.set_received(Received::at(now));
+        self.producers.set_arrival_time(Received::at(now));
         self.producers.add_missing_from(&earlier);
     }
 
@@ -252,7 +252,7 @@ impl PartitionLog {
 
     /// Returns the lowest base offset that the next batch may have, which is normally the log end. If the log is empty and its end lies
     /// inside the first batch of `records`, this starts a segment at that batch's base offset and returns that offset.
-    fn make_room_for_straddling(
+    fn restart_if_batch_spans_log_end(
         &mut self,
         records: &[u8],
         now: WallMillis,

@@ -20,7 +20,7 @@ impl PartitionLog {
     /// If the log is idle, rolls it and lets the cleaner process all its records.
     pub(super) fn roll_and_clean_if_idle(&mut self, now: WallMillis) {
         let confirmed = now.min(self.shared.directory.clock.confirmed());
-        let is_idle = matches!(self.idle_due(), Ok(Some(due)) if due <= confirmed);
+        let is_idle = matches!(self.idle_cleaning_deadline(), Ok(Some(due)) if due <= confirmed);
         if !is_idle || self.is_backlogged() {
             return;
         }
@@ -32,7 +32,7 @@ impl PartitionLog {
 
     /// The time at which the log counts as idle. Returns `None` if compaction is disabled, or if all records are already cleaned or
     /// scheduled for cleaning.
-    pub(super) fn idle_due(&self) -> io::Result<Option<WallMillis>> {
+    pub(super) fn idle_cleaning_deadline(&self) -> io::Result<Option<WallMillis>> {
         if !self.config.compaction.is_enabled {
             return Ok(None);
         }

@@ -58,13 +58,14 @@ impl<'a> ReverseHeaders<'a> {
     }
 
     /// Reads the last block of unread headers, which starts at the nearest index entry.
-    fn read_more(&mut self) -> Result<(), ReadError> {
+    fn read_previous_block(&mut self) -> Result<(), ReadError> {
         let last = self.offsets.end.saturating_sub(1);
         let Some(segment) = self.view.visible_segment(self.view.segment_at(last)) else {
             self.offsets.end = self.offsets.start;
             return Ok(());
         };
-        let headers = last_headers(segment, last).map_err(|error| segment.read_error(error))?;
+        let headers =
+            read_headers_up_to(segment, last).map_err(|error| segment.read_error(error))?;
         self.offsets.end = match headers.front() {
             Some(first) => first.base_offset(),
             None => segment.base().min(last),
@@ -79,7 +80,7 @@ impl Iterator for ReverseHeaders<'_> {
 
     fn next(&mut self) -> Option<BatchHeader> {
         while self.pending.is_empty() && !self.offsets.is_empty() {
-            if let Err(error) = self.read_more() {
+            if let Err(error) = self.read_previous_block() {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(
                     error,
@@ -94,7 +95,7 @@ impl Iterator for ReverseHeaders<'_> {
 }
 
 /// Reads the headers of the segment's batches that end at or below `last`. Reading starts at the nearest index entry before `last`.
-fn last_headers(
+fn read_headers_up_to(
     segment: VisibleSegment<'_>,
     last: Offset,
 ) -> Result<VecDeque<BatchHeader>, ScanError> {

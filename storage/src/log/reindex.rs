@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{LogShared, PartitionLog, empty_index, observe};
+use super::{LogShared, PartitionLog, add_batch_to_index, empty_index};
 use crate::directory::{Directory, Fault};
 use crate::index::SegmentIndex;
 use crate::segment::checked::{CheckedReader, Expected};
@@ -71,7 +71,7 @@ fn index_segment(
     loop {
         let position = reader.next_anchor().position();
         let Some(batch) = reader.next()? else { break };
-        observe(&mut index, None, batch.header(), position);
+        add_batch_to_index(&mut index, None, batch.header(), position);
     }
     // The scan added the entries in ascending order, so closing the index cannot fail.
     let _ = index.close();

@@ -20,7 +20,7 @@ use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 
 /// Limits how much of a batch is decompressed in the search for the oldest record that has not expired.
-const SEARCH_WORK_MAX: usize = 16 << 20;
+const SEARCH_DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 /// The amount of data that a retention pass removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl PartitionLog {
         self.bounds.log_start = to;
         Arc::make_mut(&mut self.epochs).truncate_from_start(to);
         if self.view().transactions.is_partial {
-            self.transactions.start_at(&self.producers, to);
+            self.transactions.forget_holes_below(&self.producers, to);
         }
         self.publish();
         // If this write fails, the log's next journal record stores the new log start.
@@ -112,7 +112,7 @@ impl PartitionLog {
                 |at| view.size_of(at) == 0 || matches!(view.max_timestamp_of(at), Ok(Some(_)));
             (0..=at).all(has_timestamps)
                 && view
-                    .offset_for_timestamp(oldest_kept, SEARCH_WORK_MAX)
+                    .offset_for_timestamp(oldest_kept, SEARCH_DECOMPRESSED_BYTES_MAX)
                     .is_ok_and(|hit| hit.is_none_or(|hit| hit.offset >= offset))
         };
         limits.is_enabled
@@ -185,8 +185,12 @@ impl PartitionLog {
         }
         let (limits, view) = (&self.config.retention, self.view());
         let expiry = expires_at(limits, &view, 0).ok()?;
-        let idle = self.idle_due().ok()?;
-        let first = expiry.into_iter().chain(self.roll_due()).chain(idle).min();
+        let idle = self.idle_cleaning_deadline().ok()?;
+        let first = expiry
+            .into_iter()
+            .chain(self.compaction_roll_deadline())
+            .chain(idle)
+            .min();
         let is_done = removable(limits, &view, now, view.log_end).is_empty();
         is_done.then(|| first.unwrap_or(WallMillis::MAX))
     }
@@ -328,7 +332,7 @@ fn remove_segment_files(
     if directory.is_offline() || log.is_closed() {
         return;
     }
-    match log.recreating_missing_dir(|| rename_all(directory, log, &removed)) {
+    match log.recreating_missing_dir(|| persist_start_and_rename(directory, log, &removed)) {
         Ok(()) => files::remove_later(directory, &log.home, removed, delay),
         Err(fault) => {
             if fault.is_passing() {
@@ -345,7 +349,7 @@ fn remove_segment_files(
 ///
 /// Two steps come before the renames. The new log start is synced, so that a crash cannot restore the old log start without its segments.
 /// The active segment's file is created, so that a file name always shows where the log ends.
-fn rename_all(
+fn persist_start_and_rename(
     directory: &Directory,
     log: &LogShared,
     removed: &[RemovedSegment],
@@ -359,5 +363,5 @@ fn rename_all(
     // segments were deleted on purpose even if the journal is damaged.
     log.write_epochs(&view)?;
     files::ensure_active_file(&log.home, view.segments.len(), view.active_base())?;
-    files::rename_all(&log.home, removed)
+    files::rename_to_deleted(&log.home, removed)
 }

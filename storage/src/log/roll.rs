@@ -17,13 +17,13 @@ use crate::time::WallMillis;
 
 /// The properties of an incoming batch that decide whether the log must roll.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Incoming {
+pub(super) struct IncomingBatch {
     pub(super) size: u64,
     pub(super) max_timestamp: WallMillis,
     pub(super) last_offset: Offset,
 }
 
-impl Incoming {
+impl IncomingBatch {
     pub(super) fn of(header: &BatchHeader, base_offset: Offset) -> Self {
         let span = u64::try_from(header.last_offset_delta()).unwrap_or(0);
         Self {
@@ -36,7 +36,12 @@ impl Incoming {
 
 impl PartitionLog {
     /// Whether the log must roll before `incoming` is appended. `pending` counts the bytes that are prepared but not yet written.
-    pub(super) fn is_roll_due(&self, incoming: Incoming, pending: u64, now: WallMillis) -> bool {
+    pub(super) fn is_roll_due(
+        &self,
+        incoming: IncomingBatch,
+        pending: u64,
+        now: WallMillis,
+    ) -> bool {
         let limits = &self.config.segment;
         let size = self.active.size + pending;
         if size == 0 {
@@ -45,11 +50,11 @@ impl PartitionLog {
             return !self.active.index.can_express(incoming.last_offset);
         }
         size + incoming.size > u64::from(limits.bytes)
-            || self.is_too_old(incoming.max_timestamp, now)
+            || self.exceeds_segment_age(incoming.max_timestamp, now)
             || !self.active.index.has_room_for(incoming.last_offset)
     }
 
-    fn is_too_old(&self, max_timestamp: WallMillis, now: WallMillis) -> bool {
+    fn exceeds_segment_age(&self, max_timestamp: WallMillis, now: WallMillis) -> bool {
         let limits = &self.config.segment;
         let age_max =
             i64::try_from(limits.age.saturating_sub(limits.jitter).as_millis()).unwrap_or(i64::MAX);
@@ -63,7 +68,7 @@ impl PartitionLog {
 
     /// Seals the active segment and starts a new one at the log end.
     pub(super) fn roll(&mut self, now: WallMillis) {
-        let view = self.next_view();
+        let view = self.build_view();
         let (next, old) = self.next_segment(now);
         let Some(segment) = self.active_segment().cloned() else {
             return;
@@ -73,8 +78,8 @@ impl PartitionLog {
             self.replace_active_segment(next);
             return;
         }
-        let saving = self.snapshot_at_roll(view);
-        self.seal(&segment, old, saving);
+        let snapshot_job = self.snapshot_at_roll(view);
+        self.seal(&segment, old, snapshot_job);
         self.segments = self.segments.iter().cloned().chain([next]).collect();
         self.publish();
     }
@@ -107,7 +112,7 @@ impl PartitionLog {
         &self,
         segment: &Arc<Segment>,
         mut growing: ActiveSegmentState,
-        saving: SnapshotJob,
+        snapshot_job: SnapshotJob,
     ) {
         if let Err(error) = growing.index.close() {
             // This can fail only if batches were indexed out of order. The index is only a cache, so the log continues.
@@ -119,7 +124,7 @@ impl PartitionLog {
             is_retry: false,
             segment: Arc::clone(segment),
             index: growing.index,
-            saving,
+            snapshot_job,
         };
         self.shared
             .post(move |directory, log| sealed.finish(directory, log));
@@ -130,7 +135,7 @@ impl PartitionLog {
 struct SealJob {
     segment: Arc<Segment>,
     index: SegmentIndex,
-    saving: SnapshotJob,
+    snapshot_job: SnapshotJob,
     /// Whether this job has failed before. Jobs that were posted after this job may then have run already.
     is_retry: bool,
 }
@@ -144,7 +149,7 @@ impl SealJob {
         }
         match log.recreating_missing_dir(|| self.write_files(log)) {
             Ok(()) => {
-                self.segment.drop_index();
+                self.segment.drop_in_memory_index();
                 // The sync lets the recovery point advance to the next segment's base offset.
                 log.request_sync();
             }
@@ -165,7 +170,7 @@ impl SealJob {
     fn write_files(&self, log: &Arc<LogShared>) -> Result<(), Fault> {
         let home = self.segment.home();
         write_index_files(home, self.segment.base(), &self.index)?;
-        self.saving.write(log, self.is_retry)?;
+        self.snapshot_job.write(log, self.is_retry)?;
         log.mark_dir_unsynced();
         Ok(())
     }

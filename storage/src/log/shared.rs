@@ -48,11 +48,11 @@ pub(crate) struct LogShared {
     is_unhurried_flush_queued: AtomicBool,
     /// Whether a timer is set to retry a flush that failed with a temporary error.
     is_flush_postponed: AtomicBool,
-    are_names_unsynced: AtomicBool,
+    is_dir_unsynced: AtomicBool,
     /// The number of file jobs that are waiting for a retry after a temporary error.
     retries: AtomicUsize,
     /// The files that still have to be shortened after a truncation.
-    tails: Mutex<Vec<Tail>>,
+    tails: Mutex<Vec<TruncatedTail>>,
     /// Segments that retention has removed while they still had unsynced writes.
     removed_unsynced: Mutex<Vec<Arc<Segment>>>,
     is_closed: AtomicBool,
@@ -60,7 +60,7 @@ pub(crate) struct LogShared {
 
 /// The bytes of a segment's file after a truncation point. They are removed once no reader uses them.
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub(crate) struct TruncatedTail {
     /// The segment after the truncation. A later truncation of the same file waits until this segment is dropped (see `before`).
     /// Holding the segment here therefore makes the two cuts happen in order (invariant S5).
     pub(crate) segment: Arc<Segment>,
@@ -71,7 +71,7 @@ pub(crate) struct Tail {
     pub(crate) before: Weak<Segment>,
 }
 
-impl Tail {
+impl TruncatedTail {
     /// Shortens the file to `size`. Returns `Ok` if another process has deleted the file, because an error would block the log's flushes.
     fn shorten_file(&self) -> Result<(), Fault> {
         match self.file.cut(self.size) {
@@ -97,14 +97,14 @@ struct DurabilityState {
     writes: u64,
     is_dirty: bool,
     /// The number of a journal record that marks the log dirty. That record is synced before a flush is reported.
-    dirty_mark: u64,
+    dirty_record_number: u64,
     /// The recovery point in the journal.
     journaled: Offset,
     high_watermark: Offset,
     /// The last stable offset: the lower of the high watermark and the first offset of the oldest unfinished transaction.
     stable_end: Offset,
     written_epochs: Arc<EpochCache>,
-    settle_after: Duration,
+    flush_delay: Duration,
     is_settling: bool,
 }
 
@@ -143,7 +143,7 @@ impl FlushPosition {
     }
 
     /// Clamps this position to the end of `view`, after a truncation.
-    fn within(self, view: &LogView) -> Self {
+    fn clamped_to(self, view: &LogView) -> Self {
         let (base, size) = (self.base, self.size).min((view.active_base(), view.active.size));
         let end = self.end.min(view.log_end);
         Self { end, base, size }
@@ -174,13 +174,13 @@ impl LogShared {
             generation: opened.view.generation,
             writes: opened.view.writes,
             is_dirty: opened.is_dirty,
-            dirty_mark: 0,
+            dirty_record_number: 0,
             journaled: opened.flushed,
             high_watermark: opened.high_watermark,
             // Nothing counts as stable until the writer reports the high watermark and the open transactions.
             stable_end: Offset::ZERO,
             written_epochs: opened.written_epochs,
-            settle_after: opened.config.flush.settle_after(),
+            flush_delay: opened.config.flush.flush_delay(),
             is_settling: false,
         };
         directory.open_files.add_log();
@@ -197,7 +197,7 @@ impl LogShared {
             is_sync_due: AtomicBool::new(false),
             is_unhurried_flush_queued: AtomicBool::new(false),
             is_flush_postponed: AtomicBool::new(false),
-            are_names_unsynced: AtomicBool::new(false),
+            is_dir_unsynced: AtomicBool::new(false),
             retries: AtomicUsize::new(0),
             tails: Mutex::default(),
             removed_unsynced: Mutex::default(),
@@ -220,7 +220,7 @@ impl LogShared {
         self.removed_unsynced.lock().clear();
     }
 
-    pub(crate) fn add_tail(&self, tail: Tail) {
+    pub(crate) fn add_tail(&self, tail: TruncatedTail) {
         self.tails.lock().push(tail);
     }
 
@@ -273,7 +273,7 @@ impl LogShared {
     }
 
     pub(crate) fn set_config(self: &Arc<Self>, config: &Arc<LogConfig>) {
-        self.lock().settle_after = config.flush.settle_after();
+        self.lock().flush_delay = config.flush.flush_delay();
         self.config.store(Arc::clone(config));
         if config.compaction.is_enabled {
             self.directory.add_compacted(self);
@@ -284,7 +284,7 @@ impl LogShared {
 
     /// Notes that a file in the log's directory was created or renamed, so that the next flush syncs the directory.
     pub(crate) fn mark_dir_unsynced(&self) {
-        self.are_names_unsynced.store(true, Ordering::Release);
+        self.is_dir_unsynced.store(true, Ordering::Release);
     }
 
     fn state(&self, durable: &DurabilityState, view: &LogView, is_dirty: bool) -> LogState {
@@ -306,19 +306,19 @@ impl LogShared {
         let mut durable = self.lock();
         if !durable.is_dirty {
             let state = self.state(&durable, &self.view.load(), true);
-            durable.dirty_mark = self.directory.journal.put(self.key, state)?;
+            durable.dirty_record_number = self.directory.journal.put(self.key, state)?;
             durable.is_dirty = true;
         }
-        self.start_settle_timer(&mut durable);
+        self.start_flush_timer(&mut durable);
         durable.writes += 1;
         Ok(durable.writes)
     }
 
     /// Starts the timer that flushes a dirty log. Does nothing if the timer is already running.
-    fn start_settle_timer(self: &Arc<Self>, durable: &mut DurabilityState) {
+    fn start_flush_timer(self: &Arc<Self>, durable: &mut DurabilityState) {
         if !durable.is_settling {
             durable.is_settling = true;
-            let due = self.directory.now().saturating_add(durable.settle_after);
+            let due = self.directory.now().saturating_add(durable.flush_delay);
             self.directory
                 .queue
                 .at(due, TimerAction::Settle(Arc::downgrade(self)));
@@ -332,21 +332,21 @@ impl LogShared {
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
         let before = durable.synced;
-        durable.synced = before.within(view);
+        durable.synced = before.clamped_to(view);
         let state = self.state(&durable, view, true);
         match self.directory.journal.put(self.key, state) {
-            Ok(mark) => durable.dirty_mark = mark,
+            Ok(mark) => durable.dirty_record_number = mark,
             Err(error) => {
                 durable.synced = before;
                 return Err(error);
             }
         }
         durable.stable_end = durable.stable_end.min(view.log_end);
-        durable.flushed = durable.flushed.within(view);
+        durable.flushed = durable.flushed.clamped_to(view);
         durable.generation = view.generation;
         durable.journaled = durable.synced.end;
         durable.is_dirty = true;
-        self.start_settle_timer(&mut durable);
+        self.start_flush_timer(&mut durable);
         // Count the truncation's file job as pending now. Otherwise the flush timer could mark the log clean before the job is posted.
         self.home.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
@@ -465,7 +465,7 @@ impl LogShared {
             segment.sync().map_err(Fault::Sync)?;
         }
         self.write_epochs(view)?;
-        if self.are_names_unsynced.swap(false, Ordering::AcqRel) {
+        if self.is_dir_unsynced.swap(false, Ordering::AcqRel) {
             let synced = self.home.fs.sync_dir(&self.home.dir);
             synced
                 .map_err(Fault::of_sync_dir)
@@ -498,7 +498,11 @@ impl LogShared {
     /// Whether the journal record that marks this log dirty is still unsynced.
     pub(crate) fn is_dirty_mark_unsynced(&self) -> bool {
         let durable = self.lock();
-        durable.is_dirty && !self.directory.journal.is_synced(durable.dirty_mark)
+        durable.is_dirty
+            && !self
+                .directory
+                .journal
+                .is_synced(durable.dirty_record_number)
     }
 
     /// Records that everything in `view` is synced, and advances the recovery point in the journal.
@@ -535,14 +539,14 @@ impl LogShared {
                 // After a segment's first sync, this journal record must be synced too. Otherwise the journal could show an empty active
                 // segment after a crash, and the replay of the write-ahead log would assume that the segment was truncated.
                 if is_first_of_segment && self.directory.write_ahead.is_allowed() {
-                    durable.dirty_mark = record;
+                    durable.dirty_record_number = record;
                 }
             });
         }
         if is_settling {
             durable.is_settling = false;
             if durable.is_dirty {
-                self.start_settle_timer(&mut durable);
+                self.start_flush_timer(&mut durable);
             }
         }
         noted
@@ -568,7 +572,7 @@ impl LogShared {
         is_written
             || with_records(&view.epochs) != with_records(&durable.written_epochs)
             || !self.has_no_file_work()
-            || self.are_names_unsynced.load(Ordering::Acquire)
+            || self.is_dir_unsynced.load(Ordering::Acquire)
     }
 
     /// Writes the log's final journal record, after everything was synced. The log stays dirty if file work is unfinished.

@@ -42,7 +42,7 @@ pub(super) struct Snapshots {
     /// The offset from which a rebuild of the producer state would replay the log. Normally the last written snapshot has this offset.
     written: Offset,
     /// The size of the segments that were sealed since the last snapshot. If it is unknown, the next roll writes a snapshot.
-    bytes_since: Option<u64>,
+    bytes_since_snapshot: Option<u64>,
     owed: Option<Box<Snapshot>>,
 }
 
@@ -52,7 +52,7 @@ impl Snapshots {
         let is_owed = written < view.active_base() && !producers.is_empty();
         Self {
             written,
-            bytes_since: None,
+            bytes_since_snapshot: None,
             owed: is_owed.then(|| Box::new(Snapshot::of(producers, view.log_end))),
         }
     }
@@ -116,17 +116,19 @@ impl PartitionLog {
             && has_usable_snapshot
             && !self.config.compaction.is_enabled;
         let snapshots = &mut self.snapshots;
-        let bytes_since = snapshots.bytes_since.map(|it| it + view.active.size);
+        let bytes_since_snapshot = snapshots
+            .bytes_since_snapshot
+            .map(|it| it + view.active.size);
         let outdated = snapshots.owed.take();
         let mut snapshot = Some(Box::new(Snapshot::of(&self.producers, view.log_end)));
         if may_leave_out
-            && bytes_since.is_some_and(|bytes| bytes / LOG_BYTES_PER_SNAPSHOT_BYTE < size)
+            && bytes_since_snapshot.is_some_and(|bytes| bytes / LOG_BYTES_PER_SNAPSHOT_BYTE < size)
         {
             snapshots.owed = snapshot.take();
-            snapshots.bytes_since = bytes_since;
+            snapshots.bytes_since_snapshot = bytes_since_snapshot;
         } else {
             snapshots.written = view.log_end;
-            snapshots.bytes_since = Some(0);
+            snapshots.bytes_since_snapshot = Some(0);
         }
         SnapshotJob {
             view,
@@ -152,9 +154,9 @@ impl PartitionLog {
             return;
         };
         self.snapshots.written = owed.offset;
-        self.snapshots.bytes_since = Some(0);
-        let saving = SnapshotJob {
-            view: self.next_view(),
+        self.snapshots.bytes_since_snapshot = Some(0);
+        let snapshot_job = SnapshotJob {
+            view: self.build_view(),
             snapshot: Some(owed),
             _outdated: None,
         };
@@ -164,7 +166,7 @@ impl PartitionLog {
             }
             // The snapshot must be durable at once, because the next job may remove the segments that it covers.
             let write_durably = || {
-                saving.write(log, false)?;
+                snapshot_job.write(log, false)?;
                 let synced = log.home.fs.sync_dir(&log.home.dir);
                 synced.map_err(Fault::of_sync_dir)
             };

@@ -64,7 +64,7 @@ pub(crate) struct Transactions {
     /// The log end offset when the producer state was last rebuilt. If the coordinator's verification of a transaction began at a lower
     /// log end offset, appends ignore that verification.
     known_from: Offset,
-    doubts: Vec<CrossedHole>,
+    crossed_holes: Vec<CrossedHole>,
 }
 
 impl Transactions {
@@ -72,11 +72,11 @@ impl Transactions {
     pub(crate) fn new(
         aborted: AbortedIndex,
         producers: &ProducerStates,
-        doubts: Vec<CrossedHole>,
+        crossed_holes: Vec<CrossedHole>,
     ) -> Self {
         let mut transactions = Self {
             aborted,
-            doubts,
+            crossed_holes,
             known_from: producers.end(),
             ..Self::default()
         };
@@ -103,7 +103,7 @@ impl Transactions {
         Ok(completed)
     }
 
-    /// Applies an appended batch. Call [`Self::appended`] after the last batch of the append.
+    /// Applies an appended batch. Call [`Self::finish_append`] after the last batch of the append.
     pub(super) fn replay(
         &mut self,
         producers: &mut ProducerStates,
@@ -115,7 +115,7 @@ impl Transactions {
     }
 
     /// Updates the list of open transactions, after the batches of `headers` were applied to `producers`.
-    pub(super) fn appended<'a>(
+    pub(super) fn finish_append<'a>(
         &mut self,
         producers: &ProducerStates,
         mut headers: impl Iterator<Item = &'a BatchHeader>,
@@ -140,7 +140,10 @@ impl Transactions {
 
     fn update_first_unstable(&mut self, producers: &ProducerStates) {
         let ending = self.ending.iter().map(|txn| txn.first_offset);
-        let in_doubt = self.doubts.iter().filter_map(|doubt| doubt.first_open);
+        let in_doubt = self
+            .crossed_holes
+            .iter()
+            .filter_map(|doubt| doubt.first_open);
         self.first_unstable = ending
             .chain(in_doubt)
             .chain(producers.first_open_transaction())
@@ -148,19 +151,27 @@ impl Transactions {
     }
 
     /// Forgets the ranges of lost offsets below the new log start, so that they no longer hold back the last stable offset.
-    pub(super) fn start_at(&mut self, producers: &ProducerStates, log_start: Offset) {
-        self.doubts.retain(|doubt| doubt.hole_end > log_start);
+    pub(super) fn forget_holes_below(&mut self, producers: &ProducerStates, log_start: Offset) {
+        self.crossed_holes
+            .retain(|doubt| doubt.hole_end > log_start);
         self.update_first_unstable(producers);
     }
 
     /// The producers that had an open transaction at the start of `hole`. Their markers may be among the lost records.
-    pub(super) fn open_before(&self, hole: &std::ops::Range<Offset>) -> Vec<ProducerId> {
-        let doubt = self.doubts.iter().find(|doubt| doubt.hole_end == hole.end);
+    pub(super) fn producers_open_before(&self, hole: &std::ops::Range<Offset>) -> Vec<ProducerId> {
+        let doubt = self
+            .crossed_holes
+            .iter()
+            .find(|doubt| doubt.hole_end == hole.end);
         doubt.map(|doubt| doubt.open.clone()).unwrap_or_default()
     }
 
     /// Marks the transactions with markers below `high_watermark` as stable. Returns whether the first unstable offset has changed.
-    pub(super) fn committed(&mut self, producers: &ProducerStates, high_watermark: Offset) -> bool {
+    pub(super) fn advance_high_watermark(
+        &mut self,
+        producers: &ProducerStates,
+        high_watermark: Offset,
+    ) -> bool {
         let count = self
             .ending
             .partition_point(|txn| txn.last_offset < high_watermark);
@@ -210,7 +221,7 @@ impl Transactions {
             aborted: self.aborted.snapshot(),
             first_unstable: self.first_unstable,
             open: self.open.clone(),
-            is_partial: !self.doubts.is_empty(),
+            is_partial: !self.crossed_holes.is_empty(),
         }
     }
 }

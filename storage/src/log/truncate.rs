@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
 
-use super::files::{self, Rebuilt, RemovedSegment};
-use super::shared::Tail;
+use super::files::{self, RebuiltState, RemovedSegment};
+use super::shared::TruncatedTail;
 use super::snapshots::Snapshots;
 use super::{ActiveSegmentState, LogShared, PartitionLog, Phase, aside, index_limits};
 use crate::directory::events::LogEvent;
@@ -33,15 +33,15 @@ use crate::write_ahead;
 #[derive(Debug, Default)]
 pub(crate) struct TruncationSlot {
     pub(crate) is_done: AtomicBool,
-    rebuilt: Mutex<Option<Rebuilt>>,
+    rebuilt: Mutex<Option<RebuiltState>>,
 }
 
 impl TruncationSlot {
-    pub(super) fn take_rebuilt(&self) -> Option<Rebuilt> {
+    pub(super) fn take_rebuilt(&self) -> Option<RebuiltState> {
         self.rebuilt.lock().take()
     }
 
-    fn finish(&self, rebuilt: Rebuilt) {
+    fn finish(&self, rebuilt: RebuiltState) {
         *self.rebuilt.lock() = Some(rebuilt);
         self.is_done.store(true, Ordering::Release);
     }
@@ -114,7 +114,7 @@ impl PartitionLog {
         target: Offset,
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
-        self.cut_to(target, now, false)
+        self.truncate_at_batch_boundary(target, now, false)
             .map_err(|error| self.report_shortage(error))
     }
 
@@ -127,11 +127,11 @@ impl PartitionLog {
         target: Offset,
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
-        self.cut_to(target, now, true)
+        self.truncate_at_batch_boundary(target, now, true)
             .map_err(|error| self.report_shortage(error))
     }
 
-    fn cut_to(
+    fn truncate_at_batch_boundary(
         &mut self,
         target: Offset,
         now: WallMillis,
@@ -161,7 +161,7 @@ impl PartitionLog {
             }
         };
         let (position, new_end) =
-            find_cut(view.expected_contents(at, visible), target).map_err(fault)?;
+            find_truncation_point(view.expected_contents(at, visible), target).map_err(fault)?;
         if new_end <= self.bounds.log_start {
             // No batch at or above the log start remains, so the log restarts empty.
             let start = self.bounds.log_start;
@@ -277,9 +277,9 @@ impl PartitionLog {
             size,
         );
         while let Some((position, header)) = scan.next()? {
-            observe(&mut index, indexed, &header, position);
+            add_batch_to_index(&mut index, indexed, &header, position);
         }
-        let segment = Arc::new(visible.segment.in_same_file());
+        let segment = Arc::new(visible.segment.new_sharing_file());
         let before = Arc::downgrade(visible.segment);
         Ok(CutSegment {
             segment,
@@ -365,7 +365,10 @@ impl PartitionLog {
 ///
 /// The offset can be lower than the found batch's base offset, because compaction leaves gaps. The new segment must start exactly where the
 /// remaining batches end, since a gap between segments would look like lost records.
-fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), ScanError> {
+fn find_truncation_point(
+    expected: Expected<'_>,
+    target: Offset,
+) -> Result<(u64, Offset), ScanError> {
     let segment = expected.segment;
     if segment.segment.is_hole() || target <= segment.base() {
         return Ok((0, segment.base()));
@@ -386,7 +389,7 @@ fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), Sca
 }
 
 /// Adds a batch to an index that is being rebuilt. `indexed` is the last entry that the index already had.
-pub(crate) fn observe(
+pub(crate) fn add_batch_to_index(
     index: &mut SegmentIndex,
     indexed: Option<OffsetEntry>,
     header: &crate::batch::BatchHeader,
@@ -430,7 +433,7 @@ impl Truncation {
             self.delete_after,
         );
         if let Some(cut) = cut {
-            log.add_tail(Tail {
+            log.add_tail(TruncatedTail {
                 file: cut.segment.file_handle(),
                 segment: cut.segment,
                 size: cut.size,
@@ -492,7 +495,7 @@ impl Truncation {
             segment.pin_for_readers()?;
             aside::rename(home, segment.base(), self.now)?;
         }
-        aside::expire(
+        aside::schedule_deletion(
             directory,
             home,
             bases
@@ -527,7 +530,7 @@ impl Truncation {
                 before.disown_index_files();
             }
             write_index_files(&log.home, cut.segment.base(), &cut.index)?;
-            cut.segment.drop_index();
+            cut.segment.drop_in_memory_index();
         }
         let view = &self.view;
         files::ensure_active_file(&log.home, view.segments.len(), view.active_base())?;

@@ -12,7 +12,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use super::remove::{is_taken, remove_files};
+use super::remove::{is_name_taken, remove_files};
 use super::{LogDir, names, rename};
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
 use crate::checksums::is_damage;
@@ -29,7 +29,7 @@ use crate::view::LogView;
 /// The number of bytes that a log move copies with one read and one write.
 const CHUNK_BYTES: u64 = 1 << 20;
 /// A segment's copy is synced each time it has grown by this many bytes. One sync of a whole segment could be mistaken for a hung disk.
-const SYNC_BYTES: u64 = 16 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 /// An upper bound for the size of an index or a producer snapshot.
 const INDEX_OR_SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
@@ -98,7 +98,7 @@ impl LogDir {
         let (catalog, topic) = (Arc::clone(&self.catalog), Arc::clone(&state.topic));
         to.queue.post(Box::new(move |to| {
             if !to.is_offline()
-                && let Err(fault) = rename::free_name(to, &catalog, key, &topic)
+                && let Err(fault) = rename::free_dir_name(to, &catalog, key, &topic)
             {
                 to.handle(fault);
             }
@@ -127,7 +127,9 @@ impl LogDir {
         if to.is_full() {
             return Err(MoveError::NoRoom);
         }
-        let dir = to.path.join(names::renamed(topic, key, names::FUTURE));
+        let dir = to
+            .path
+            .join(names::suffixed_dir_name(topic, key, names::FUTURE));
         to.fs
             .create_dir(&dir)
             .map_err(|error| report_fault(to, Fault::of_call(error)))?;
@@ -141,7 +143,8 @@ impl LogDir {
     pub fn futures(&self) -> io::Result<Vec<LogKey>> {
         let entries = self.directory.fs.list(&self.directory.path)?;
         let entries = entries.iter().filter(|entry| entry.is_dir);
-        let keys = entries.filter_map(|entry| names::parse_renamed(&entry.name, names::FUTURE));
+        let keys =
+            entries.filter_map(|entry| names::parse_suffixed_dir_name(&entry.name, names::FUTURE));
         Ok(keys.collect())
     }
 
@@ -151,7 +154,7 @@ impl LogDir {
     /// The file system failed.
     pub fn remove_future(&self, key: LogKey) -> io::Result<()> {
         let entries = self.directory.fs.list(&self.directory.path)?;
-        let is_it = |name: &str| names::parse_renamed(name, names::FUTURE) == Some(key);
+        let is_it = |name: &str| names::parse_suffixed_dir_name(name, names::FUTURE) == Some(key);
         for entry in entries.iter().filter(|entry| is_it(&entry.name)) {
             let path = self.directory.path.join(&entry.name);
             remove_files(&self.directory, &path)?;
@@ -213,7 +216,7 @@ impl FutureLog {
         let is_same = |copied: &SegmentCopy| Weak::as_ptr(&copied.of) == Arc::as_ptr(segment);
         let mut copied = match self.copied.remove(&base).filter(is_same) {
             Some(copied) => copied,
-            None => self.begin_segment(segment, size)?,
+            None => self.open_segment_copy(segment, size)?,
         };
         let before = copied.size;
         let result = if copied.size < size {
@@ -233,7 +236,11 @@ impl FutureLog {
         result.map(|()| bytes)
     }
 
-    fn begin_segment(&self, segment: &Arc<Segment>, size: u64) -> Result<SegmentCopy, MoveError> {
+    fn open_segment_copy(
+        &self,
+        segment: &Arc<Segment>,
+        size: u64,
+    ) -> Result<SegmentCopy, MoveError> {
         let path = self.home.path(segment.base(), FileKind::Log);
         let opened = self.home.fs.open(&path, OpenMode::Create);
         let opened = opened.and_then(|file| {
@@ -293,11 +300,11 @@ impl FutureLog {
                 .read_at(&mut found, copied.size)
                 .map_err(writing)?;
             if found != chunk {
-                self.check_room(size.saturating_sub(there.max(copied.size)))?;
+                self.check_target_space(size.saturating_sub(there.max(copied.size)))?;
                 write_all_at(&*copied.file, &chunk, copied.size).map_err(writing)?;
             }
             copied.size += bytes;
-            if copied.size == size || copied.size % SYNC_BYTES < bytes {
+            if copied.size == size || copied.size % SYNC_INTERVAL_BYTES < bytes {
                 let synced = copied.file.sync();
                 synced.map_err(|error| report_fault(&self.to, Fault::Sync(error)))?;
             }
@@ -311,7 +318,7 @@ impl FutureLog {
     }
 
     /// Checks that the target disk has room for `bytes` more bytes, plus a margin of twice the size of its reserve file.
-    fn check_room(&self, bytes: u64) -> Result<(), MoveError> {
+    fn check_target_space(&self, bytes: u64) -> Result<(), MoveError> {
         let needed = bytes + 2 * self.to.ballast_bytes;
         let space = self.to.fs.space(&self.to.path);
         if self.to.is_full() || space.is_ok_and(|space| space.available < needed) {
@@ -414,7 +421,7 @@ impl FutureLog {
             .path
             .join(names::log_dir_name(&state.topic, self.key.partition));
         match to.fs.rename(&self.home.dir, &path) {
-            Err(error) if is_taken(&error) => return Err(MoveError::NameTaken),
+            Err(error) if is_name_taken(&error) => return Err(MoveError::NameTaken),
             renamed => renamed.map_err(|error| report_fault(to, Fault::of_call(error)))?,
         }
         let state = LogState {

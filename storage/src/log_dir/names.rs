@@ -16,7 +16,7 @@ pub(super) const FUTURE: &str = "-future";
 /// The longest file name that common file systems accept.
 const NAME_BYTES_MAX: usize = 255;
 /// The most bytes of a topic's name that go into a `<topic>~<topic id>-<partition>` directory name, so that the name is not too long.
-const PARKED_TOPIC_BYTES_MAX: usize = 200;
+const SUBSTITUTE_TOPIC_BYTES_MAX: usize = 200;
 
 /// The name of a log's subdirectory: `<topic>-<partition>`.
 pub(crate) fn log_dir_name(topic: &str, partition: u32) -> String {
@@ -33,7 +33,7 @@ pub(crate) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
 
 /// Builds the directory name `<topic>-<partition>.<topic id><suffix>` for a deleted, stray or future log. The topic's name is
 /// shortened if the result would be too long for a file name.
-pub(super) fn renamed(topic: &str, key: LogKey, suffix: &str) -> String {
+pub(super) fn suffixed_dir_name(topic: &str, key: LogKey, suffix: &str) -> String {
     let tail = format!("-{}.{}{suffix}", key.partition, key.log.uuid().simple());
     let room = NAME_BYTES_MAX.saturating_sub(tail.len());
     let mut end = topic.len().min(room);
@@ -46,13 +46,13 @@ pub(super) fn renamed(topic: &str, key: LogKey, suffix: &str) -> String {
 
 /// Builds the substitute topic name `<topic>~<topic id>`, for a log whose directory name is needed by another log.
 /// The substitute cannot clash with a real topic, because topic names cannot contain `~`.
-pub(super) fn parked(topic: &str, log: LogId) -> String {
-    let (topic, _) = topic.split_at(topic.floor_char_boundary(PARKED_TOPIC_BYTES_MAX));
+pub(super) fn substitute_topic_name(topic: &str, log: LogId) -> String {
+    let (topic, _) = topic.split_at(topic.floor_char_boundary(SUBSTITUTE_TOPIC_BYTES_MAX));
     format!("{topic}~{}", log.uuid().simple())
 }
 
 /// Strips the `~<topic id>` suffix from a substitute topic name. Returns any other name unchanged.
-pub(super) fn unparked(topic: &str) -> &str {
+pub(super) fn original_topic_name(topic: &str) -> &str {
     topic.split_once('~').map_or(topic, |(name, _)| name)
 }
 
@@ -62,16 +62,16 @@ pub(super) fn original_name_of_stray(name: &str) -> Option<&str> {
     let (renamed, number) = name.rsplit_once(STRAY)?;
     let is_last = number.is_empty() || number.strip_prefix('.')?.parse::<u32>().is_ok();
     let (former, _) = renamed.rsplit_once('.')?;
-    (is_last && is_renamed(renamed, "")).then_some(former)
+    (is_last && is_suffixed_dir_name(renamed, "")).then_some(former)
 }
 
 /// Whether `name` has the form `<topic>-<partition>.<topic id><suffix>`.
-pub(super) fn is_renamed(name: &str, suffix: &str) -> bool {
-    parse_renamed(name, suffix).is_some()
+pub(super) fn is_suffixed_dir_name(name: &str, suffix: &str) -> bool {
+    parse_suffixed_dir_name(name, suffix).is_some()
 }
 
 /// Extracts the topic id and the partition from a name of the form `<topic>-<partition>.<topic id><suffix>`.
-pub(super) fn parse_renamed(name: &str, suffix: &str) -> Option<LogKey> {
+pub(super) fn parse_suffixed_dir_name(name: &str, suffix: &str) -> Option<LogKey> {
     let (log, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let is_id = id.len() == 32 && id.bytes().all(is_hex);
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_taken_apart_at_its_last_dash() {
+    fn a_log_dir_name_splits_at_its_last_dash() {
         assert_eq!(parse_log_dir_name("a-b-12"), Some(("a-b", 12)));
         assert_eq!(parse_log_dir_name("a-b"), None);
         assert_eq!(parse_log_dir_name("-3"), None);
@@ -95,22 +95,25 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_topic_still_gets_a_legal_name_for_its_removal() {
+    fn the_delete_dir_name_of_the_longest_topic_fits_255_bytes() {
         let key = LogKey {
             log: LogId::new(Uuid::from_u128(7)),
             partition: 99_999,
         };
-        let name = renamed(&"t".repeat(249), key, DELETE);
+        let name = suffixed_dir_name(&"t".repeat(249), key, DELETE);
         assert_eq!(name.len(), 255);
         assert!(name.ends_with("00000000000000000000000000000007-delete"));
-        assert_eq!(parse_renamed(&name, DELETE), Some(key));
-        assert!(!is_renamed(&name, STRAY));
+        assert_eq!(parse_suffixed_dir_name(&name, DELETE), Some(key));
+        assert!(!is_suffixed_dir_name(&name, STRAY));
     }
 
     #[test]
-    fn only_generated_names_are_recognised() {
+    fn a_delete_dir_name_needs_a_topic_a_partition_and_a_hex_id() {
         let id = "0123456789abcdef0123456789abcdef";
-        assert!(is_renamed(&format!("a.b-c-3.{id}-delete"), DELETE));
+        assert!(is_suffixed_dir_name(
+            &format!("a.b-c-3.{id}-delete"),
+            DELETE
+        ));
         for other in [
             "old-delete".to_owned(),
             "a-3-delete".to_owned(),
@@ -119,7 +122,7 @@ mod tests {
             format!("a-3.{}-delete", id.to_uppercase()),
             format!("a-3.{id}0-delete"),
         ] {
-            assert!(!is_renamed(&other, DELETE), "{other}");
+            assert!(!is_suffixed_dir_name(&other, DELETE), "{other}");
         }
     }
 }

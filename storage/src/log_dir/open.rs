@@ -45,7 +45,7 @@ impl LogDir {
         }
         let rest = answer.clone();
         let work = move |directory: &Arc<Directory>| -> Job {
-            match load_in_group(directory, &catalog, key, &name, &config) {
+            match load_without_renaming(directory, &catalog, key, &name, &config) {
                 Ok(Some(loaded)) => {
                     rest.job(move |directory| finish_open(directory, &catalog, loaded))
                 }
@@ -127,10 +127,10 @@ fn create(
     topic: &Arc<str>,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
-    let topic = &rename::distinct_name(directory, key, topic)?;
+    let topic = &rename::case_safe_topic_name(directory, key, topic)?;
     match directory.journal.state(key) {
         None => {
-            rename::free_name(directory, catalog, key, topic)?;
+            rename::free_dir_name(directory, catalog, key, topic)?;
             create_on_disk(directory, key, topic)?;
         }
         Some(state) if state.topic != *topic => {
@@ -138,7 +138,7 @@ fn create(
             if matches!(catalog.status(key), LogStatus::Unrecovered) {
                 return Err(OpenError::Unrecovered);
             }
-            rename::take_name(directory, catalog, key, topic)?;
+            rename::rename_to_topic(directory, catalog, key, topic)?;
         }
         Some(_) => {}
     }
@@ -147,7 +147,7 @@ fn create(
 
 /// Loads a log whose subdirectory already has the right name, after creating the log if it is new and its name is free. These cases affect
 /// no other log, so they may run in parallel with other logs' jobs. Returns `None` in any other case; the caller then uses [`create`].
-fn load_in_group(
+fn load_without_renaming(
     directory: &Arc<Directory>,
     catalog: &Catalog,
     key: LogKey,
@@ -204,7 +204,7 @@ fn create_on_disk(
     let name = names::log_dir_name(topic, key.partition);
     let dir = directory.path.join(&name);
     directory.fs.create_dir(&dir).map_err(Fault::of_call)?;
-    match recovery::read_metadata(&*directory.fs, &dir)? {
+    match recovery::read_topic_id(&*directory.fs, &dir)? {
         Some(log) if log != key.log => {
             // The topic was deleted and recreated, and the old log's directory has not been renamed yet.
             let owner = LogKey {
@@ -278,14 +278,14 @@ fn load_if_closed(
         LogStatus::Offline(source) => return Err(OpenError::LogOffline { source }),
     }
     load(directory, catalog, key, config).inspect_err(|error| {
-        if is_about_the_log(error) {
+        if is_log_damage(error) {
             tracing::error!(%key, error = error as &dyn std::error::Error, "the log is offline, because it could not be opened");
         }
     })
 }
 
 /// Whether the error lies in the log's own files, so that a retry cannot help.
-pub(super) fn is_about_the_log(error: &OpenError) -> bool {
+pub(super) fn is_log_damage(error: &OpenError) -> bool {
     matches!(
         error,
         OpenError::MissingDirectory { .. }
@@ -337,7 +337,7 @@ fn load(
     }
 }
 
-pub(super) fn open_closed(
+pub(super) fn load_writer(
     directory: &Arc<Directory>,
     catalog: &Catalog,
     key: LogKey,
@@ -354,7 +354,7 @@ fn build_writer(
     let (key, config) = (site.key, &site.config);
     // Schedule the deletion of the `.aside` files only if no records are missing. The files may hold the last copy of missing records.
     if found.view().holes().next().is_none() {
-        aside::expire(directory, &site.home, std::mem::take(&mut found.set_aside));
+        aside::schedule_deletion(directory, &site.home, std::mem::take(&mut found.set_aside));
     }
     // A crash during a truncation can leave the cleaner's checkpoint above the log end. Correct it now, before the log grows past it.
     directory.cleaned.lower(key, found.log_end);

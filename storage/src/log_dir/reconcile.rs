@@ -13,7 +13,7 @@ use crate::directory::{Directory, Fault};
 use crate::fs::{DirEntry, read_all};
 use crate::ids::{LogId, Offset};
 use crate::journal::{FILE_NAME, LogKey, LogState};
-use crate::recovery::{OpenError, epochs, is_damaged_copy_of, read_metadata};
+use crate::recovery::{OpenError, epochs, is_damaged_copy_of, read_topic_id};
 use crate::segment::{FileKind, SegmentDir};
 
 /// The size limit for reading a checkpoint file. It allows for about a million logs with the longest topic names.
@@ -102,7 +102,7 @@ fn record_missed_renames(
         let Some((topic, partition)) = names::parse_log_dir_name(&entry.name) else {
             continue;
         };
-        let Ok(Some(log)) = read_metadata(&*directory.fs, &directory.path.join(&entry.name)) else {
+        let Ok(Some(log)) = read_topic_id(&*directory.fs, &directory.path.join(&entry.name)) else {
             continue;
         };
         let key = LogKey { log, partition };
@@ -125,7 +125,7 @@ fn record_missed_renames(
 
 /// Whether the subdirectory's topic id matches none of `keys`. That happens if a topic was recreated and the journal lost that change.
 fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>) -> bool {
-    let found = read_metadata(&*directory.fs, &directory.path.join(name));
+    let found = read_topic_id(&*directory.fs, &directory.path.join(name));
     let is_other = |log| {
         keys.iter()
             .all(|key| key.log != log && !is_damaged_copy_of(log, key.log))
@@ -146,7 +146,7 @@ fn adopt_log(
     let dir = directory.path.join(name);
     let is_unknown = keys.is_none();
     let mut keys = keys.into_iter().flatten().copied();
-    let key = match read_metadata(&*directory.fs, &dir) {
+    let key = match read_topic_id(&*directory.fs, &dir) {
         Ok(Some(log)) => keys
             .find(|key| is_damaged_copy_of(log, key.log))
             .or(Some(LogKey { log, partition })),

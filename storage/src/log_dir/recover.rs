@@ -36,7 +36,7 @@ pub(super) struct UncertainEnd {
 type PendingScans = Mutex<VecDeque<LogKey>>;
 
 /// Takes the next logs to scan: one large log, or several small ones. Small scans mostly wait for syncs, so they run in parallel.
-fn next_group(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKey>> {
+fn next_scan_group(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKey>> {
     let (mut pending, mut load) = (pending.lock(), GroupSize::default());
     let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
@@ -112,7 +112,7 @@ fn scan_pending(
 ) {
     let goes_on = || !directory.is_offline() && !directory.queue.is_closed();
     while goes_on()
-        && let Some(group) = next_group(directory, pending)
+        && let Some(group) = next_scan_group(directory, pending)
     {
         threads.map(group, JOBS_PER_THREAD, |key| {
             if goes_on() {

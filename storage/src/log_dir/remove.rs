@@ -187,7 +187,7 @@ impl Removal {
         directory.cleaned.forget(self.key);
         directory.cleaned.write(directory)?;
         directory.holdups.forget_log(self.key);
-        let to = names::renamed(&state.topic, self.key, names::DELETE);
+        let to = names::suffixed_dir_name(&state.topic, self.key, names::DELETE);
         let to = directory.path.join(to);
         if !self.is_renamed {
             let from = names::log_dir_name(&state.topic, self.key.partition);
@@ -216,7 +216,7 @@ impl Removal {
 /// Whether `dir` belongs to a log other than `key`. Returns false if its `partition.metadata` is missing or damaged, and an error if
 /// reading that file fails.
 fn belongs_to_other_log(directory: &Directory, dir: &Path, key: LogKey) -> Result<bool, Fault> {
-    match recovery::read_metadata(&*directory.fs, dir) {
+    match recovery::read_topic_id(&*directory.fs, dir) {
         Ok(found) => Ok(found.is_some_and(|log| log != key.log)),
         Err(OpenError::DiskFull) => Err(Fault::Full),
         Err(OpenError::OutOfResources { source }) => Err(Fault::OutOfResources(source)),
@@ -229,7 +229,7 @@ fn belongs_to_other_log(directory: &Directory, dir: &Path, key: LogKey) -> Resul
 /// replica was recently moved away from this data directory and back.
 fn rename_to_delete(directory: &Directory, from: &Path, to: &Path) -> io::Result<()> {
     match directory.fs.rename(from, to) {
-        Err(error) if is_taken(&error) => {
+        Err(error) if is_name_taken(&error) => {
             directory.fs.remove(to)?;
             directory.fs.rename(from, to)
         }
@@ -238,7 +238,7 @@ fn rename_to_delete(directory: &Directory, from: &Path, to: &Path) -> io::Result
 }
 
 /// Whether a rename failed because the target directory exists.
-pub(super) fn is_taken(error: &io::Error) -> bool {
+pub(super) fn is_name_taken(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::AlreadyExists | io::ErrorKind::DirectoryNotEmpty
@@ -254,9 +254,9 @@ pub(super) fn set_aside(
 ) -> io::Result<()> {
     let mut suffix = names::STRAY.to_owned();
     for number in 2_u32.. {
-        let name = names::renamed(topic, key, &suffix);
+        let name = names::suffixed_dir_name(topic, key, &suffix);
         match directory.fs.rename(dir, &directory.path.join(&name)) {
-            Err(error) if is_taken(&error) => suffix = format!("{}.{number}", names::STRAY),
+            Err(error) if is_name_taken(&error) => suffix = format!("{}.{number}", names::STRAY),
             renamed => return renamed.inspect(|()| directory.note_stray(&name)),
         }
     }

@@ -10,7 +10,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::remove::is_taken;
+use super::remove::is_name_taken;
 use super::{Catalog, LogStatus, names};
 use crate::directory::{Directory, Fault};
 use crate::journal::{LogKey, LogState};
@@ -25,7 +25,7 @@ fn other_log_with_name(
     let dir = directory
         .path
         .join(names::log_dir_name(topic, key.partition));
-    let log = match recovery::read_metadata(&*directory.fs, &dir) {
+    let log = match recovery::read_topic_id(&*directory.fs, &dir) {
         Ok(Some(log)) if log != key.log => log,
         Err(OpenError::OutOfResources { source }) => return Err(Fault::OutOfResources(source)),
         // Other errors are ignored here, because the caller gets them again when it uses the subdirectory.
@@ -40,21 +40,21 @@ fn other_log_with_name(
 
 /// The topic name to use in the log's directory name. This is `topic`, unless a file system that ignores case makes `topic` clash with
 /// another topic. In that case the result is `<topic>~<topic id>`.
-pub(super) fn distinct_name(
+pub(super) fn case_safe_topic_name(
     directory: &Directory,
     key: LogKey,
     topic: &Arc<str>,
 ) -> Result<Arc<str>, Fault> {
     Ok(match other_log_with_name(directory, key, topic)? {
         Some((_, name)) if name != *topic && name.eq_ignore_ascii_case(topic) => {
-            names::parked(topic, key.log).into()
+            names::substitute_topic_name(topic, key.log).into()
         }
         _ => Arc::clone(topic),
     })
 }
 
 /// Frees the subdirectory name `<topic>-<partition>` for the log `key`. A closed log that has this name is renamed to a substitute name.
-pub(super) fn free_name(
+pub(super) fn free_dir_name(
     directory: &Directory,
     catalog: &Catalog,
     key: LogKey,
@@ -63,22 +63,32 @@ pub(super) fn free_name(
     if let Some((owner, _)) =
         other_log_with_name(directory, key, topic)?.filter(|(_, name)| **name == *topic)
     {
-        rename(directory, catalog, owner, &names::parked(topic, owner.log))?;
+        rename(
+            directory,
+            catalog,
+            owner,
+            &names::substitute_topic_name(topic, owner.log),
+        )?;
     }
     Ok(())
 }
 
 /// Renames a closed log's subdirectory to match `topic`. If another log keeps that name, this log gets a substitute name instead.
 /// Either way, the log's old name becomes available to other logs.
-pub(super) fn take_name(
+pub(super) fn rename_to_topic(
     directory: &Directory,
     catalog: &Catalog,
     key: LogKey,
     topic: &str,
 ) -> Result<(), Fault> {
-    free_name(directory, catalog, key, topic)?;
+    free_dir_name(directory, catalog, key, topic)?;
     if !rename(directory, catalog, key, topic)? {
-        rename(directory, catalog, key, &names::parked(topic, key.log))?;
+        rename(
+            directory,
+            catalog,
+            key,
+            &names::substitute_topic_name(topic, key.log),
+        )?;
     }
     Ok(())
 }
@@ -114,7 +124,7 @@ fn rename(
     };
     let (from, to) = (path(&state.topic), path(topic));
     match directory.fs.rename(&from, &to) {
-        Err(error) if is_taken(&error) || error.kind() == io::ErrorKind::NotFound => {
+        Err(error) if is_name_taken(&error) || error.kind() == io::ErrorKind::NotFound => {
             return Ok(false);
         }
         renamed => renamed.map_err(Fault::of_call)?,

@@ -25,7 +25,7 @@ use crate::view::Scrubbed;
 use crate::write_ahead;
 
 /// The maximum number of attempts to reopen a repaired log when disk space, file descriptors or memory have run out.
-const OPEN_ATTEMPTS: u32 = 10;
+const REOPEN_ATTEMPTS_MAX: u32 = 10;
 
 /// A kind of repair. Every kind includes `Salvage` for the segments that have failed an integrity check.
 #[derive(Clone, Debug)]
@@ -148,7 +148,7 @@ fn plan_patches(directory: &Directory, log: &PartitionLog, repair: &Repair) -> O
                 Patch::new(
                     &view,
                     hole.clone(),
-                    &log.markers_for(&hole, directory.clock.wall()),
+                    &log.abort_markers_for(&hole, directory.clock.wall()),
                 )
             };
             view.holes().map(skip).collect::<Option<_>>()?
@@ -175,7 +175,7 @@ impl RepairJob {
                 tracing::error!(log = %job.key, error = error as &dyn std::error::Error, "could not repair a log");
                 open::report_to_directory(&directory, error);
             }
-            job.reopen(&directory, outcome.is_ok(), OPEN_ATTEMPTS);
+            job.reopen(&directory, outcome.is_ok(), REOPEN_ATTEMPTS_MAX);
         };
         let thread = std::thread::Builder::new().name("log-repair".to_owned());
         if !has_threads || thread.spawn(work.clone()).is_err() {
@@ -230,7 +230,7 @@ impl RepairJob {
 
     fn reopen(self, directory: &Arc<Directory>, is_done: bool, attempts: u32) {
         let log = directory.failure().map_or_else(
-            || open::open_closed(directory, &self.catalog, self.key, &self.config),
+            || open::load_writer(directory, &self.catalog, self.key, &self.config),
             |failure| Err(OpenError::Offline(failure)),
         );
         match &log {

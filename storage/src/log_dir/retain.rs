@@ -114,12 +114,12 @@ fn post_next_check(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<
             return;
         };
         drop(line);
-        check_log(directory, &catalog, (key, config), needs_leader);
+        run_retention_check(directory, &catalog, (key, config), needs_leader);
         post_next_check(directory, &catalog, &waiting);
     }));
 }
 
-fn check_log(
+fn run_retention_check(
     directory: &Arc<Directory>,
     catalog: &Catalog,
     (key, config): (LogKey, Config),
@@ -138,7 +138,7 @@ fn check_log(
         Err(error) => {
             tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not apply retention to a closed log");
             open::report_to_directory(directory, &error);
-            if open::is_about_the_log(&error) {
+            if open::is_log_damage(&error) {
                 let due = WallMillis::MAX;
                 catalog.set_retention_check(key, RetentionCheck { config, due });
             }
@@ -182,9 +182,9 @@ fn retain(
             .put(key, shortened)
             .map_err(Fault::of_call)?;
         directory.journal.sync().map_err(Fault::Sync)?;
-        recovery::epochs::note_start(&site.home, log_start)?;
+        recovery::epochs::trim_checkpoint_start(&site.home, log_start)?;
         files::ensure_active_file(&site.home, view.segments.len() - count, active_base)?;
-        files::rename_all(&site.home, &removed)?;
+        files::rename_to_deleted(&site.home, &removed)?;
         let delay = config.retention.file_delete_delay;
         files::remove_later(directory, &site.home, removed, delay);
         log_deletion(&site.home, &view, &reasons);

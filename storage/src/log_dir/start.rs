@@ -125,7 +125,7 @@ impl LogDir {
             new_id,
             tuning,
         } = options;
-        let at = |source| fault(&path, tuning.ballast_bytes, source);
+        let at = |source| to_start_error(&path, tuning.ballast_bytes, source);
         plain.create_dir(&path).map_err(at)?;
         let lock = lock(&*plain, &path, tuning.ballast_bytes)?;
         let watch = Arc::new(Watch::default());
@@ -181,7 +181,7 @@ impl LogDir {
             directory.mark_full();
         }
         load_cleaner_checkpoint(&directory, &entries).map_err(at)?;
-        remove_leftovers(&directory, &entries);
+        remove_deleted_log_dirs(&directory, &entries);
         for entry in &entries {
             directory.note_stray(&entry.name);
         }
@@ -224,7 +224,7 @@ fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result
     })
 }
 
-pub(super) fn fault(path: &Path, ballast_bytes: u64, source: io::Error) -> StartError {
+pub(super) fn to_start_error(path: &Path, ballast_bytes: u64, source: io::Error) -> StartError {
     let path = path.to_owned();
     match source.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => StartError::DiskFull {
@@ -248,7 +248,7 @@ pub(super) fn lock(
             io::ErrorKind::WouldBlock => StartError::Locked {
                 path: dir.to_owned(),
             },
-            _ => fault(dir, ballast_bytes, error),
+            _ => to_start_error(dir, ballast_bytes, error),
         })
 }
 
@@ -264,7 +264,7 @@ fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[Dir
         let name = names::log_dir_name(&state.topic, key.partition);
         let is_taken_away = [names::DELETE, names::STRAY].iter().any(|suffix| {
             // Match by prefix, because a second `-stray` directory of the same log has a number appended.
-            let renamed = names::renamed(&state.topic, key, suffix);
+            let renamed = names::suffixed_dir_name(&state.topic, key, suffix);
             let first = there.range(renamed.as_str()..).next();
             first.is_some_and(|first| first.starts_with(&renamed))
         });
@@ -298,10 +298,10 @@ fn load_cleaner_checkpoint(directory: &Directory, entries: &[DirEntry]) -> io::R
 }
 
 /// Schedules the deletion of the `-delete` directories that the previous process left behind.
-fn remove_leftovers(directory: &Directory, entries: &[DirEntry]) {
+fn remove_deleted_log_dirs(directory: &Directory, entries: &[DirEntry]) {
     for entry in entries
         .iter()
-        .filter(|entry| entry.is_dir && names::is_renamed(&entry.name, names::DELETE))
+        .filter(|entry| entry.is_dir && names::is_suffixed_dir_name(&entry.name, names::DELETE))
     {
         remove::remove_later(directory, directory.path.join(&entry.name), Duration::ZERO);
     }

@@ -94,7 +94,7 @@ impl LogDir {
     /// # Errors
     /// [`StopError`]. The directory's lock is still released, and the next start scans the dirty logs.
     pub fn stop(&self, broker_epoch: i64) -> Result<(), StopError> {
-        self.end_threads();
+        self.join_threads();
         let result = self.write_shutdown_files(broker_epoch);
         self.release();
         result

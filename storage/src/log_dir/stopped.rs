@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::identity::Identity;
-use super::start::{StartError, fault, lock};
+use super::start::{StartError, lock, to_start_error};
 use super::{names, remove};
 use crate::fs::{File, Fs, OpenMode};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::{self, LogKey, LogState};
 use crate::meta_properties::{MetaProperties, guard};
-use crate::recovery::{OpenError, epochs, read_metadata};
+use crate::recovery::{OpenError, epochs, read_topic_id};
 use crate::segment::scan::HeaderScan;
 use crate::segment::{FileKind, SegmentDir};
 use crate::time::WallMillis;
@@ -125,7 +125,7 @@ impl StoppedDir {
             return Ok(None);
         };
         let dir = self.path.join(name);
-        let log = match read_metadata(&*self.fs, &dir) {
+        let log = match read_topic_id(&*self.fs, &dir) {
             Ok(Some(log)) => log,
             Ok(None) | Err(OpenError::DamagedMetadata(_)) => LogId::new(uuid::Uuid::nil()),
             Err(error) => return Err(io::Error::other(error)),
@@ -156,11 +156,11 @@ impl StoppedDir {
         }
         Ok(Some(StoredLog {
             key,
-            topic: names::unparked(topic).to_owned(),
+            topic: names::original_topic_name(topic).to_owned(),
             bytes: segments.values().sum(),
             last_epoch,
             is_stray: former.is_some(),
-            is_parked: names::unparked(topic) != topic,
+            is_parked: names::original_topic_name(topic) != topic,
             dir,
         }))
     }
@@ -194,8 +194,8 @@ impl StoppedDir {
             self.fs.rename(&stray.dir, &self.path.join(name))
         };
         let renamed = match rename(&stray.topic) {
-            Err(error) if remove::is_taken(&error) => {
-                rename(&names::parked(&stray.topic, stray.key.log))
+            Err(error) if remove::is_name_taken(&error) => {
+                rename(&names::substitute_topic_name(&stray.topic, stray.key.log))
             }
             renamed => renamed,
         };
@@ -229,5 +229,5 @@ fn last_epoch_in(
 }
 
 fn error_at(path: &Path) -> impl FnOnce(io::Error) -> StartError {
-    move |source| fault(path, 0, source)
+    move |source| to_start_error(path, 0, source)
 }

@@ -17,7 +17,7 @@ impl Directory {
     pub(super) fn note_stray(&self, name: &str) {
         let renamed =
             names::original_name_of_stray(name).and_then(|_| name.rsplit_once(names::STRAY));
-        let key = renamed.and_then(|(renamed, _)| names::parse_renamed(renamed, ""));
+        let key = renamed.and_then(|(renamed, _)| names::parse_suffixed_dir_name(renamed, ""));
         self.strays().extend(key.map(|key| (key, name.to_owned())));
     }
 }

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::identity::Identity;
-use super::start::{StartError, fault};
+use super::start::{StartError, to_start_error};
 use super::{LogDir, names};
 use crate::fs::{DirEntry, Fs};
 use crate::journal::{Journal, JournalError};
@@ -45,7 +45,7 @@ impl LogDir {
         node_id: i32,
     ) -> Result<Option<String>, StartError> {
         let has_journal = Journal::is_there(fs, path).map_err(|error| match error {
-            JournalError::Io { source, .. } => fault(path, 0, source),
+            JournalError::Io { source, .. } => to_start_error(path, 0, source),
             error => error.into(),
         })?;
         if !has_journal {
@@ -57,7 +57,7 @@ impl LogDir {
 }
 
 fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), StartError> {
-    let at = |source: io::Error| fault(path, 0, source);
+    let at = |source: io::Error| to_start_error(path, 0, source);
     let entries = match fs.list(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(at)?,
@@ -69,7 +69,7 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
     }
     // Find the entries that startup could overwrite, rename or remove: Kafka's files, and subdirectories that are named like logs.
     let is_endangered = |entry: &&DirEntry| {
-        let is_named_like_a_log = names::is_renamed(&entry.name, names::DELETE)
+        let is_named_like_a_log = names::is_suffixed_dir_name(&entry.name, names::DELETE)
             || names::parse_log_dir_name(&entry.name).is_some();
         let inner = path.join(&entry.name);
         let leads_to_another = all.iter().any(|dir| dir.starts_with(&inner));

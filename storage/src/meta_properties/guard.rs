@@ -43,9 +43,9 @@ impl MetaFiles {
 
     /// Recovers the contents of a damaged or missing `meta.properties`. Returns `None` if the file needs no repair or cannot be recovered.
     pub(crate) fn restored_contents(&self) -> Option<Vec<u8>> {
-        let copy = self.copy.as_ref().filter(|copy| is_intact(copy));
+        let copy = self.copy.as_ref().filter(|copy| has_valid_checksum(copy));
         match (&self.file, copy) {
-            (Some(file), _) if is_intact(file) => None,
+            (Some(file), _) if has_valid_checksum(file) => None,
             (Some(file), Some(copy)) => is_damaged(file, copy).then(|| copy.clone()),
             (Some(file), None) => repair_flipped_bit(file),
             (None, copy) => copy.cloned(),
@@ -57,7 +57,7 @@ impl MetaFiles {
         if self.restored_contents().is_some() {
             return Some(FILE);
         }
-        let has = |bytes: &Option<Vec<u8>>| bytes.as_deref().is_some_and(is_intact);
+        let has = |bytes: &Option<Vec<u8>>| bytes.as_deref().is_some_and(has_valid_checksum);
         (has(&self.file) && !has(&self.copy)).then_some(COPY_FILE)
     }
 
@@ -95,7 +95,7 @@ fn with_checksum(text: &[u8]) -> Vec<u8> {
     [text, line.as_bytes()].concat()
 }
 
-fn is_intact(bytes: &[u8]) -> bool {
+fn has_valid_checksum(bytes: &[u8]) -> bool {
     let text = bytes.get(..bytes.len().saturating_sub(CHECKSUM_LINE_SIZE));
     text.is_some_and(|text| with_checksum(text) == bytes)
 }
@@ -139,7 +139,7 @@ fn repair_flipped_bit(file: &[u8]) -> Option<Vec<u8>> {
     (0..file.len() * 8).find_map(|bit| {
         let mut bytes = file.to_vec();
         *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
-        is_intact(&bytes).then_some(bytes)
+        has_valid_checksum(&bytes).then_some(bytes)
     })
 }
 
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_damaged_one_of_the_two_files_is_named() {
+    fn damage_is_attributed_to_the_main_file_or_to_its_copy() {
         let name = |file, copy| MetaFiles { file, copy }.damaged_name();
         assert_eq!(name(Some(intact_file()), Some(intact_file())), None);
         assert_eq!(name(None, Some(intact_file())), Some(FILE));

@@ -231,13 +231,13 @@ impl ProducerEntry {
         } else {
             // The batch has no sequence number, so it cannot be remembered for duplicate detection. Leaders reject such a batch from a
             // client. If the log holds such a batch anyway, update only the epoch, the timestamp and the open transaction.
-            self.enter_epoch(header.producer_epoch());
+            self.switch_to_epoch(header.producer_epoch());
             self.update_timestamp_and_txn(at, header.attributes().is_transactional());
         }
     }
 
     pub(super) fn append_at(&mut self, append: &ProducerAppend, at: AppendedBatch) {
-        self.enter_epoch(Some(append.epoch));
+        self.switch_to_epoch(Some(append.epoch));
         if self.batches.len() >= REMEMBERED_BATCHES_MAX {
             self.batches.remove(0);
         }
@@ -265,13 +265,13 @@ impl ProducerEntry {
         marker: EndTxnMarker,
         timestamp: WallMillis,
     ) -> Option<Offset> {
-        self.enter_epoch(epoch);
+        self.switch_to_epoch(epoch);
         self.coordinator_epoch = marker.coordinator_epoch;
         self.last_timestamp = timestamp;
         self.txn_first_offset.take()
     }
 
-    fn enter_epoch(&mut self, epoch: Option<ProducerEpoch>) {
+    fn switch_to_epoch(&mut self, epoch: Option<ProducerEpoch>) {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();

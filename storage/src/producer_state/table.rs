@@ -21,7 +21,7 @@ pub(crate) struct Received {
 }
 
 impl Received {
-    pub(crate) const UNKNOWN: Self = Self::by(WallMillis::MAX);
+    pub(crate) const UNKNOWN: Self = Self::no_later_than(WallMillis::MAX);
 
     pub(crate) const fn at(moment: WallMillis) -> Self {
         Self {
@@ -30,7 +30,7 @@ impl Received {
         }
     }
 
-    pub(crate) const fn by(latest: WallMillis) -> Self {
+    pub(crate) const fn no_later_than(latest: WallMillis) -> Self {
         Self {
             earliest: WallMillis::from_millis(i64::MIN),
             latest,
@@ -46,7 +46,7 @@ impl Received {
 struct Slot {
     id: ProducerId,
     /// When the broker last saw the producer.
-    seen: WallMillis,
+    last_seen: WallMillis,
     entry: ProducerEntry,
 }
 
@@ -55,7 +55,7 @@ impl Slot {
     fn idle_since(&self) -> WallMillis {
         match self.entry.txn_first_offset {
             Some(_) => WallMillis::MAX,
-            None => self.seen,
+            None => self.last_seen,
         }
     }
 }
@@ -141,19 +141,19 @@ impl ProducerTable {
         slots.map(|slot| (slot.id, &slot.entry))
     }
 
-    fn page_of(&self, id: ProducerId) -> usize {
+    fn page_index_for(&self, id: ProducerId) -> usize {
         let after = self.pages.partition_point(|page| page.first <= id);
         after.saturating_sub(1)
     }
 
     pub(super) fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        let slots = &self.pages.get(self.page_of(id))?.slots;
+        let slots = &self.pages.get(self.page_index_for(id))?.slots;
         let at = slots.binary_search_by_key(&id, |slot| slot.id).ok()?;
         Some(&slots[at].entry)
     }
 
     fn slot_mut(&mut self, id: ProducerId) -> Option<&mut Slot> {
-        let page = self.page_of(id);
+        let page = self.page_index_for(id);
         let slots = &mut self.pages.get_mut(page)?.slots;
         let at = slots.binary_search_by_key(&id, |slot| slot.id).ok()?;
         Arc::make_mut(slots).get_mut(at)
@@ -168,7 +168,7 @@ impl ProducerTable {
     /// Raises the producer's last-seen time to at least `moment`. Does nothing if the producer is unknown.
     pub(super) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
         if let Some(slot) = self.slot_mut(id) {
-            slot.seen = slot.seen.max(moment);
+            slot.last_seen = slot.last_seen.max(moment);
         }
     }
 
@@ -182,7 +182,7 @@ impl ProducerTable {
         if self.pages.is_empty() {
             self.pages.push(Page::empty(id));
         }
-        let index = self.page_of(id);
+        let index = self.page_index_for(id);
         let page = &mut self.pages[index];
         let slots = Arc::make_mut(&mut page.slots);
         let at = match slots.binary_search_by_key(&id, |slot| slot.id) {
@@ -190,7 +190,7 @@ impl ProducerTable {
             Err(at) => {
                 let new = Slot {
                     id,
-                    seen: WallMillis::NONE,
+                    last_seen: WallMillis::NONE,
                     entry: ProducerEntry::default(),
                 };
                 slots.insert(at, new);
@@ -201,7 +201,7 @@ impl ProducerTable {
         };
         let slot = &mut slots[at];
         let result = change(&mut slot.entry);
-        slot.seen = self.received.clamp_timestamp(slot.entry.last_timestamp);
+        slot.last_seen = self.received.clamp_timestamp(slot.entry.last_timestamp);
         page.idle_since = page.idle_since.min(slot.idle_since());
         if let Some(upper) = page.split_if_full() {
             self.pages.insert(index + 1, upper);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_shares_all_pages_but_those_that_change() {
+    fn an_update_after_a_clone_copies_only_one_page() {
         let mut table = filled_table();
         let copy = table.clone();
         table.update(id(7), |entry| entry.coordinator_epoch = 3);

@@ -98,7 +98,7 @@ fn an_unknown_producer_may_start_at_any_sequence() {
 }
 
 #[test]
-fn a_new_epoch_starts_at_zero_and_fences_the_old_one() {
+fn a_new_epoch_starts_at_sequence_zero_and_fences_the_old_epoch() {
     let mut states = ProducerStates::new(Offset::ZERO);
     commit_append(&mut states, &append(3, 5, 2), appended_at(0, 2));
     let refused = check(&states, &append(4, 7, 1));
@@ -235,7 +235,7 @@ fn a_marker_ends_the_transaction_and_raises_the_epoch() {
 }
 
 #[test]
-fn only_idle_producers_expire() {
+fn an_idle_producer_expires_unless_its_transaction_is_open() {
     let mut states = ProducerStates::new(Offset::ZERO);
     let open = ProducerAppend {
         id: id(8),
@@ -297,7 +297,7 @@ struct Model {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Expected {
+enum CheckOutcome {
     New,
     Duplicate(AppendedBatch),
     Epoch,
@@ -305,13 +305,13 @@ enum Expected {
 }
 
 impl Model {
-    fn check(&self, append: &ProducerAppend) -> Expected {
+    fn check(&self, append: &ProducerAppend) -> CheckOutcome {
         let Some((last, _)) = self
             .batches
             .get(&append.id.get())
             .and_then(|all| all.last())
         else {
-            return Expected::New;
+            return CheckOutcome::New;
         };
         let all = &self.batches[&append.id.get()];
         let current: Vec<_> = all.iter().filter(|(b, _)| b.epoch == last.epoch).collect();
@@ -322,10 +322,10 @@ impl Model {
                 && b.last_sequence == append.last_sequence
         });
         if let Some((_, at)) = same.next() {
-            return Expected::Duplicate(*at);
+            return CheckOutcome::Duplicate(*at);
         }
         if append.epoch < last.epoch {
-            return Expected::Epoch;
+            return CheckOutcome::Epoch;
         }
         let expected = if append.epoch == last.epoch {
             last.last_sequence.next()
@@ -333,9 +333,9 @@ impl Model {
             Sequence::ZERO
         };
         if append.first_sequence == expected {
-            Expected::New
+            CheckOutcome::New
         } else {
-            Expected::Sequence
+            CheckOutcome::Sequence
         }
     }
 
@@ -350,41 +350,41 @@ impl Model {
     }
 }
 
-fn to_expected(found: Result<Verdict, ProducerError>) -> Expected {
+fn to_check_outcome(found: Result<Verdict, ProducerError>) -> CheckOutcome {
     match found {
-        Ok(Verdict::New) => Expected::New,
-        Ok(Verdict::Duplicate(at)) => Expected::Duplicate(at),
-        Err(ProducerError::InvalidEpoch { .. }) => Expected::Epoch,
-        Err(ProducerError::OutOfOrderSequence { .. }) => Expected::Sequence,
+        Ok(Verdict::New) => CheckOutcome::New,
+        Ok(Verdict::Duplicate(at)) => CheckOutcome::Duplicate(at),
+        Err(ProducerError::InvalidEpoch { .. }) => CheckOutcome::Epoch,
+        Err(ProducerError::OutOfOrderSequence { .. }) => CheckOutcome::Sequence,
         Err(other) => unreachable!("no transactions here: {other}"),
     }
 }
 
 /// A batch that a producer may send: its next batch, a retry, or a batch with a wrong epoch or sequence.
 #[derive(Clone, Debug)]
-struct Attempt {
+struct ProduceAttempt {
     producer: i64,
     back: usize,
     epoch_step: i16,
-    skew: u32,
+    sequence_gap: u32,
     count: u32,
 }
 
-fn any_attempt() -> impl Strategy<Value = Attempt> {
+fn any_attempt() -> impl Strategy<Value = ProduceAttempt> {
     let epoch_step = prop_oneof![8 => Just(0_i16), 1 => Just(1), 1 => Just(-1)];
-    let skew = prop_oneof![8 => Just(0_u32), 1 => 1..3_u32];
-    (0..3_i64, 0..8_usize, epoch_step, skew, 1..4_u32).prop_map(
-        |(producer, back, epoch_step, skew, count)| Attempt {
+    let sequence_gap = prop_oneof![8 => Just(0_u32), 1 => 1..3_u32];
+    (0..3_i64, 0..8_usize, epoch_step, sequence_gap, 1..4_u32).prop_map(
+        |(producer, back, epoch_step, sequence_gap, count)| ProduceAttempt {
             producer,
             back,
             epoch_step,
-            skew,
+            sequence_gap,
             count,
         },
     )
 }
 
-impl Attempt {
+impl ProduceAttempt {
     fn to_append(&self, model: &Model) -> (ProducerAppend, u32) {
         let sent = model.batches.get(&self.producer).map_or(&[][..], |all| all);
         let count = self.count;
@@ -406,7 +406,7 @@ impl Attempt {
         } else {
             next
         };
-        let first_sequence = next.wrapping_add(self.skew);
+        let first_sequence = next.wrapping_add(self.sequence_gap);
         let append = ProducerAppend {
             id: id(self.producer),
             epoch: epoch((at_epoch + self.epoch_step).max(0)),
@@ -431,9 +431,9 @@ proptest! {
             let (mut staged, mut ahead, mut bytes) = (StagedProducers::new(), model.clone(), vec![]);
             for attempt in attempts {
                 let (append, count) = attempt.to_append(&ahead);
-                let found = to_expected(states.check(&staged, &append, AppendOrigin::Client));
+                let found = to_check_outcome(states.check(&staged, &append, AppendOrigin::Client));
                 prop_assert_eq!(&found, &ahead.check(&append));
-                if found == Expected::New {
+                if found == CheckOutcome::New {
                     let at = ahead.add(&append, count);
                     staged.add(&states, &append, at);
                     bytes.push(batch(ahead.end - count, &append, count));

@@ -16,7 +16,8 @@ use crate::segment::scan::HeaderScan;
 /// The size limit for reading the leader epoch checkpoint. With one line per election, a larger file is implausible and counts as damaged.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-const DAMAGED: &str = "the checkpoint of leader epochs is damaged: they are read from the batches";
+const DAMAGED_CHECKPOINT_WARNING: &str =
+    "the checkpoint of leader epochs is damaged: they are read from the batches";
 
 /// A log's leader epochs. `all` combines the epochs in the checkpoint file with the epochs that were read from batches.
 #[derive(Debug)]
@@ -30,7 +31,7 @@ pub(super) struct Epochs {
 /// the batches. `segments` yields each segment's base offset and size.
 ///
 /// The batches are needed, for example, if the checkpoint was damaged or a crash has restored an older log start.
-pub(super) fn find(
+pub(super) fn load_or_rebuild(
     site: &LogContext,
     log_start: Offset,
     segments: impl Iterator<Item = (Offset, u64)>,
@@ -52,7 +53,7 @@ pub(crate) fn read(home: &SegmentDir) -> Result<EpochCache, OpenError> {
     let path = home.dir.join(LEADER_EPOCH_FILE);
     match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
         Ok(bytes) => Ok(decode_epochs(&bytes).unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error, "{DAMAGED}");
+            tracing::warn!(path = %path.display(), %error, "{DAMAGED_CHECKPOINT_WARNING}");
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
@@ -82,7 +83,7 @@ pub(crate) fn start_after_retention(
 }
 
 /// Removes the offsets below the new log start `start` from a closed log's leader epoch checkpoint. The caller syncs the directory.
-pub(crate) fn note_start(home: &SegmentDir, start: Offset) -> Result<(), OpenError> {
+pub(crate) fn trim_checkpoint_start(home: &SegmentDir, start: Offset) -> Result<(), OpenError> {
     let mut epochs = read(home)?;
     if epochs.truncate_from_start(start) {
         home.checksums

@@ -77,10 +77,10 @@ pub(crate) fn survey(
     confirm_offsets(&mut runs, outline);
     let are_epochs_wrong = runs
         .iter()
-        .any(|run| !run.is_single && outline.has_other_epoch(run));
+        .any(|run| !run.is_single && outline.contradicts_epoch_checkpoint(run));
     let mut kept = Vec::new();
     for run in runs {
-        let is_in_other_epoch = !are_epochs_wrong && outline.has_other_epoch(&run);
+        let is_in_other_epoch = !are_epochs_wrong && outline.contradicts_epoch_checkpoint(&run);
         if !is_in_other_epoch && outline.are_offsets_possible(&run, kept.last()) {
             push_resolving_conflicts(&mut kept, run);
         }
@@ -122,7 +122,7 @@ fn read_runs(
             Ok(Some(batch)) => *batch.header(),
             Ok(None) => return Ok(runs),
             Err(ScanError::Corrupt { .. }) => {
-                let resumed = next_batch(file, position, size)?.unwrap_or(size);
+                let resumed = next_intact_batch_position(file, position, size)?.unwrap_or(size);
                 exposed = follows_zeros(file, resumed)?.then_some(resumed);
                 reader.seek(resumed);
                 continue;
@@ -170,7 +170,7 @@ fn follows_zeros(file: &dyn File, position: u64) -> Result<bool, ScanError> {
 }
 
 /// The file position of the first intact batch after the damaged batch at position `damaged`, or `None` if no intact batch follows.
-pub(crate) fn next_batch(
+pub(crate) fn next_intact_batch_position(
     file: &dyn File,
     damaged: u64,
     size: u64,
@@ -244,7 +244,7 @@ fn confirm_offsets(runs: &mut [BatchRun], outline: Outline<'_>) {
 }
 
 impl Outline<'_> {
-    fn has_other_epoch(&self, run: &BatchRun) -> bool {
+    fn contradicts_epoch_checkpoint(&self, run: &BatchRun) -> bool {
         // The checkpoint is reliable only below the recovery point.
         let known = self
             .epochs

@@ -28,7 +28,7 @@ impl Listing {
 }
 
 /// Lists a log's directory. First replaces segments with their complete `.swap` copies, and deletes all other temporary files.
-pub(super) fn tidy(home: &SegmentDir) -> Result<Listing, OpenError> {
+pub(super) fn clean_up_and_list(home: &SegmentDir) -> Result<Listing, OpenError> {
     let entries = home.fs.list(&home.dir).map_err(Fault::of_call)?;
     let mut files = Vec::new();
     let mut swaps = Vec::new();

@@ -13,7 +13,7 @@ use super::{
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
 use crate::index::{INDEX_BYTES_MAX, IndexEntry, OffsetEntry, SegmentIndex};
-use crate::log::{ActiveSegmentState, Transactions, files, index_limits, observe};
+use crate::log::{ActiveSegmentState, Transactions, add_batch_to_index, files, index_limits};
 use crate::producer_state::ProducerStates;
 use crate::segment::checked::CheckedReader;
 use crate::segment::scan::{HeaderScan, ScanError, first_timestamp};
@@ -30,7 +30,7 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
     let sizes = found.segments.iter();
     let sizes = sizes.map(|segment| (segment.base(), size_of(segment)));
     let log_start = found.log_start;
-    let Epochs { mut all, written } = epochs::find(site, log_start, sizes)?;
+    let Epochs { mut all, written } = epochs::load_or_rebuild(site, log_start, sizes)?;
     all.truncate_from_end(state.log_end.next());
     all.truncate_from_start(log_start);
     // A leader epoch without records may be stored only in the journal.
@@ -71,8 +71,8 @@ pub(crate) fn load_segments(
     site: &LogContext,
     state: &LogState,
 ) -> Result<Option<LoadedLog>, OpenError> {
-    super::check_metadata(site)?;
-    let listing = leftovers::tidy(&site.home)?;
+    super::verify_or_restore_metadata(site)?;
+    let listing = leftovers::clean_up_and_list(&site.home)?;
     let Some((sealed, active)) = find_sealed_and_active(site, state, &listing)? else {
         return Ok(None);
     };
@@ -94,7 +94,7 @@ pub(crate) fn load_segments(
             Segment::sealed_or_hole(base, home, size).map_err(Fault::of_call)?,
         ));
     }
-    let growing = open_active(site, state, active.as_ref())?;
+    let growing = load_active_segment_state(site, state, active.as_ref())?;
     let home = Arc::clone(&site.home);
     segments.push(Arc::new(Segment::growing(state.active_base, home, active)));
     Ok(Some(LoadedLog {
@@ -119,7 +119,7 @@ fn check_segment_ends(view: &LogView) -> Result<(), ReadError> {
         };
         let (base, end) = (segment.base(), view.end_of(at));
         let checked = if segment.index.is_none() {
-            let found = sealed_end(segment.segment, segment.size);
+            let found = read_sealed_end_offset(segment.segment, segment.size);
             found.and_then(|found| {
                 if found == end {
                     Ok(())
@@ -150,7 +150,7 @@ fn check_segment_ends(view: &LogView) -> Result<(), ReadError> {
 }
 
 /// The offset after a sealed segment's last batch. This scans only from the last index entry on, and keeps no file open.
-fn sealed_end(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
+fn read_sealed_end_offset(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
     let open = |kind| segment.home().fs.open(&segment.path(kind), OpenMode::Read);
     let last_entry = || {
         let (index, mut bytes) = (open(FileKind::OffsetIndex).ok()?, [0; OffsetEntry::SIZE]);
@@ -231,7 +231,7 @@ pub(super) fn rebuild_index(site: &LogContext, base: Offset, size: u64) -> Resul
 }
 
 /// Rebuilds the writer's state of the active segment from its index files, and from the batches after the last index entry.
-fn open_active(
+fn load_active_segment_state(
     site: &LogContext,
     state: &LogState,
     file: Option<&Arc<dyn File>>,
@@ -291,7 +291,7 @@ fn index_batches(
             return Err(fault(ScanError::Corrupt { position }).into());
         }
         next = header.next_offset();
-        observe(&mut growing.index, indexed, &header, position);
+        add_batch_to_index(&mut growing.index, indexed, &header, position);
     }
     growing.size = size;
     Ok(())

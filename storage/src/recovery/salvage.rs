@@ -23,12 +23,12 @@ use crate::segment::write_file;
 use crate::time::WallMillis;
 
 /// The contents of a new segment: either bytes copied from the damaged file, or a placeholder for lost offsets.
-enum Part<'a> {
+enum ReplacementSegment<'a> {
     Copy(&'a dyn File, Range<u64>),
     Hole(Range<Offset>, Option<LeaderEpoch>),
 }
 
-impl Part<'_> {
+impl ReplacementSegment<'_> {
     fn size(&self) -> u64 {
         match self {
             Self::Copy(_, bytes) => bytes.end - bytes.start,
@@ -40,7 +40,7 @@ impl Part<'_> {
 /// Replaces the damaged or missing segment at `base` with its intact batches and placeholders for the rest. Also rebuilds the indexes.
 pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Result<(), OpenError> {
     let home = &site.home;
-    let next = leftovers::tidy(home)?
+    let next = leftovers::clean_up_and_list(home)?
         .bases
         .into_iter()
         .find(|other| *other > base);
@@ -79,7 +79,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .map(|(piece, file)| {
             (
                 piece.offsets.start,
-                Part::Copy(&**file, piece.bytes.clone()),
+                ReplacementSegment::Copy(&**file, piece.bytes.clone()),
             )
         })
         .collect();
@@ -122,7 +122,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .map(|(hole, _)| hole.clone())
         .filter(|hole| hole.start >= end);
     let aborted = last_hole
-        .map(|hole| aborted_files::collect(home, hole))
+        .map(|hole| aborted_files::merge_indexes(home, hole))
         .transpose()
         .map_err(Fault::of_call)?
         .flatten();
@@ -180,7 +180,10 @@ fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool,
 }
 
 /// Builds placeholders for a range of lost offsets, split by leader epoch so that the epochs can still be rebuilt from the batches.
-fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offset, Part<'a>)> {
+fn placeholders<'a>(
+    (offsets, before): &Hole,
+    epochs: &EpochCache,
+) -> Vec<(Offset, ReplacementSegment<'a>)> {
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
@@ -198,7 +201,7 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
             .min(next_epoch.unwrap_or(Offset::MAX));
         parts.push((
             start,
-            Part::Hole(
+            ReplacementSegment::Hole(
                 start..end,
                 epochs.epoch_for_offset(end.saturating_sub(1)).max(*before),
             ),
@@ -214,7 +217,7 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
 fn replace_damaged_segment(
     home: &SegmentDir,
     (intact, aborted): (Range<Offset>, Option<&[u8]>),
-    mut parts: Vec<(Offset, Part<'_>)>,
+    mut parts: Vec<(Offset, ReplacementSegment<'_>)>,
     (modified, replaced): (WallMillis, Option<WallMillis>),
 ) -> Result<(), Fault> {
     let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
@@ -236,8 +239,8 @@ fn replace_damaged_segment(
             home.path(*start, FileKind::Log)
         };
         write_segment(home, &name, modified, |file| match part {
-            Part::Copy(from, bytes) => aside::copy_bytes(*from, bytes.clone(), file),
-            Part::Hole(offsets, epoch) => {
+            ReplacementSegment::Copy(from, bytes) => aside::copy_bytes(*from, bytes.clone(), file),
+            ReplacementSegment::Hole(offsets, epoch) => {
                 write_all_at(file, &placeholder(offsets, *epoch), 0).map_err(Fault::of_call)
             }
         })?;

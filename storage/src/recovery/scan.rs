@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::intact::next_batch;
+use super::intact::next_intact_batch_position;
 use super::leftovers::{self, Listing};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, Recovered,
@@ -11,11 +11,11 @@ use super::{
 use crate::batch::{BatchHeader, CheckError, LogOrder};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
-use crate::log::{ActiveSegmentState, LoadedLog, Transactions, aside, files, observe};
+use crate::log::{ActiveSegmentState, LoadedLog, Transactions, add_batch_to_index, aside, files};
 use crate::producer_state::ProducerStates;
 use crate::segment::linked::{self, HardLinks};
 use crate::segment::reader::BatchReader;
-use crate::segment::{Segment, placeholder_in, write_index_files};
+use crate::segment::{Segment, read_placeholder_header, write_index_files};
 use crate::time::WallMillis;
 
 /// The result of scanning one segment.
@@ -31,7 +31,7 @@ struct ScannedSegment {
     end: LogOrder,
     is_hole: bool,
     /// Whether an intact batch follows the damage at which the scan stopped.
-    hides_batches: bool,
+    has_batches_after_damage: bool,
 }
 
 /// The result of scanning a whole log, before any file is changed.
@@ -48,7 +48,7 @@ struct ScannedLog {
 /// Scans a log that was not closed cleanly, truncates it after its last valid batch, and syncs it. If a damaged segment has to be
 /// repaired first, the error contains that segment's base offset.
 pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, OpenError> {
-    let listing = leftovers::tidy(&site.home)?;
+    let listing = leftovers::clean_up_and_list(&site.home)?;
     let mut outcome = scan(site, state, &listing)?;
     let last = outcome.scanned.last();
     let has_lost_synced =
@@ -64,7 +64,7 @@ pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, 
     site.mark_in_doubt_if(outcome.may_have_been_longer(state, &listing))?;
     if outcome.log_end < state.log_start {
         // The log was emptied and restarted at a higher offset, and a crash left the old segments behind. Drop all of them now.
-        outcome.drop_everything(&listing);
+        outcome.discard_all_segments(&listing);
         outcome.log_end = state.log_start;
     }
     Ok(Recovered {
@@ -108,7 +108,7 @@ fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Scanne
         if at < first {
             outcome
                 .trusted
-                .push((base, trusted_size(site, base, next)?));
+                .push((base, valid_size_of_synced_segment(site, base, next)?));
             continue;
         }
         let start = LogOrder::new(base, order.and_then(|order| order.last_epoch()));
@@ -122,7 +122,11 @@ fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Scanne
 
 /// The number of valid bytes in a segment below the recovery point. Normally this is the file size. The file is longer if a crash
 /// interrupted a truncation after the next segment was started but before this file was shortened.
-fn trusted_size(site: &LogContext, base: Offset, next: Option<Offset>) -> Result<u64, OpenError> {
+fn valid_size_of_synced_segment(
+    site: &LogContext,
+    base: Offset,
+    next: Option<Offset>,
+) -> Result<u64, OpenError> {
     let file = open(site, base, OpenMode::Read)?;
     let size = file.stat().map_err(Fault::of_call)?.len;
     let segment = Arc::new(Segment::sealed(base, Arc::clone(&site.home), size));
@@ -173,9 +177,9 @@ fn scan_segment(
         epochs: Vec::new(),
         end: order,
         is_hole: false,
-        hides_batches: false,
+        has_batches_after_damage: false,
     };
-    let hole = placeholder_in(&*file, file_size).map_err(Fault::of_call)?;
+    let hole = read_placeholder_header(&*file, file_size).map_err(Fault::of_call)?;
     if let Some(header) = hole.filter(|header| header.base_offset() == base) {
         scanned.end = LogOrder::new(
             header.next_offset(),
@@ -210,8 +214,8 @@ impl ScannedSegment {
                 Err(ScanError::Corrupt { .. }) => {
                     let is_torn_tail = self.end.next_offset() >= state.recovery_point
                         && Some(self.end.next_offset()) != next;
-                    self.hides_batches =
-                        is_torn_tail && next_batch(&*file, self.size, self.file_size)?.is_some();
+                    self.has_batches_after_damage = is_torn_tail
+                        && next_intact_batch_position(&*file, self.size, self.file_size)?.is_some();
                     return Ok(());
                 }
                 Err(error) => return Err(error),
@@ -240,7 +244,7 @@ impl ScannedSegment {
                     return Err(damaged);
                 }
                 Err(_) => {
-                    self.hides_batches = true;
+                    self.has_batches_after_damage = true;
                     return Ok(());
                 }
             }
@@ -248,12 +252,12 @@ impl ScannedSegment {
     }
 
     /// Whether the file has bytes after its valid batches.
-    fn has_tail(&self) -> bool {
+    fn has_trailing_bytes(&self) -> bool {
         self.size < self.file_size
     }
 
     fn add(&mut self, header: &BatchHeader) {
-        observe(&mut self.growing.index, None, header, self.size);
+        add_batch_to_index(&mut self.growing.index, None, header, self.size);
         if self.growing.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
             self.growing.first_timestamp = Some(header.max_timestamp());
         }
@@ -271,7 +275,10 @@ impl ScannedLog {
     /// Whether the files suggest that the log once extended beyond the recovered end. The journal's recovery point may be out of date, so
     /// an apparently unfinished write may really be a synced batch that was damaged later.
     fn may_have_been_longer(&self, state: &LogState, listing: &Listing) -> bool {
-        let has_cut_tail = self.scanned.last().is_some_and(ScannedSegment::has_tail);
+        let has_cut_tail = self
+            .scanned
+            .last()
+            .is_some_and(ScannedSegment::has_trailing_bytes);
         // Detect a lost segment by the file names. A roll names its producer snapshot after the new segment's base offset, and the
         // snapshot remains even if that segment is now empty or missing.
         let has_lost_segment = listing
@@ -292,7 +299,7 @@ impl ScannedLog {
         })
     }
 
-    fn drop_everything(&mut self, listing: &Listing) {
+    fn discard_all_segments(&mut self, listing: &Listing) {
         self.trusted.clear();
         self.scanned.clear();
         self.surplus.clone_from(&listing.bases);
@@ -307,7 +314,8 @@ fn apply_scan(
     listing: &Listing,
 ) -> Result<LogState, OpenError> {
     let home = &site.home;
-    let stays_bare = site.is_crowded && outcome.is_small_and_unindexed(state, listing);
+    let skips_index_and_snapshot =
+        site.is_crowded && outcome.is_small_and_unindexed(state, listing);
     // Set aside the segments beyond the recovered log end. Go from last to first, so that another crash still leaves a prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
@@ -318,7 +326,7 @@ fn apply_scan(
         let file = open(site, *base, OpenMode::Existing)?;
         truncate_and_sync(site, (*base, file), *size, false)?;
     }
-    let epochs = epochs_of(site, state, &outcome)?;
+    let epochs = recovered_epochs(site, state, &outcome)?;
     epochs::write_if_changed(home, &epochs)?;
     let log_end = outcome.log_end;
     let mut found = LoadedLog {
@@ -344,11 +352,11 @@ fn apply_scan(
     let count = outcome.scanned.len();
     for (at, mut scanned) in outcome.scanned.into_iter().enumerate() {
         let from = scanned.end.next_offset();
-        if scanned.hides_batches {
+        if scanned.has_batches_after_damage {
             tracing::warn!(dir = %home.dir.display(), %from, "truncating the log at a damaged \
                 batch; the records after it were not known to be synced, and are set aside");
             aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
-        } else if at + 1 == count && scanned.has_tail() {
+        } else if at + 1 == count && scanned.has_trailing_bytes() {
             let bytes = scanned.file_size - scanned.size;
             tracing::warn!(dir = %home.dir.display(), %from, bytes, "truncating the log at an \
                 unfinished or damaged last batch, which was not known to be synced");
@@ -359,7 +367,7 @@ fn apply_scan(
             scanned.size,
             at + 1 == count,
         )?;
-        if !stays_bare {
+        if !skips_index_and_snapshot {
             // The scan added the entries in ascending order, so closing the index cannot fail.
             let _ = scanned.growing.index.close();
             write_index_files(home, scanned.base, &scanned.growing.index)?;
@@ -383,7 +391,7 @@ fn apply_scan(
     }
     let first = found.segments.first().map_or(log_end, |first| first.base());
     found.log_start = found.log_start.max(first).min(log_end);
-    finish_recovery(site, state, &found, stays_bare)
+    finish_recovery(site, state, &found, skips_index_and_snapshot)
 }
 
 /// Truncates a segment's file to `size` bytes, syncs the file and returns it. A file with another hard link must not be modified, so such
@@ -409,13 +417,13 @@ fn truncate_and_sync(
     Ok(file)
 }
 
-fn epochs_of(
+fn recovered_epochs(
     site: &LogContext,
     state: &LogState,
     outcome: &ScannedLog,
 ) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
-    let mut epochs = epochs::find(site, state.log_start, trusted)?.all;
+    let mut epochs = epochs::load_or_rebuild(site, state.log_start, trusted)?.all;
     // For the scanned offsets, replace the checkpoint's entries with the epochs found in the batches. A checkpoint entry may describe
     // batches that were truncated. Stale entries could also make `assign` move the start of an older epoch forward.
     if let Some(first) = outcome.scanned.first() {
@@ -429,17 +437,17 @@ fn epochs_of(
     Ok(epochs)
 }
 
-/// Writes the producer snapshot unless `stays_bare` is set, syncs the directory, and returns the state to record in the journal.
+/// Writes the producer snapshot unless `skips_index_and_snapshot` is set, syncs the directory, and returns the new journal state.
 fn finish_recovery(
     site: &LogContext,
     state: &LogState,
     found: &LoadedLog,
-    stays_bare: bool,
+    skips_index_and_snapshot: bool,
 ) -> Result<LogState, OpenError> {
     let (home, log_end) = (&site.home, found.log_end);
     let mut view = found.view();
     files::remove_snapshots_above(home, log_end)?;
-    if !stays_bare {
+    if !skips_index_and_snapshot {
         let expiry = site.config.producers.expiry;
         let mut rebuilt = files::rebuild_producers(&view, home, site.expiry, expiry)?;
         // Drop expired producers before writing the snapshot. A producer that is loaded from a recent snapshot gets a later expiry.

@@ -14,7 +14,7 @@ use crate::epoch_cache::EpochCache;
 use crate::fs::{File, StdFs};
 use crate::ids::Offset;
 use crate::index::{AbortedIndex, AbortedTransaction};
-use crate::log::{ActiveSegmentState, SegmentConfig, VisibleTransactions, observe};
+use crate::log::{ActiveSegmentState, SegmentConfig, VisibleTransactions, add_batch_to_index};
 use crate::segment::scan::ScanError;
 use crate::segment::{Segment, SegmentDir};
 use crate::time::WallMillis;
@@ -139,7 +139,7 @@ impl LogView {
         );
         for batch in Batches::new(records) {
             let header = *batch.map_err(|_| invalid())?.header();
-            observe(&mut growing.index, None, &header, growing.size);
+            add_batch_to_index(&mut growing.index, None, &header, growing.size);
             growing.size += header.size() as u64;
             if let Some(epoch) = header.leader_epoch() {
                 epochs.assign(epoch, header.base_offset());

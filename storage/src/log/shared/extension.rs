@@ -34,8 +34,8 @@ impl LogShared {
         // entry and the earlier segments. A truncation always begins a new segment.
         let is_segment_durable =
             durable.generation == view.generation && durable.synced.is_inside_active(view);
-        let are_epochs_durable = durable.written_epochs == view.epochs
-            && !self.are_names_unsynced.load(Ordering::Acquire);
+        let are_epochs_durable =
+            durable.written_epochs == view.epochs && !self.is_dir_unsynced.load(Ordering::Acquire);
         let is_small = view.active.size.checked_sub(size)? <= EXTENSION_BYTES_MAX;
         if !(is_segment_durable && are_epochs_durable && is_small) {
             return None;
