@@ -1,8 +1,8 @@
 //! The periodic work of the replicas: retention, the expiry of producers, and the removal of lagging followers from the ISR. Idle
 //! fetch sessions and clients' metrics expire here too.
 //!
-//! One task does it for all partitions, on the thread that also applies metadata, so that no core waits for it. A round visits only
-//! the replicas that have registered for that kind of work, so an idle partition costs nothing.
+//! One task does this work for all partitions. The task runs on the thread that applies metadata, not on a thread that serves requests.
+//! Each kind of work visits only the replicas that have registered for it, so an idle partition costs nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use ottla_telemetry::holdings::Kind;
 
 use super::Broker;
 
-/// The number of partitions that a round visits before it yields to the thread's other tasks.
+/// The number of partitions that `repeat_chore` visits before it yields to the thread's other tasks.
 const PARTITIONS_PER_YIELD: usize = 16;
 
-/// The longest delay of the first retention check, as in Kafka. It ensures that a node that restarts often still deletes old data.
+/// The maximum delay from startup to the first retention check, as in Kafka. A node that restarts often thus still deletes old data.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
 /// Long work on one partition is done in slices. This is the pause between two slices, during which producers can use the partition.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);

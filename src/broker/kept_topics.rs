@@ -1,6 +1,7 @@
 //! Purges *kept* topics, which have been deleted but can still be restored (decision 0032).
 //!
-//! The controller's node purges a kept topic when its retention expires, and writes the transaction markers that restored topics lack.
+//! The controller's node purges a kept topic when the period for restoring the topic has expired. After a topic is restored, that node
+//! also writes the markers of transactions that ended while the topic was deleted.
 //! In addition, a broker whose disk is filling up asks the controller to purge the oldest kept topics on that disk.
 
 use std::sync::Arc;
@@ -22,11 +23,11 @@ use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 use crate::Broker;
 use crate::transactions::write_deferred;
 
-/// How often deleted topics that can still be restored are checked for expiry while the metadata do not change.
+/// How often to check whether a deleted topic's restore period has expired. A metadata change also triggers a check.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause before the transaction markers that a restored topic lacks are sent again.
+/// The pause before retrying to write a restored topic's missing transaction markers.
 const MARKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How often the disks are checked. It leaves time to remove the files of the topics that the last check has purged.
+/// How often free disk space is checked. The interval leaves time to remove the files of topics that the previous check has purged.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the controller may take to purge a topic.
 const TIMEOUT_MS: i32 = 5000;
@@ -78,7 +79,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
                 broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name,
             );
             let percent = percent.parse().unwrap_or(0);
-            // Directories can share a disk, so each round frees space for only one of them.
+            // Free space in only one directory per check: directories can share a disk, so one purge may be enough for several of them.
             let dirs = own.replicas.directories().iter();
             dirs.filter(|dir| own.replicas.answers(dir))
                 .map(|dir| (dir.clone(), topics_to_purge(&image, dir, percent)))
@@ -92,7 +93,8 @@ async fn watch_disks(broker: &Arc<Broker>) {
     }
 }
 
-/// The oldest kept topics in `dir` that must be purged so that `percent` of its disk is free. Protected topics are left out.
+/// Selects the deleted topics in `dir` to purge, earliest deletion first, until `percent` of the disk would be free.
+/// Topics with delete protection are never selected.
 fn topics_to_purge(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
     let mut lacking = dir.bytes_to_free(percent);
     let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
@@ -142,8 +144,10 @@ async fn purge(broker: &Broker, dir: &LogDir, deletion: &Deletion) {
     }
 }
 
-/// Asks the controller for a change, given both as `change` and as `request`. In a cluster, the broker sends `request` to its own
-/// listener, which forwards it. A single node has no credentials for its listener, so it submits `change` to its own controller.
+/// Asks the controller to alter a deleted or restored topic. `change` and `request` are two forms of the same operation.
+///
+/// In a cluster, the broker sends `request` to its own listener, from which the request is forwarded to the controller.
+/// A single node has no credentials for its own listener, so it submits `change` directly to the local controller.
 pub(crate) async fn ask_controller<R: Request + Send + 'static>(
     broker: &Broker,
     change: AlterKeptTopics,

@@ -1,9 +1,9 @@
 //! The broker, which serves the Kafka requests of clients and of other nodes.
 //!
-//! `net` passes in a frame, `dispatch` finds its handler, and the handler calls a replica, a coordinator or the controller. A request
-//! that has to wait does so on the core that received it, and every wait is bounded.
+//! `net` passes in a request frame, `dispatch` finds the handler, and the handler calls a replica, a coordinator or the controller.
+//! A request that has to wait stays on the thread (data core) that received the request. Every wait has a time limit.
 //!
-//! The public items of this crate exist for ottla's own parts and tests.
+//! The public items of this crate are meant only for ottla's other crates and for tests.
 
 pub mod activity;
 pub mod admin;
@@ -95,7 +95,7 @@ pub use ottla_net::reply;
 /// The most fetches that can wait in the purgatory at once.
 const PARKED_FETCHES_MAX: usize = 100_000;
 
-/// The state that all requests share. Each node has one instance, which all its cores use.
+/// The state that all requests share. Each node has one instance, which all its threads use.
 #[derive(Debug)]
 pub struct Broker {
     /// This node's id.
@@ -110,9 +110,9 @@ pub struct Broker {
     pub admin: Admin,
     /// The partitions that this broker holds.
     pub replicas: Arc<Replicas>,
-    /// The coordinators of the groups whose partitions of `__consumer_offsets` this broker leads.
+    /// The group coordinators, one for each `__consumer_offsets` partition that this broker leads.
     pub coordinators: Coordinators<GroupMachine>,
-    /// The coordinators of the transactional ids whose partitions of `__transaction_state` this broker leads.
+    /// The transaction coordinators, one for each `__transaction_state` partition that this broker leads.
     pub transactions: Coordinators<TransactionMachine>,
     /// The connections to other brokers. The node sets this during startup.
     pub peers: OnceLock<Box<dyn Peers>>,
@@ -122,25 +122,25 @@ pub struct Broker {
     pub follower_throttle: Arc<Throttle>,
     /// Counts and limits the fetches that are waiting for records.
     pub purgatory: Arc<Purgatory>,
-    /// Shows whether the data cores are still responsive. See `vouch`.
+    /// Liveness signals of the threads that serve connections (data cores). See the `vouch` module.
     pub pulses: Pulses,
     /// Unused, and kept only for compatibility. `contact` has replaced it.
     pub pauses: Pauses,
     /// Tracks contact with the controller and other nodes, to decide whether this broker may still act as its partitions' leader.
     pub contact: Contact,
-    /// The time that the clock has jumped over, which does not count towards the age of a backup.
+    /// The recorded jumps of the wall clock. Time that the clock has skipped does not count towards the age of a backup.
     pub clock_jumps: watch::Sender<ottla_telemetry::clock::Jumps>,
     /// Authentication, authorization and the audit log.
     pub security: Arc<Security>,
-    /// Counts and times of requests.
+    /// Request counts and latencies.
     pub metrics: Metrics,
-    /// Requests and bytes by client.
+    /// The number of requests and bytes of each client.
     pub callers: Arc<Callers>,
     /// The monitor, which computes rates and lag for `ottla top`.
     pub activity: OnceLock<Weak<dyn Activity>>,
     /// The channel to the task that runs mirrors. The node sets this during startup.
     pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
-    /// The channel through which repairs request records from a mirror's source.
+    /// The channel through which the repair of a damaged mirrored log requests the lost records from the mirror's source cluster.
     loans: OnceLock<tokio::sync::mpsc::Sender<repair::Loan>>,
     /// Access to the records that are only in the object store.
     pub remote: Arc<remote::Remote>,
@@ -171,7 +171,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Creates the broker. Its replicas do not follow `metadata` until [`apply::run`] is started.
+    /// Creates the broker. Metadata changes are not applied to `replicas` until the caller starts [`apply::run`].
     pub fn new(
         config: NodeConfig,
         metadata: Publisher,
@@ -252,12 +252,15 @@ impl Broker {
         self.contact.record_heartbeat_answer(sent);
     }
 
-    /// Whether the controller has answered within the session timeout. Also `true` before its first answer.
+    /// Whether the controller has confirmed this node within the session timeout. Also `true` before the first confirmation.
+    ///
+    /// For a broker, only a heartbeat response that reports the broker as unfenced is a confirmation. Other nodes call `heard_controller`.
     pub fn has_controller(&self) -> bool {
         self.contact.has_controller(ottla_telemetry::clock::mono())
     }
 
-    /// Records that another node sees this broker as fenced at metadata `version`. Other brokers may then lead its partitions.
+    /// Records that another node sees this broker as fenced at metadata `version`, so this broker may have lost its leaderships.
+    /// Does nothing unless the local metadata are older than `version` and still show this broker as unfenced.
     pub fn heard_of_fence(&self, version: ImageVersion) {
         let image = self.metadata.load();
         let registration = image.brokers().find(self.id);
@@ -267,11 +270,11 @@ impl Broker {
         }
     }
 
-    /// The leader of the quorum, if a majority of the voters has confirmed it recently. The readiness check and the metrics
-    /// rely on this, and not on the leader that the node remembers.
+    /// Returns the quorum's leader, if this node has recent evidence that a majority of the voters follows that leader.
+    /// The readiness check and the metrics use this method, because the last known leader may have lost its majority.
     ///
-    /// The leader counts the answers of the voters. Every other node relies on its heartbeats, which the controller answers
-    /// only after a majority has confirmed it.
+    /// On the leader, the evidence is the voters' responses. On other nodes it is `has_controller`: the controller confirms a node only
+    /// after checking its own leadership with a majority.
     pub fn confirmed_quorum_leader(&self) -> Option<ottla_raft::NodeId> {
         let quorum = self.admin.quorum.metrics();
         quorum.leader.filter(|leader| {
@@ -283,16 +286,15 @@ impl Broker {
         })
     }
 
-    /// This process's broker epoch, once it has registered. It changes if the controller loses the registration and the broker
-    /// registers again.
+    /// This process's broker epoch, or `None` before the registration. The epoch changes if the broker has to register again.
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         *self.registration.borrow()
     }
 }
 
-/// Applies `client.state.max.bytes`.
+/// Limits the memory for state that the broker keeps on behalf of clients to `client.state.max.bytes`.
 fn limit_client_state(replicas: &Replicas, live: &LiveConfig) {
-    // The default leaves headroom, because a failover moves other nodes' state here regardless of the limit.
+    // Default to only a quarter of the memory: after a failover, this node takes over other nodes' client state even beyond the limit.
     let derived = || ottla_platform::memory::usable_bytes() / 4;
     let limit = live.client_state_bytes_max.unwrap_or_else(derived);
     replicas.counters().holdings.set_limit(Pool::Memory, limit);

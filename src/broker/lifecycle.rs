@@ -18,15 +18,15 @@ mod full_disks;
 
 pub use driver::{End, Lifecycle, Registration};
 
-/// The heartbeat interval while the broker waits to catch up, to be unfenced or to shut down, which usually takes milliseconds.
+/// The heartbeat interval while the broker waits to catch up, to be unfenced or to shut down. These waits usually take milliseconds.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
-/// The pause after a first failure. It doubles with each further failure, up to `BACKOFF_MAX`.
+/// The pause after the first failed call to the controller. The pause doubles with each further failure, up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// If the controller does not answer for this long during a controlled shutdown, the broker stops without its permission.
+/// If the controller does not answer for this long during a controlled shutdown, the broker stops without waiting any longer.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// In the last `1 / FENCE_PERIOD_DIVISOR` of the shutdown timeout, the broker asks to be fenced, so that its partitions get leaders
-/// before it exits.
+/// The shutdown timeout is divided by this number to get a final period, such as the last 3 s of 30 s.
+/// In that period the broker asks to be fenced, so that its remaining partitions get new leaders before the broker exits.
 const FENCE_PERIOD_DIVISOR: u32 = 10;
 
 /// The stage of a broker's lifecycle.
@@ -47,7 +47,7 @@ pub enum State {
 /// The controller's answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Whether the broker has applied its own registration.
+    /// Whether the broker has applied the metadata log up to the record of its own registration.
     pub is_caught_up: bool,
     /// Whether the broker is fenced.
     pub is_fenced: bool,
@@ -81,7 +81,7 @@ pub enum Event {
     },
 }
 
-/// An action for the driver to perform.
+/// An action that the state machine asks its caller, the lifecycle task, to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Register this process.
@@ -104,7 +104,7 @@ enum Call {
     Idle,
     /// A call is in flight.
     InFlight,
-    /// A call is in flight, and the next one must be sent as soon as it is answered.
+    /// A call is in flight, and an urgent heartbeat must follow as soon as the response arrives.
     InFlightThenUrgent,
 }
 
@@ -130,7 +130,7 @@ pub struct Life {
 }
 
 impl Life {
-    /// A broker that is not registered, with `interval` between its heartbeats.
+    /// Creates the state machine of a broker that has not registered yet. `interval` is the regular heartbeat interval.
     pub const fn new(now: MonoMillis, interval: Duration) -> Self {
         Self {
             state: State::Starting,
@@ -216,7 +216,7 @@ impl Life {
         if self.state == State::Starting && standing.is_caught_up {
             self.enter(State::Recovery, effects);
         }
-        // A broker that was ready before it had caught up takes both steps at once.
+        // No `else`: if the broker is already ready and unfenced, one response takes it from `Starting` through `Recovery` to `Running`.
         if self.state == State::Recovery && self.is_ready && !standing.is_fenced {
             self.enter(State::Running, effects);
         }
@@ -225,7 +225,7 @@ impl Life {
         }
     }
 
-    /// The delay between this answer and the next heartbeat, if nothing is urgent.
+    /// The delay between the heartbeat response `standing` and the next heartbeat, unless an urgent heartbeat is due.
     fn heartbeat_delay(&self, standing: Standing) -> Duration {
         let waits = match self.state {
             State::Starting | State::PendingControlledShutdown => true,

@@ -9,12 +9,12 @@ use ottla_raft::members::are_voters_chosen;
 use ottla_raft::members::is_vote_due;
 use ottla_raft::{Member, Metrics, NodeId};
 
-/// A node that is not a broker counts as running for this long after its last answer to the leader.
+/// A dedicated controller counts as running for this long after its last response to the Raft leader.
 pub(crate) const RUNNING_FOR: Duration = Duration::from_secs(3);
-/// While the quorum has fewer voters than this, a node that joined the cluster later becomes a voter too.
+/// While the quorum has fewer voters than this, an observer that is eligible to vote is expected to become a voter.
 const VOTERS_MIN: usize = 3;
 
-/// The voters, and then the observers.
+/// Iterates over all members of the quorum: first the voters, then the observers.
 pub(crate) fn all(quorum: &Metrics) -> impl Iterator<Item = (BrokerId, &Member)> {
     let members = quorum.voters.iter().chain(&quorum.observers);
     members
@@ -26,15 +26,16 @@ pub fn node_id(id: BrokerId) -> NodeId {
     NodeId(id.get().unsigned_abs().into())
 }
 
-/// The host and port of a member's quorum listener. A standalone node has none.
+/// The host and port of a member's quorum listener. Returns `None` for a standalone node, which has no such listener.
 pub(crate) fn endpoint(member: &Member) -> Option<(String, u16)> {
     let (host, port) = member.address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
-/// The running nodes that may be about to become voters. While there are any, stopping a voter may cost the quorum its majority.
+/// Returns the running nodes that may be about to become voters. Until they vote, stopping a voter may cost the quorum its majority.
 ///
-/// Only the leader knows whether a node that is not a broker is running. Any other node counts only the brokers and itself.
+/// Only the Raft leader knows which dedicated controllers are running. On any other node, only unfenced brokers and the node itself
+/// count as running.
 pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {
     let has_answered = |id| {
         let since = quorum

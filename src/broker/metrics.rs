@@ -1,6 +1,6 @@
-//! Counts, errors and times of requests, by API, and the log of slow ones.
+//! Records the counts, errors and latencies of requests by API, and logs slow requests.
 //!
-//! Threads count into shards of their own, which a scrape adds up.
+//! The counters are sharded by thread, to avoid lock contention. Reading the metrics adds up all shards.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ const SHARD_COUNT: usize = 64;
 /// The rate limit for logging slow requests. One stall can make thousands of requests slow at once.
 const SLOW_LINES_PER_SECOND: u32 = 10;
 
-/// The category in which a request is counted. It is the API, except that followers' fetches are separate from consumers'.
+/// The category in which a request is counted. Each API is one category, except that follower fetches have a separate category.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequestKind {
     Api(ApiKey),
@@ -38,7 +38,7 @@ impl RequestKind {
         }
     }
 
-    /// Whether the request waits by design, for records or for the other members of a group. That wait does not make it slow.
+    /// Whether the request waits by design, for records or for other group members. That wait does not count towards `request.slow.ms`.
     fn is_long_poll(self) -> bool {
         matches!(
             self,
@@ -50,7 +50,7 @@ impl RequestKind {
     }
 }
 
-/// The finished requests of one kind. [`Served`] defines the parts of their time.
+/// Statistics of the finished requests of one `RequestKind`. [`Served`] defines the phases into which a request's time is divided.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestStats {
     pub total: Histogram,
@@ -77,7 +77,7 @@ impl RequestStats {
 #[derive(Clone, Debug, Default)]
 pub struct Requests {
     pub finished: BTreeMap<RequestKind, RequestStats>,
-    /// Error codes in responses: one response may have one for each partition.
+    /// How often each API has returned each error code. A response can count several times, for example once per partition.
     pub errors: BTreeMap<(ApiKey, ErrorCode), u64>,
 }
 
@@ -91,9 +91,9 @@ struct Shard(Mutex<Requests>);
 pub struct Metrics {
     shards: Box<[Shard]>,
     cores: Mutex<Vec<RuntimeMetrics>>,
-    /// `request.slow.ms`.
+    /// The value of `request.slow.ms`: a request that takes at least this long counts as slow.
     slow_ms: AtomicU64,
-    /// The current second of uptime, and the number of slow requests in that second.
+    /// The rate limiter for logging slow requests: the uptime second of the latest slow request, and the count within that second.
     slow_lines: Mutex<(u64, u32)>,
 }
 
@@ -111,12 +111,12 @@ impl Metrics {
         self.slow_ms.store(slow_ms, Ordering::Relaxed);
     }
 
-    /// Registers the caller's runtime as a data core.
+    /// Registers the calling thread's Tokio runtime as a data core (a thread that serves connections), so that `busy_times` includes it.
     pub fn add_core(&self) {
         self.cores.lock().push(Handle::current().metrics());
     }
 
-    /// How long each data core has worked.
+    /// The total busy time of each thread that has called `add_core`.
     pub fn busy_times(&self) -> Vec<Duration> {
         self.cores
             .lock()
@@ -176,7 +176,7 @@ impl Metrics {
         }
     }
 
-    /// The sum of all shards.
+    /// Returns the request statistics, summed over all threads.
     pub fn requests(&self) -> Requests {
         let mut all = Requests::default();
         for shard in &self.shards {

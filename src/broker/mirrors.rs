@@ -1,4 +1,4 @@
-//! Passes requests from the handlers to the task that runs mirrors. That task needs a Kafka client, so it lives in the top crate.
+//! Passes requests from the handlers to the task that runs mirrors. That task needs a Kafka client, so it lives in the `ottla` crate.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -22,20 +22,20 @@ pub enum Asked {
         name: Option<String>,
         scope: i8,
     },
-    /// A mirror that copies from this cluster asks for the cluster's inventory.
+    /// A mirror that copies from this cluster asks for a description of the cluster's metadata, such as topics and settings.
     Inventory {
-        /// The image to describe.
+        /// The metadata from which the inventory is built.
         image: Arc<MetadataImage>,
         /// The topics in `image` that the caller may not describe.
         hidden_topics: BTreeSet<TopicId>,
-        /// Why the caller does not get the users' credentials.
+        /// The reason why the caller may not export the users' credentials, or `None` if the caller may.
         export_refusal: Option<String>,
     },
     /// An authorized principal asks for the users' credentials.
     Users,
 }
 
-/// An authorized request, with the channel for its result, which is JSON or an error message.
+/// An authorized request to the mirror task. The task sends a JSON result or an error message through `answer`.
 pub struct Call {
     pub asked: Asked,
     pub answer: oneshot::Sender<Result<Vec<u8>, String>>,

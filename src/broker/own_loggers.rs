@@ -14,7 +14,7 @@ use crate::context::{Body, Context};
 use crate::dispatch::handle_locally;
 use crate::rehearsal::{ask_if_authorized, message_of, with_message};
 
-/// Forwards a request to the controller, except for its changes of loggers, which this broker applies itself.
+/// Applies a request's log level changes on this broker, and forwards the rest of the request to the controller.
 pub(crate) async fn apply_and_forward(cx: Context, body: Body) -> Reply {
     if !names_loggers(&cx, &body) {
         return ask_if_authorized(cx, body).await;

@@ -21,7 +21,7 @@ use super::context::Context;
 use super::purgatory::WakeCell;
 use crate::ToErrorCode as _;
 
-/// How long a request waits for this broker's replicas to apply metadata that clients may already have seen.
+/// How long a request waits for a metadata change to reach this broker's replicas. Clients can learn of a change before the replicas do.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request waits for a log to be opened.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -81,7 +81,7 @@ pub(crate) fn find_partition(
     found.ok_or(Missing::Unknown(ErrorCode::UnknownTopicOrPartition))
 }
 
-/// The replica that leads a partition, if this broker has it.
+/// Returns the local replica of a partition. Fails unless this broker is the leader, and the replica has applied that leadership.
 pub(crate) fn find_leader(
     broker: &Broker,
     topic: &TopicImage,
@@ -116,8 +116,8 @@ pub(crate) fn find_follower(
     replica.filter(|_| follows && image.replicas.contains(&broker.id))
 }
 
-/// Finds an in-sync follower in the consumer's rack (KIP-392), unless the leader is in that rack. Any in-sync replica will do,
-/// because each has all records that consumers may read.
+/// Selects an in-sync follower in the consumer's `rack` as the preferred read replica (KIP-392).
+/// Any in-sync follower will do, because each has all committed records. No follower is selected if the leader is in `rack`.
 pub(crate) fn find_replica_in_rack(
     cx: &Context,
     image: &MetadataImage,
@@ -153,7 +153,7 @@ pub(crate) async fn find_led(
         .1)
 }
 
-/// Like [`find_led`], together with the replica.
+/// Like [`find_led`], but returns the leader's replica in addition to the snapshot of the partition.
 pub(crate) async fn find_led_replica(
     cx: &Context,
     named: Named<'_>,
@@ -174,7 +174,8 @@ pub(crate) async fn find_led_replica(
     Ok((replica, led))
 }
 
-/// Returns a snapshot of a partition that this broker follows, after waiting for its log to open. `None` if it is not a follower.
+/// Returns the replica and a snapshot of a partition that this broker follows, after waiting for the log to open.
+/// Returns `None` if this broker is not a follower of the partition.
 pub(crate) async fn find_followed(
     cx: &Context,
     named: Named<'_>,
@@ -224,9 +225,9 @@ pub(crate) fn check_epoch(known: LeaderEpoch, claimed: i32) -> Result<(), ErrorC
     }
 }
 
-/// Waits until the replica's log is open and the replica leads in `leader_epoch` or a later epoch, and returns its view.
+/// Waits until the replica's log is open and the replica leads in `leader_epoch` or later. Returns a snapshot of the replica's state.
 ///
-/// A view from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
+/// A snapshot from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
 pub(crate) async fn open_view(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -242,7 +243,8 @@ pub(crate) async fn open_view(
     await_view(cx, replica, pick).await
 }
 
-/// Asks the replica to open its log, and waits until `pick` returns a result for its view.
+/// Waits until `pick` returns `Some` for the replica's published state, and meanwhile asks the replica to open its log.
+/// Fails with `OFFSET_NOT_AVAILABLE` after `OPEN_TIMEOUT`.
 async fn await_view<T>(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -266,7 +268,7 @@ async fn await_view<T>(
         if now >= deadline {
             return Poll::Ready(Err(ErrorCode::OffsetNotAvailable));
         }
-        // A log that could not be opened wakes no reader, so look again after a while.
+        // A failed attempt to open the log does not wake this task, so set a timer and try again.
         let next = now.saturating_add(OPEN_PAUSE).min(deadline);
         timer = Some(cx.core.timer(next, task.waker().clone()));
         Poll::Pending

@@ -4,7 +4,7 @@ use ottla_storage::time::MonoMillis;
 
 use crate::contact::Contact;
 
-/// Has no state. [`Contact`] notices the pauses of this process.
+/// An empty type that remains for API compatibility. Pauses of this process are now detected by [`Contact`].
 #[derive(Debug)]
 pub struct Pauses(pub(crate) ());
 

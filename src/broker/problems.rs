@@ -1,4 +1,5 @@
-//! Derives problems from a node's state, in a pass called the *survey*. Failing tasks add their own problems to the same list.
+//! Finds a node's health problems by inspecting the node's state, in a pass called the *survey*.
+//! The survey writes to the node's list of problems. Background tasks also report their own failures to that list.
 //!
 //! A survey runs whenever the list is read, so that a fixed problem disappears at once. It also runs periodically, so that the age
 //! of a problem is accurate even if nobody reads the list.
@@ -24,9 +25,9 @@ const SURVEY_EVERY: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Survey {
     of_state: Reporter,
-    /// Reports the problems that follow from the metadata. Finding them is expensive, so it is repeated only when `basis` changes.
+    /// Reports the problems that are derived from the metadata. The expensive search for them runs only when `basis` changes.
     of_metadata: Reporter,
-    /// The metadata version at the last survey, and whether this node was the controller then.
+    /// The metadata version at the last check for problems, and whether this node was the controller at that check.
     basis: Option<(ImageVersion, bool)>,
 }
 
@@ -41,7 +42,7 @@ impl Survey {
 }
 
 impl Broker {
-    /// Surveys this node, and returns all of its problems. It may wait for a disk, so it must not run on a data core.
+    /// Checks this node for problems, and returns all of them. The check may block on a disk, so do not call it on a request thread.
     pub fn problems(&self) -> Listing {
         let mut found = node::of_disks(self);
         let mut survey = self.survey.lock();
@@ -59,7 +60,7 @@ impl Broker {
             }
             survey.of_metadata.replace(derived, Vec::new());
         }
-        // Check for a running log recovery first. If it has finished, the next two checks are sure to see all the damage that it found.
+        // Check for a running log recovery first. If the recovery has finished, the next two checks see all the damage that it found.
         found.extend(node::of_recovery(self));
         found.extend(node::of_possible_losses(self, &image));
         found.extend(node::of_replicas(self));
@@ -81,7 +82,7 @@ impl Broker {
         self.problem_list().list(self.id.get())
     }
 
-    /// Surveys this node at intervals and logs what has changed, until the future is dropped.
+    /// Periodically checks this node for problems and logs the changes in the list, until the future is dropped.
     pub async fn watch_problems(self: Arc<Self>) {
         let mut logged = Vec::new();
         loop {
@@ -93,7 +94,7 @@ impl Broker {
         }
     }
 
-    /// The list that the components of this node report into.
+    /// The shared list to which this node's components report their health problems.
     pub fn problem_list(&self) -> &Problems {
         &self.replicas.counters().problems
     }

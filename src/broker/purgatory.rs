@@ -2,7 +2,7 @@
 //!
 //! - The number of parked fetches is limited. Beyond the limit, a fetch is answered at once with the available records. A produce
 //!   request can always wait, because each connection already limits its requests in flight.
-//! - A request waits on the core that received it. Waking it from the same core costs only a push to the run queue.
+//! - A request waits on the thread that received it. A wake-up from the same thread costs only a push to that thread's run queue.
 //! - When the node shuts down, all parked fetches are woken, and no more are parked.
 
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Purgatory {
         })
     }
 
-    /// Wakes all parked fetches, and prevents new ones from parking.
+    /// Wakes all waiting fetches, and makes later fetches return without waiting. Called when the node stops.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.closing.notify_waiters();
@@ -80,7 +80,7 @@ impl Purgatory {
         }
     }
 
-    /// Reserves a place for a fetch. Returns `None` if the purgatory is full or closed.
+    /// Reserves a slot in which a fetch may wait. Returns `None` if all slots are taken or the node is stopping.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Place> {
         let closing = Box::pin(self.closing.clone().notified_owned());
         let place = Place {
@@ -99,7 +99,7 @@ impl Purgatory {
     }
 }
 
-/// A parked fetch's place in the purgatory. Dropping it frees the place.
+/// The slot that a waiting fetch occupies in the purgatory. Dropping this value frees the slot.
 #[derive(Debug)]
 pub(crate) struct Place {
     purgatory: Arc<Purgatory>,

@@ -1,9 +1,10 @@
-//! Enforces client quotas on this broker (KIP-13, 55, 124, 599). Each quota is a token bucket, and a client in debt is throttled.
+//! Enforces client quotas on this broker (KIP-13, 55, 124, 599).
+//! Each quota is a token bucket. A client is throttled while its bucket is overdrawn, that is, has a negative balance.
 //!
 //! - A request is served even if it exceeds the quota. Its response carries the throttle time, during which the connection starts no
 //!   further request (KIP-219).
 //! - All connections of a quota entity share one bucket. A default quota gives each user or client id its own bucket.
-//! - Nodes have no quotas, and followers' fetches are not charged.
+//! - Requests from other nodes of the cluster have no quotas, and follower fetches are not charged.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -25,18 +26,19 @@ use super::context::{ConnectionContext, Context};
 
 pub use ottla_net::Bucket;
 
-/// Once there are this many token buckets, those that no connection uses and that are not overdrawn are removed.
+/// The minimum number of token buckets at which a cleanup runs. A cleanup removes each bucket that is unused and not overdrawn.
 const SWEEP_BUCKETS_MIN: usize = 1_024;
-/// Once there are this many token buckets, unused ones are removed even if overdrawn, because clients can invent any number of ids.
+/// From this many token buckets on, a cleanup also removes unused buckets that are overdrawn. Clients can invent any number of ids.
 const BUCKETS_MAX: usize = 100_000;
-/// The shortest throttle time, because timers and responses count whole milliseconds. A smaller debt stays in the bucket.
+/// The shortest throttle time that is applied, because timers and responses count whole milliseconds.
+/// A smaller excess over the quota is not forgiven: it counts towards the next request.
 const THROTTLE_MIN: Duration = Duration::from_millis(1);
 
 /// The token buckets of one broker.
 #[derive(Debug)]
 pub struct Quotas {
     windows: QuotaWindows,
-    /// Buckets are found by a keyed hash of their names, which can be 32 KiB long.
+    /// Hashes the quota type, user and client id into a bucket's map key. The names are not stored, because each can be 32 KiB long.
     names: RandomState,
     buckets: Mutex<Buckets>,
     /// The total time for which clients have been throttled, in milliseconds.
@@ -65,7 +67,8 @@ pub struct Allowance {
     until: AtomicU64,
 }
 
-/// The quotas of the connection's last client id. They are valid while `digest` matches the quotas in the metadata.
+/// The quotas that apply to the client id that the connection used last.
+/// The cache is valid while `digest` equals the digest of the quota settings in the metadata.
 #[derive(Debug, Default)]
 struct CachedLimits {
     digest: u64,
@@ -73,7 +76,7 @@ struct CachedLimits {
     limits: Vec<Limit>,
 }
 
-/// Whether brokers send this API for many clients at once, so that no quota applies to it.
+/// Whether `api` is exempt from quotas. Brokers send these requests to each other on behalf of many clients.
 pub(super) fn is_unmetered(api: ApiKey) -> bool {
     matches!(
         api,
@@ -161,7 +164,7 @@ fn most_specific_quota(
 }
 
 impl Allowance {
-    /// How long the connection must still wait.
+    /// The remaining throttle time of the connection, or `None` if the connection is not throttled.
     pub(super) fn wait(&self) -> Option<Duration> {
         let until = self.until.load(Ordering::Relaxed);
         if until == 0 {
@@ -176,7 +179,7 @@ impl Allowance {
         Some(wait).filter(|wait| !wait.is_zero())
     }
 
-    /// Throttles the connection for at least `wait` from now.
+    /// Throttles the connection for at least `wait` from now. Does nothing if `wait` is shorter than `THROTTLE_MIN`.
     pub(super) fn throttle(&self, wait: Duration) {
         if wait >= THROTTLE_MIN {
             let until = u64::try_from((clock::uptime() + wait).as_micros()).unwrap_or(u64::MAX);
@@ -216,7 +219,8 @@ impl Meter<'_> {
         found.limits.iter().find(|limit| limit.key == key).cloned()
     }
 
-    /// Takes `amount` from the client's quota, if it has one. Returns the resulting throttle time, without applying it.
+    /// Deducts `amount` from the client's quota of type `key`, if there is such a quota.
+    /// Returns the resulting throttle time, but does not throttle the connection.
     pub(super) fn record(self, key: QuotaKey, amount: f64) -> Duration {
         let take = |limit: Limit| {
             limit
@@ -227,7 +231,7 @@ impl Meter<'_> {
         self.limit(key).map_or(Duration::ZERO, take)
     }
 
-    /// Like `record`, but also throttles the connection.
+    /// Deducts `amount` from the client's quota, throttles the connection if the quota is exceeded, and returns the throttle time.
     pub(super) fn charge(self, key: QuotaKey, amount: f64) -> Duration {
         let wait = self.record(key, amount);
         if !wait.is_zero() {
@@ -265,7 +269,8 @@ impl Context {
         self.meter().charge(QuotaKey::ConsumerByteRate, 0.0) >= THROTTLE_MIN
     }
 
-    /// The size limit for this client's fetch responses, chosen so that one response throttles it for at most about one quota window.
+    /// The maximum size of this client's fetch responses in bytes, or `None` if the client has no fetch quota.
+    /// The limit is the quota for one window, so a single response throttles the client for at most about one window.
     pub(super) fn fetch_quota(&self) -> Option<u64> {
         let bytes = self.meter().limit(QuotaKey::ConsumerByteRate)?.rate
             * self.broker.quotas.windows.first.as_secs_f64();
@@ -293,13 +298,15 @@ impl Context {
 /// Tracks how many partitions one request may still create or delete.
 pub(super) struct Mutations<'a> {
     cx: &'a Context,
-    /// The remaining budget. `None` if nothing is rejected, because there is no quota or because an old client is throttled instead.
+    /// The number of partitions that may still be created or deleted.
+    /// `None` means no limit: there is no quota, or the client is too old to understand a rejection and is throttled instead.
     left: Option<f64>,
     has_refused: bool,
 }
 
 impl Mutations<'_> {
-    /// Whether a change of `partitions` partitions may proceed. A change of any size is admitted while the budget is not negative.
+    /// Returns whether `partitions` partitions may be created or deleted, and if so deducts them from the request's budget.
+    /// A change of any size is admitted while the budget is not negative.
     pub(super) fn admit(&mut self, partitions: u64) -> bool {
         let Some(left) = &mut self.left else {
             return true;

@@ -1,7 +1,8 @@
-//! Invariant X7: clients cannot change a standby, or a cluster that was made read-only (decision 0052).
+//! Invariant X7: clients cannot change a standby (a mirrored copy of another cluster), or a cluster that was made read-only
+//! (decision 0052).
 //!
-//! Two checks are elsewhere. The controller checks topic settings, because a standby may still change some of them. The schema
-//! registry rejects changes with its own message.
+//! This module does not check topic settings or schemas. The controller checks topic settings, because some of them can be changed on
+//! a standby. The schema registry rejects schema changes with its own error message.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::ReadOnly;
@@ -10,21 +11,22 @@ use ottla_wire::api::ApiKey;
 
 use crate::context::Context;
 
-/// Returns the reason if the cluster is read-only for this request. Call it after authorization, so that an unauthorized client
-/// learns nothing about the cluster's state.
+/// If the request must be rejected because the cluster is read-only, returns why the cluster is read-only.
+/// Call this function after authorization, so that an unauthorized client learns nothing about the cluster's state.
 pub(crate) fn refusal(cx: &Context) -> Option<ReadOnly> {
     refusal_in(cx, &cx.broker.metadata.load())
 }
 
-/// Like `refusal`, for a handler that already holds the image.
+/// Like `refusal`, but checks against the given metadata `image` instead of loading the current metadata.
 pub(crate) fn refusal_in(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
     (!cx.is_own_work() && refuses(&reason, cx.api, copies_users)).then_some(reason)
 }
 
-/// Whether a read-only cluster rejects requests of `api`. Open transactions can still end. Joining a group is not listed here,
-/// because the coordinators themselves reject joins and remove the members.
+/// Whether a read-only cluster rejects requests of `api`. `copies_users` says whether a standby's mirror copies user credentials.
+///
+/// `EndTxn` is allowed, so that open transactions can end. Group joins are not listed, because the group coordinators reject them.
 const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
     match api {
@@ -51,8 +53,8 @@ const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     }
 }
 
-/// Like [`refusal`], for a change of a group's settings. The config APIs cannot be rejected as a whole, because a read-only cluster can
-/// still change other settings, such as those of its brokers.
+/// Whether a client's change to a group's settings must be rejected because the cluster is read-only.
+/// [`refusal`] does not cover the config APIs, because other settings, such as broker settings, can still be changed.
 pub(crate) fn refuses_group_settings(cx: &Context) -> bool {
     !cx.is_own_work() && cx.broker.metadata.load().read_only().is_some()
 }
@@ -61,7 +63,8 @@ pub(crate) fn refuses_group_settings(cx: &Context) -> bool {
 mod tests {
     use super::*;
 
-    /// Invariant X7: a read-only cluster rejects clients' changes, with these exceptions on a standby.
+    /// Invariant X7: a read-only cluster rejects clients' changes. A standby still allows deleting topics, and changing users that its
+    /// mirror does not copy.
     #[test]
     fn only_a_standby_allows_deleting_topics_and_changing_users_that_it_does_not_copy() {
         let standby = ReadOnly::Standby("m".to_owned());

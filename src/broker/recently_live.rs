@@ -1,8 +1,8 @@
 //! Tracks the brokers that are live or have just been fenced, so that `Metadata` can list a dead broker for a few more seconds.
 //!
-//! librdkafka stalls for a second if the old leader disappears from the same response that names the new leader. Dead brokers are
-//! listed only for librdkafka, and only in requests that name topics. Other clients cache the list for minutes, and their admin calls
-//! to all brokers would fail.
+//! librdkafka stalls for a second if the response that names a new leader no longer lists the old leader.
+//! Dead brokers are listed only to librdkafka, and only if the request names specific topics. Other clients cache the broker list for
+//! minutes, so a dead entry would fail their admin calls that go to every broker.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -15,8 +15,8 @@ use ottla_storage::time::MonoMillis;
 /// How long a dead broker stays listed. librdkafka asks for metadata within a second of losing a leader.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// The time until which each broker may be listed. Live brokers are included, because a request can see a fence in the image before
-/// `apply` has processed it.
+/// The time until which `Metadata` responses may list each broker.
+/// Live brokers have an entry too, because a request can see that a broker is fenced before `apply` has updated this map.
 #[derive(Debug, Default)]
 pub(crate) struct RecentlyLive(Mutex<BTreeMap<BrokerId, MonoMillis>>);
 
@@ -24,7 +24,7 @@ impl RecentlyLive {
     pub(crate) fn apply(&self, now: MonoMillis, delta: &MetadataDelta) {
         let mut listed = self.lock();
         for (id, change) in &delta.brokers {
-            // A broker in a controlled shutdown needs no grace period, because it hands its partitions over while it is still listed.
+            // A broker in controlled shutdown needs no grace period: its leaderships move while `Metadata` still lists the broker.
             match change
                 .new
                 .as_ref()

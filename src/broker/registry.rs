@@ -1,6 +1,6 @@
 //! The broker's part of the schema registry. It authorizes each call, routes it to the leader of `_schemas`, and audits changes.
 //!
-//! Calls arrive over HTTP or in a `CallRegistry` request. The registry's thread starts only on a broker that needs it.
+//! Calls arrive over HTTP or in a `CallRegistry` request. A broker starts its registry thread only when that thread is first needed.
 
 pub(crate) mod admission;
 mod parsers;
@@ -33,7 +33,7 @@ use crate::context::Context;
 /// A function that returns whether a mirror with the given options copies the named topic.
 pub type Selects = fn(&MirrorOptions, &str) -> bool;
 
-/// A request of the REST API.
+/// A request to the schema registry's REST API.
 #[derive(Clone, Debug)]
 pub struct RestRequest {
     pub method: String,
@@ -49,7 +49,7 @@ impl RestRequest {
     }
 }
 
-/// The client that makes a call.
+/// The client that calls the schema registry.
 #[derive(Clone, Debug)]
 pub struct Origin {
     pub principal: Arc<str>,
@@ -121,7 +121,8 @@ pub(crate) fn metadata_changed(broker: &Broker, image: &Arc<MetadataImage>) {
         batch_bytes_max: config.map_or(0, |it| it.batch_size_max.min(it.segment_size) as usize),
     };
     let schemas = &broker.schemas;
-    // Pass an empty delta. The registry does not need the deleted topics, and they would pile up while its thread is not running.
+    // Pass an empty delta. A real delta would queue its deleted topics for the registry's thread, which may not be running.
+    // The registry does not need to know about deleted topics.
     schemas
         .machine
         .metadata_changed(&MetadataDelta::default(), image, settings);
@@ -152,7 +153,7 @@ impl Broker {
         })
     }
 
-    /// Collects the registry's summaries until the future is dropped.
+    /// Installs `selects`, then keeps storing the schema registry's latest status for `registry_summary`, until the future is dropped.
     pub async fn attend_registry(&self, selects: Selects) {
         self.schemas.selects.get_or_init(|| selects);
         let Some(mut summaries) = self.schemas.machine.take_jobs() else {
@@ -163,7 +164,7 @@ impl Broker {
         }
     }
 
-    /// The state of the registry, if this broker leads it.
+    /// The schema registry's latest status, if this broker leads the `_schemas` partition and has produced a status.
     pub fn registry_summary(&self) -> Option<Summary> {
         let latest = self.schemas.summary.lock();
         latest
@@ -178,7 +179,7 @@ impl Broker {
     }
 }
 
-/// Answers a client's call. A change is completed and audited even if the client disconnects.
+/// Authorizes and answers a schema registry call. The call runs in its own task, so it completes even if the client disconnects.
 pub(crate) async fn answer(cx: Context, origin: Origin, request: RestRequest) -> Reply {
     let call = match request.parse() {
         Ok(call) => call,
@@ -230,12 +231,13 @@ fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Whether only the registry may create the topic `name`. It would mistake an auto-created `_schemas` for an external registry's topic.
+/// Whether the topic `name` must not be auto-created. This holds for `_schemas` while the built-in schema registry is enabled.
+/// The registry would mistake an auto-created `_schemas` for the topic of an external registry.
 pub(crate) fn is_created_by_registry(broker: &Broker, image: &MetadataImage, name: &str) -> bool {
     name == TOPIC && check_enabled(broker, image).is_ok()
 }
 
-/// Reports the topics that require valid schema ids while no registry can confirm any.
+/// Reports the topics that require valid schema ids, if the schema registry is turned off or `_schemas` has been deleted.
 pub(crate) fn unchecked_topics(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let cause = if check_enabled(broker, image).is_err() {
         "the schema registry is turned off"
@@ -330,7 +332,7 @@ async fn audit_call(
         || Resource::Cluster.to_string(),
         |it| format!("Subject:{it}"),
     );
-    // Keep only the start of the response. For a registration, that is the version and the id.
+    // Audit only the part of a successful response before the `guid` field. For a new schema, that part has the version and the id.
     let outcome = reply
         .body
         .split(",\"guid\":")

@@ -1,7 +1,7 @@
-//! Invariant A1: a broker applies its own authorizer before it forwards a request, because the controller's settings may lack one.
+//! Invariant A1: a broker authorizes a request before forwarding it, because the controller may have no authorizer configured.
 //!
-//! Only the handlers know which permissions a request needs. So the broker *rehearses* the request: it runs the handler as if there
-//! were no controller, which changes nothing, and then forwards only the items that were not denied.
+//! Only the handlers know which permissions a request needs. The broker therefore does a dry run, called a *rehearsal*: it runs the
+//! handler as if there were no controller, so nothing is changed. The broker then forwards only the items that were not denied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -35,7 +35,8 @@ impl Context {
         self.connection.learned.rehearsal.is_some()
     }
 
-    /// Records a denial during the dry run that authorizes a request before forwarding, so that the request is not forwarded unchanged.
+    /// Records that an authorization check has failed, so that the denied items are not forwarded to the controller.
+    /// This has an effect only during the local dry run that precedes forwarding.
     pub(crate) fn note_unauthorized(&self) {
         if let Some(has_denied) = &self.connection.learned.rehearsal {
             has_denied.store(true, Ordering::Relaxed);
@@ -74,7 +75,8 @@ pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether an item with this result in the local dry run is forwarded. A quota error is, because only the controller enforces that quota.
+/// Whether a request item that got `code` in the local dry run should be forwarded to the controller.
+/// `NOT_CONTROLLER` means that the item was authorized. A quota error is ignored, because the controller enforces the mutation quota.
 fn passed_dry_run(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -82,8 +84,8 @@ fn passed_dry_run(code: ErrorCode) -> bool {
     )
 }
 
-/// Forwards the items that the local dry run did not deny, and merges their results into its response, `rehearsed`. Only five APIs
-/// authorize their items separately. For all others, `rehearsed` is returned unchanged.
+/// Forwards the items that passed the local dry run, and merges the controller's results into `rehearsed`, the dry run's response.
+/// This applies to the five APIs below, which authorize each item separately. For other APIs, `rehearsed` is returned unchanged.
 async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
     macro_rules! narrow {
         ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {

@@ -1,5 +1,5 @@
-//! Serves a Kafka request that was relayed to this broker, such as one of a user of the HTTP listener. The same handlers and ACLs
-//! apply as if that user had connected directly. The request runs on the threads for long requests, never on a data core.
+//! Serves a Kafka request that was relayed to this broker on behalf of a user, for example by the HTTP listener.
+//! Handlers and ACLs apply as if the user had connected directly. The request runs on the thread pool for long requests.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -60,7 +60,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     broker.aside.run(work).await.flatten().unwrap_or_default()
 }
 
-/// Handles a produce request and times it as a connection would, so that it counts in the metrics and against `request_percentage`.
+/// Handles a relayed produce request, and records the handling time for the request metrics and the `request_percentage` quota.
 async fn metered_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     let began = clock::uptime();
     let mut local = Duration::ZERO;
@@ -85,8 +85,8 @@ async fn metered_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     reply
 }
 
-/// Returns an error response for a produce request whose user is over quota, because there is no connection to throttle. The response
-/// tells the caller that nothing was written, and how long to wait.
+/// Returns an error response if the user of a relayed produce request is over quota. The response includes the time to wait.
+/// The request is rejected instead of throttled, because a relayed request has no connection that could be paused.
 fn refusal_over_quota(
     broker: &Broker,
     connection: &ConnectionContext,

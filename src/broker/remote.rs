@@ -1,7 +1,7 @@
 //! Connects the handlers to the tiering thread, which makes all requests to the object store (decision 0039).
 //!
-//! A data core reads tiered records only from the local cache. After a miss, the tiering thread downloads the chunk, even if the
-//! reader has stopped waiting.
+//! Handlers read tiered records only from the local disk cache. After a cache miss, the tiering thread downloads the chunk (an object
+//! with consecutive batches), even if the reader has stopped waiting.
 
 pub mod cache;
 mod lookup;
@@ -38,21 +38,21 @@ pub enum Call {
     Describe(Answer<Vec<u8>>),
     /// A `ManageRemote` request, with its action. The answer is JSON.
     Manage(String, Answer<Vec<u8>>),
-    /// A `CoordinateRemote` request, with its step. The answer is JSON.
+    /// A `CoordinateRemote` request, with the encoded step that this broker should perform, such as part of a backup. The answer is JSON.
     Coordinate(Vec<u8>, Answer<Vec<u8>>),
     /// Records a new log start offset for a tiered partition.
     StartAt(ReplicaKey, LeaderEpoch, Offset, Answer<()>),
     /// Given `(offset, timestamp)`, finds the first chunk from that offset on that has a record at or after that timestamp. The answer is
     /// the chunk's first offset and highest timestamp.
     Locate(ReplicaKey, (i64, i64), Answer<Option<(Offset, i64)>>),
-    /// Searches the backups for the first records of a range that a replica has lost. The `bool` says whether an operator has asked for
-    /// the search. Only then is a search repeated that found nothing before.
+    /// Searches the backups for the first records of an offset range that a replica has lost.
+    /// A search that has already found nothing is repeated only if the `bool` is `true`, which means that an operator has asked for it.
     Lend(ReplicaKey, Range<Offset>, bool, Answer<Option<Lent>>),
-    /// Uploads a partition's records that are due, and applies its local retention.
+    /// Uploads the partition's records that are due for tiering, and applies the retention limits of the local log.
     Upload(ReplicaKey, Answer<()>),
 }
 
-/// The state that the data cores share with the tiering thread.
+/// The state that the request handlers share with the tiering thread, which accesses the object store.
 #[derive(Debug)]
 pub struct Remote {
     metadata: Publisher,
@@ -79,7 +79,8 @@ impl Remote {
         self.cache.lock()
     }
 
-    /// The partition's remote log. Call this after taking the view of the local log, so that on a leader there is no gap between the two.
+    /// Returns the metadata of the partition's log in the object store.
+    /// Take the snapshot of the local log first. On a leader, the remote log then reaches at least to the start of that snapshot.
     pub fn log(&self, key: ReplicaKey) -> Option<RemoteLog> {
         self.metadata
             .load()
@@ -93,7 +94,7 @@ impl Remote {
         self.visible_start(key, local.log_start())
     }
 
-    /// The same as [`Self::log_start`], for a caller that has only the start of the local log.
+    /// The log start offset that clients see, given the start offset `local` of the local log. See [`Self::log_start`].
     pub(crate) fn visible_start(&self, key: ReplicaKey, local: Offset) -> Offset {
         let image = self.metadata.load();
         image
@@ -101,7 +102,8 @@ impl Remote {
             .visible_start(key.topic, key.partition, local)
     }
 
-    /// A view of the chunk that contains `offset`. If the chunk is not cached, this requests its download and returns `None`.
+    /// Returns the cached chunk of tiered records that contains `offset`. On a cache miss, requests the download and returns `None`.
+    /// Also returns `None` if the remote log does not contain `offset`.
     pub(crate) fn view_at(&self, key: ReplicaKey, offset: Offset) -> Option<Arc<LogView>> {
         let log = self
             .log(key)
@@ -124,18 +126,19 @@ impl Remote {
         found
     }
 
-    /// Counts the downloads that have ended. Read it before a lookup, and pass it to [`Self::poll_arrival`] after a miss.
+    /// A counter that increases when the cache wakes its readers, for example after a download.
+    /// Read the counter before a cache lookup, and pass the value to [`Self::poll_arrival`] after a miss.
     pub(crate) fn arrivals(&self) -> u64 {
         self.cache().arrivals()
     }
 
-    /// Resolves once a download has ended since `arrivals` returned `seen`.
+    /// Is ready once the `arrivals` counter differs from `seen`, for example because a download has ended.
     pub(crate) fn poll_arrival(&self, seen: u64, waker: &Waker) -> Poll<()> {
         self.cache().poll_arrival(seen, waker)
     }
 
-    /// Waits for the chunk with `offset`, without reading ahead. Returns `None` if the remote log does not have that offset. The
-    /// caller needs a timeout, because this waits for as long as the store fails.
+    /// Waits until the chunk that contains `offset` is cached, without reading ahead. Returns `None` if the remote log lacks `offset`.
+    /// The caller must apply a timeout, because the wait continues for as long as the object store keeps failing.
     pub(crate) async fn load(&self, key: ReplicaKey, offset: Offset) -> Option<Arc<LogView>> {
         loop {
             let seen = self.arrivals();
@@ -188,7 +191,7 @@ pub(crate) async fn serve(
 }
 
 impl Broker {
-    /// Finds the first records within `offsets` that a backup has, and returns them with their start offset.
+    /// Searches the backups for the earliest available records within `offsets`. Returns the start offset and the records.
     pub(crate) async fn lent_by_backup(
         &self,
         key: ReplicaKey,
@@ -225,7 +228,7 @@ impl Broker {
             .map_err(|(_, reason)| reason)
     }
 
-    /// Asks a broker, which may be this one, to perform a step of a backup or to report its state.
+    /// Asks the broker `to` to perform a step of a backup or to report its state. `to` may be the local broker.
     ///
     /// # Errors
     /// Why the broker has not answered, or why the step has failed.

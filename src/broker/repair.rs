@@ -1,9 +1,10 @@
-//! Fills the holes in this broker's logs with batches from the other replicas, and reports the offsets that none of them has as lost.
+//! Repairs *holes*, which are offset ranges that a log lacks because of disk damage, with batches from the other replicas.
+//! Offsets that cannot be found anywhere are reported as *lost*.
 //!
-//! - The task sleeps while no replica is damaged.
-//! - A replica is tried again, with a growing pause, for as long as it is damaged. This includes offsets that count as lost,
-//!   because an operator may restore a copy.
-//! - Lost offsets are given up only by [`skip`], at an operator's request.
+//! - The repair task sleeps while no replica is damaged.
+//! - A repair is retried with back-off for as long as the replica is damaged. Even lost offsets are retried, because an operator may
+//!   restore a copy.
+//! - Lost offsets are abandoned only by [`skip`], at an operator's request.
 
 mod attempt;
 pub(crate) mod lending;
@@ -33,20 +34,20 @@ use turns::RepairSchedule;
 /// The most replicas that are repaired at once. Each repair holds one response of batches in memory.
 const ATTEMPTS_MAX: usize = 4;
 
-/// A replica of this broker that is suspect, has holes or has a conflict.
+/// A local replica that has failed an integrity check, lacks offsets because of damage, or has committed records that its leader lacks.
 #[derive(Clone, Debug)]
 pub struct Troubled {
     /// The partition.
     pub key: ReplicaKey,
     /// The topic's name.
     pub topic: Arc<str>,
-    /// `None` while the log is closed, for example to be salvaged.
+    /// The details of the damage. `None` while the log is closed, for example while intact batches are copied out of a damaged segment.
     pub condition: Option<Condition>,
-    /// The offsets in the replica's holes that no other replica has, in ascending order.
+    /// The offset ranges that this replica lacks and that no other replica can supply, in ascending order.
     pub lost: Vec<Range<Offset>>,
 }
 
-/// The lost offsets of each damaged replica, as far as the repair task has found them.
+/// For each damaged replica, the missing offsets for which the repair task has established that no other replica has them.
 #[derive(Debug, Default)]
 pub(super) struct Losses(Mutex<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>);
 
@@ -55,8 +56,10 @@ impl Losses {
         self.0.lock()
     }
 
-    /// Adds `found` to a replica's losses, and returns the part of it that is new. A loss stays known while its hole exists,
-    /// even if the replicas that confirmed it stop answering.
+    /// Records the offset ranges `found` as lost for the replica `key`, and returns the ranges that were not recorded before.
+    ///
+    /// `holes` lists all ranges that the replica lacks. A lost range stays recorded while it lies within `holes`, even if the other
+    /// replicas stop answering.
     fn note(
         &self,
         key: ReplicaKey,
@@ -74,7 +77,7 @@ impl Losses {
 }
 
 impl Broker {
-    /// This broker's replicas that are suspect, have holes or have a conflict. The cost does not depend on the number of healthy ones.
+    /// Returns this broker's damaged or conflicting replicas. The cost does not depend on the number of healthy replicas.
     pub fn troubled_replicas(&self) -> Vec<Troubled> {
         let troubled = |replica: Arc<Replica>| {
             let (key, condition) = (replica.key(), replica.condition());
@@ -104,8 +107,8 @@ impl Broker {
         ranges::split_by_overlap(holes, &self.lost_ranges(key))
     }
 
-    /// The offset ranges in which this replica's missing records count as lost. Normally these are the losses that the repair task has
-    /// found. If there is neither another replica nor a mirror's source, it is every offset not yet uploaded to the object store.
+    /// The offset ranges in which this replica's missing records count as lost. Normally the repair task has found these ranges.
+    /// If the partition has no other replica and is not mirrored, the result covers every offset not yet uploaded to the object store.
     fn lost_ranges(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
             && !self.has_source(key)
@@ -120,7 +123,8 @@ impl Broker {
     }
 }
 
-/// The other replicas of a partition, in the order to ask them: the leader, the ISR, then the rest. `None` if `me` is not a replica.
+/// The brokers to ask for a partition's missing records, in order: the leader, the in-sync followers, then the other replicas.
+/// The list excludes `me`. Returns `None` if `me` has no replica of the partition.
 fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<BrokerId>> {
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
     let mut others = partition.replicas.clone();
@@ -129,7 +133,7 @@ fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<Br
     Some(others)
 }
 
-/// Repairs replicas until the future is dropped. It needs a `LocalSet`, and must not run on a data core.
+/// Repairs damaged replicas until the future is dropped. Run it in a `LocalSet`, and not on a thread that serves connections.
 pub async fn run(broker: Arc<Broker>) {
     let (mut turns, mut attempts) = (RepairSchedule::default(), JoinSet::new());
     refresh_schedule(&broker, &mut turns);

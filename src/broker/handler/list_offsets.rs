@@ -22,11 +22,11 @@ use crate::context::Context;
 use crate::partitions::{self, Named};
 
 const CONSUMER_REPLICA_ID: i32 = -1;
-/// The replica id of a tool that inspects replicas. Followers answer it too.
+/// The replica id that debugging tools send. Followers, and not just the leader, answer a request with this id.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
-/// The maximum number of concurrent lookups. They run concurrently because each may wait for the disk or the object store.
+/// The maximum number of partitions that one request looks up concurrently. Each lookup may wait for the disk or the object store.
 const LOOKUPS_MAX: usize = 16;
 /// The first version whose clients understand `OFFSET_NOT_AVAILABLE`.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
@@ -66,7 +66,7 @@ impl OffsetSpec {
 /// The upper bound of the offsets that the client may see.
 #[derive(Clone, Copy, Debug)]
 enum UpperBound {
-    /// The end of this broker's log, even if it is a follower.
+    /// The end of this broker's log, even if this broker is a follower.
     LocalLogEnd,
     LogEnd,
     HighWatermark,

@@ -82,7 +82,8 @@ async fn list(
     Ok(all)
 }
 
-/// Lists the matching transactions of one `__transaction_state` partition, page by page so that the coordinator can serve producers too.
+/// Lists the matching transactions of one `__transaction_state` partition.
+/// The list is fetched in pages, so that the coordinator can serve producers between two pages.
 async fn list_in_partition(
     cx: &Context,
     partition: PartitionIndex,
@@ -101,8 +102,8 @@ async fn list_in_partition(
         {
             Ok(Ok(Answer::Page(listed, next))) => (listed, next),
             Ok(other) => unreachable!("an answer to another question: {other:?}"),
-            // The metadata say that this broker leads the partition, but its coordinator does not serve it. Make the client retry, because
-            // the list could be incomplete.
+            // The metadata say that this broker leads the partition, but the local transaction coordinator does not serve the partition.
+            // Make the client retry, because the list could be incomplete.
             Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
             Err(why) => return Err(TxnError::from(why).code()),
         };

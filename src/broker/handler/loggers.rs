@@ -13,7 +13,7 @@ use crate::context::Context;
 
 type Refusal = (ErrorCode, Option<Cow<'static, str>>);
 
-/// Every logger with its level.
+/// Returns one config entry per logger, with the log level as its value. Fails if `broker` is not this broker's id.
 pub(super) fn entries(cx: &Context, broker: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     check_broker(cx, broker)?;
     let all = levels::all().into_iter();

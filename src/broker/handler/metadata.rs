@@ -42,13 +42,13 @@ const EMPTY_MEANS_NONE_SINCE: i16 = 1;
 const THROTTLE_SINCE: i16 = 3;
 /// The first version that distinguishes a missing listener from a missing leader.
 const LISTENER_ERROR_SINCE: i16 = 6;
-/// Requests have a field for topic ids from version 10 on, but may use it only from version 12 on.
+/// The first version whose requests have a field for topic ids. Using the field is an error before version 12.
 const IDS_IN_REQUEST_SINCE: i16 = 10;
 const IDS_ANSWERED_SINCE: i16 = 12;
 
-/// If the cluster has more topics than this, the response for all topics is built outside the data cores.
+/// If the cluster has more topics than this, the response for all topics is not built on a data core (a thread that serves connections).
 const ON_CORE_TOPICS_MAX: usize = 200;
-/// A response with more partitions than this is built outside the data cores.
+/// A response with more partitions than this is not built on a data core, where it would delay other connections.
 const ON_CORE_PARTITIONS_MAX: usize = 2000;
 /// The maximum number of cached responses. Clients need different responses if, for example, they use different API versions.
 const CACHED_RESPONSES_MAX: usize = 16;
@@ -112,7 +112,7 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<CachedResponse> {
     }))
 }
 
-/// Whether the response is too large to build on a data core, and is not cached yet.
+/// Whether the response is not cached yet, and is too large to build on a data core (a thread that serves connections).
 pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
     let image = cx.broker.metadata.load();
     let topics = image.topics();
@@ -402,8 +402,9 @@ fn partition_response(
     }
 }
 
-/// Whether to keep listing a dead broker: it was alive a moment ago, and it has an offline replica of a partition in `named` that another
-/// broker leads. librdkafka switches to a new leader sooner if the old leader is still listed.
+/// Whether to keep listing the dead `broker`. librdkafka switches to a new leader sooner if the old leader is still listed.
+///
+/// True if `broker` was alive recently, and a partition in `named` has both a leader and an offline replica on `broker`.
 fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<'_>]) -> bool {
     let mut partitions = named.iter().flat_map(|topic| &topic.partitions);
     cx.broker.recently_live.contains(clock::mono(), broker)

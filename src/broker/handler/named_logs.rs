@@ -37,7 +37,7 @@ pub(super) fn topic_name(image: &MetadataImage, topic: Uuid) -> String {
     topic.map(|it| it.name().to_string()).unwrap_or_default()
 }
 
-/// This broker's replica of a partition, whether it leads or follows.
+/// Returns this broker's replica of a partition. The replica may be the leader or a follower.
 pub(super) fn find_replica(
     broker: &Broker,
     image: &MetadataImage,
@@ -50,7 +50,7 @@ pub(super) fn find_replica(
     replica.ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// The error code for a replica that cannot answer now.
+/// The error code for a replica that cannot serve a request: `KAFKA_STORAGE_ERROR` if it is offline, else `REPLICA_NOT_AVAILABLE`.
 pub(super) fn unavailable(replica: &Replica) -> ErrorCode {
     match **replica.view() {
         View::Refused(Refusal::Offline) => ErrorCode::KafkaStorageError,

@@ -1,5 +1,5 @@
-//! Reports a node's diagnostics, its problems and its recent history, as an ottla-specific `DescribeConfigs` resource. Its clients include
-//! `ottla doctor` and `ottla cluster health`.
+//! Reports a node's diagnostics, problems and recent history, as an ottla-specific `DescribeConfigs` resource.
+//! Commands such as `ottla doctor` and `ottla cluster health` read this resource.
 
 mod fsync;
 mod history;

@@ -1,7 +1,7 @@
 //! `OffsetCommit`: stores a group's committed offsets.
 //!
-//! The handler rejects unknown and unauthorized partitions individually, and sends the other offsets to the coordinator. The coordinator
-//! accepts or rejects them as a whole, except that an offset with oversized metadata fails alone.
+//! The handler rejects unknown and unauthorized partitions individually, and sends the remaining offsets to the group coordinator.
+//! The coordinator accepts or rejects these offsets together. Only an offset whose metadata string is too long fails on its own.
 
 use std::time::Duration;
 

@@ -37,7 +37,7 @@ pub(crate) async fn handle<'r>(
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut listed = BTreeSet::new();
         for asked in request.groups {
-            // List all offsets of a group only once. Otherwise a short request could inflate its response without limit.
+            // Skip a repeated request for all offsets of the same group. Otherwise a short request could cause a huge response.
             if asked.topics.is_none() && !listed.insert(asked.group_id.clone()) {
                 continue;
             }
@@ -125,7 +125,7 @@ async fn fetch_group_offsets<'r>(
         of
     });
     let wants_all = of.is_none();
-    // A request counts as coming from an admin tool only if it has neither a member id nor a member epoch.
+    // A request with a member id or a member epoch comes from a group member. Any other request comes from an admin tool.
     let member = asked.member_id.as_deref().unwrap_or_default();
     let is_member = !member.is_empty() || asked.member_epoch >= 0;
     let by = is_member.then(|| group::identity(member, None, asked.member_epoch));
@@ -172,8 +172,8 @@ async fn ask_coordinator(
     }
     match group::ask(cx, group, fetch).await {
         Ok(fetched) => Ok(fetched.offsets),
-        // Consumers older than Kafka 3.9 treat `COORDINATOR_NOT_AVAILABLE` as fatal here, but retry while a load is in progress
-        // (KAFKA-17267).
+        // Consumers older than Kafka 3.9 treat `COORDINATOR_NOT_AVAILABLE` as fatal here (KAFKA-17267).
+        // Report `COORDINATOR_LOAD_IN_PROGRESS` instead, which makes them retry.
         Err(GroupError::NotAvailable) => Err(GroupError::LoadInProgress),
         Err(error) => Err(error),
     }

@@ -1,5 +1,5 @@
-//! `OffsetForLeaderEpoch`: returns the end offset of a leader epoch. Consumers and followers use it to detect where they have diverged from
-//! the leader's log.
+//! `OffsetForLeaderEpoch`: returns the end offset of a leader epoch.
+//! Consumers and followers use this request to find the offset at which they have diverged from the leader's log.
 
 use ottla_storage::LeaderEpoch;
 use ottla_wire::error_code::ErrorCode;

@@ -1,6 +1,6 @@
-//! Validates config changes that name this broker's key store, trust store or directories, before they are forwarded to the controller.
+//! Validates config changes that name this broker's key store, trust store or log directories.
 //!
-//! Only this broker has the files, so the controller cannot check that they are usable.
+//! The broker validates such a change before forwarding the request, because the controller has no access to the broker's files.
 
 use ottla_config::cordon::{self, CORDONED_LOG_DIRS};
 use ottla_config::tls::store_key;
@@ -15,7 +15,7 @@ use crate::reply::Reply;
 
 /// The operation of `IncrementalAlterConfigs` that deletes a key.
 const DELETE: i8 = 1;
-/// The operation that removes items from a list.
+/// The operation of `IncrementalAlterConfigs` that removes items from a list value.
 const SUBTRACT: i8 = 3;
 
 /// The config changes that a request makes to one resource.
@@ -46,8 +46,8 @@ pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
     None
 }
 
-/// If the request changes this broker's cordoned directories, waits until the controller has recorded them. A topic that is created after
-/// the response then avoids those directories. Returns an error response if the wait times out.
+/// If the request changes this broker's cordoned log directories, waits until the controller has recorded the new set of directories.
+/// A topic that is created after the response then avoids the cordoned directories. Returns an error response if the wait times out.
 pub(crate) fn confirmation(
     cx: &Context,
     body: &Body,
@@ -88,7 +88,7 @@ fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
         return cordon::check(value, &cx.broker.config.storage.dirs)
             .map_err(|error| error.to_string());
     }
-    // An empty name means the default for all brokers. The controller rejects cordoned directories there.
+    // An empty resource name selects the cluster-wide default. Let that pass: the controller rejects directory paths as a default.
     if cordon::has_paths(value) && !change.name.is_empty() {
         return Err(format!(
             "Unexpected broker id, expected {own}, but received {}: send paths for \
@@ -108,7 +108,7 @@ async fn check_paths(cx: &Context, change: &Change) -> Result<(), String> {
         .any(|(key, _)| store_key(key).is_some());
     let own = cx.broker.id;
     if change.name.parse() != Ok(own.get()) {
-        // An empty name means the default for all brokers. The controller rejects key stores and trust stores there.
+        // An empty resource name selects the cluster-wide default. Let that pass: the controller rejects TLS stores as a default.
         if names_stores && !change.name.is_empty() {
             return Err(format!(
                 "Unexpected broker id, expected {own}, but received {}: send a change of certificates to the broker that it is for.",

@@ -6,11 +6,11 @@
 //! - A batch is not copied unless validation rewrites it. The request's buffer is split into one piece per partition, and the leader writes
 //!   the offset and the leader epoch into that piece.
 //! - A batch is validated before it enters the queue, so that the partition's other producers do not wait for the validation.
-//! - Each partition succeeds or fails independently. The response is sent when all have a result, or at the deadline. A batch that is still
-//!   waiting for its log to open is then dropped, so that the client's retry creates no duplicate.
-//! - A broker whose metadata are outdated appends nothing. After a pause of its process, a broker waits to hear from the controller before
-//!   it appends: see [`contact`](crate::contact).
-//! - If a log's disk cannot keep up, the request is delayed before the append, and so are the later requests of its connection.
+//! - Each partition succeeds or fails independently. The response is sent when every partition has a result, or at the deadline.
+//!   A batch that still waits for its log to open at the deadline is dropped, so that the client's retry creates no duplicate.
+//! - A broker that knows its metadata to be outdated appends nothing. If the broker's process was paused, the broker waits to hear from
+//!   the controller before appending: see [`contact`](crate::contact).
+//! - If a log's disk cannot keep up, the request is delayed before the append. Later requests on the same connection wait too.
 //! - A request with `acks=0` gets no response. If any partition fails, the broker closes the connection, because nothing else would make
 //!   the client look up the leader again.
 
@@ -58,12 +58,12 @@ use crate::transactions::Claim;
 use crate::wait::{Outcome, Wait, outcome_or_timeout};
 use checks::{Checks, ToCheck};
 
-/// The minimum timeout of a request whose log must first be opened or created. The client's timeout is meant for acknowledgements, and a
-/// short one would otherwise drop the first batch for such a log.
+/// The minimum timeout of a produce request to a log that must first be opened or created.
+/// The client's timeout is meant only for the wait for acknowledgements, and may be too short for opening a log.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
-/// A log can ask to delay a write when its disk is behind. Delays below this are skipped, because a timer would stretch them to 1 ms.
+/// The shortest delay that is applied to a write when the disk cannot keep up. Shorter delays are skipped: a timer takes at least 1 ms.
 const WRITE_PAUSE_MIN: Duration = Duration::from_micros(500);
-/// A request with more partitions than this yields to the data core's other connections after each [`APPEND_TIME_SLICE`].
+/// A request with more partitions than this yields after each [`APPEND_TIME_SLICE`], so that the thread can serve other connections.
 const APPENDS_WITHOUT_YIELD_MAX: usize = 16;
 const APPEND_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The first version that allows zstd compression.
@@ -72,7 +72,7 @@ const TOPIC_IDS_SINCE: i16 = 13;
 /// The client id of Kafka's admin tools. Only clients with this id may produce to the internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// A decoded produce request with the target of each batch. It does not borrow from the request's buffer.
+/// A decoded produce request, with the replica or the error for each batch. A plan does not borrow from the request's buffer.
 #[derive(Debug)]
 struct Plan {
     acks: i16,
@@ -96,7 +96,7 @@ struct Topic {
 struct Part {
     topic: usize,
     partition: i32,
-    /// The byte range of the batch within the frame. The parts of a plan are in frame order.
+    /// The byte range of the batch within the request frame. `Plan::parts` lists the batches in the order in which the frame holds them.
     range: Range<usize>,
     target: Result<Arc<Replica>, ErrorCode>,
     /// The base sequence of the batch, if the batch is transactional.
@@ -105,7 +105,7 @@ struct Part {
 }
 
 impl Plan {
-    /// Fails every part that has no error yet with `code`, so that nothing is appended.
+    /// Sets the error `code` on every batch that has no error yet, so that nothing is appended.
     fn refused(mut self, code: ErrorCode) -> Self {
         for part in self.parts.iter_mut().filter(|part| part.target.is_ok()) {
             part.target = Err(code);
@@ -342,7 +342,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
         }
         transaction::verify(&cx, &mut plan).await;
         cx.broker.contact.wait_after_pause().await;
-        // The client's timeout is meant for acknowledgements, so extend the deadline by the time spent above.
+        // Extend the deadline by the time spent validating and waiting above. The client's timeout covers only acknowledgements.
         let deadline = plan.deadline.saturating_add(clock::mono().since(start));
         append(cx, Plan { deadline, ..plan }, checks)
     })
@@ -417,7 +417,8 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     })
 }
 
-/// Returns the client whose memory limit is charged for new producer ids. The connection caches it, because the lookup takes a shared lock.
+/// Returns the client that is charged for the memory of new producer ids, or `None` for the broker's own requests.
+/// The result is cached per connection, because the lookup takes a lock that other connections share.
 fn charged_client(cx: &Context) -> Option<Holder> {
     if cx.is_own_work() {
         return None;
@@ -429,8 +430,8 @@ fn charged_client(cx: &Context) -> Option<Holder> {
     Some(holder.clone())
 }
 
-/// Whether this broker is in controlled shutdown. It then treats `acks=1` as `acks=all`, because it will soon exit whether or not its
-/// followers have caught up.
+/// Whether this broker is in controlled shutdown.
+/// During the shutdown, `acks=1` is treated as `acks=all`, because the broker may exit before the followers have caught up.
 fn is_stopping(cx: &Context, image: &MetadataImage) -> bool {
     let registration = image.brokers().find(cx.broker.id);
     registration.is_some_and(|it| it.in_controlled_shutdown)
@@ -560,8 +561,10 @@ fn success_response(
     }
 }
 
-/// The error response for a batch that failed in validation or in its replica. It always has a message. The HTTP listener relies on this:
-/// `NOT_LEADER_OR_FOLLOWER` without a message means that the batch was certainly not appended.
+/// Builds the error response for a batch that failed validation, or whose append failed or timed out.
+///
+/// This response always has an error message. The HTTP listener relies on that: it takes `NOT_LEADER_OR_FOLLOWER` without a message
+/// to mean that the batch was certainly not appended.
 fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(

@@ -32,7 +32,8 @@ pub(super) fn parse_voter(
     }
 }
 
-/// Checks a request, and waits until the quorum has carried it out. An error in `order` says why the request is invalid.
+/// Authorizes and validates a change to the Raft quorum, then waits for the change to complete or time out.
+/// `order` is the requested change, or the reason why the request could not be parsed.
 pub(super) async fn change_quorum(
     cx: &Context,
     cluster_id: Option<&str>,
@@ -67,7 +68,7 @@ pub(super) async fn change_quorum(
     };
     match result {
         Ok(()) => (ErrorCode::None, None),
-        // The raft crate does not know the feature levels, so the message is supplied here.
+        // Use a message that names the required feature level. The Raft crate's own error cannot name that level.
         Err(error @ OrderError::Unsupported) => refused(
             order_error_code(order, error),
             Feature::Nodes.refusal().to_string(),

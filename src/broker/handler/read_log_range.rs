@@ -1,4 +1,4 @@
-//! `ReadLogRange`: returns the batches that another replica has lost to disk damage and needs for its repair. A worker thread reads them.
+//! `ReadLogRange`: returns batches to another replica that has lost its own copy to disk damage. The read runs on a worker thread.
 
 use ottla_replica::repair::Need;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -40,7 +40,7 @@ async fn read(
     replica.ask_open();
     let bytes_max = request.max_bytes.clamp(1, PIECE_BYTES_MAX).unsigned_abs();
     let lender = replica.clone();
-    // The read may block on the disk, so run it only on a thread for long jobs. Those threads pass an unlimited `work_max`.
+    // The read may block on the disk, so it must run on a worker thread for long jobs. Only such a thread passes `usize::MAX`.
     let read =
         move |work_max| (work_max == usize::MAX).then(|| lender.lend(&need, bytes_max.into()));
     let lent = cx.broker.workers.finish(read).await;

@@ -1,4 +1,5 @@
-//! `ReadProducers`: returns producer state to a follower that skips the tiered records, and so cannot rebuild that state from its log.
+//! `ReadProducers`: returns a snapshot of a partition's producer state to a follower.
+//! A follower that does not replicate the records in tiered storage cannot rebuild this state from its own log.
 
 use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerStates;
@@ -9,8 +10,8 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
-/// The maximum number of producers in a response, which limits it to about 1 MB. Only recently active producers can still retry a batch, so
-/// the others can be left out.
+/// The maximum number of producers in a response, which keeps the response at about 1 MB.
+/// The least recently active producers are left out, because they are the least likely to retry a batch.
 const PRODUCERS_MAX: usize = 20_000;
 
 pub(crate) async fn handle(

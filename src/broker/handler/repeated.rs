@@ -1,5 +1,5 @@
-//! Finds the items that a request names more than once. Handlers reject such an item with a single error, before they authorize it or
-//! charge it to a quota.
+//! Finds duplicates in a request, such as a topic that is named twice.
+//! Handlers report one error per duplicated item, and neither authorize the item nor charge it to a quota.
 
 use std::collections::BTreeMap;
 

@@ -38,7 +38,7 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
         cx.note_unauthorized();
         return kept::refusal(&KeptTopicError::NotKept);
     };
-    // A new name puts the records under different ACLs, so it needs the same permissions as copying them.
+    // Under a new name, different ACLs apply to the records. Renaming therefore needs `Read` on the old name and `Write` on the new name.
     let may_copy = || {
         authorize(cx, Operation::Read, Resource::Topic(&old))
             && authorize(cx, Operation::Write, Resource::Topic(&request.name))
@@ -49,8 +49,8 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
     let name = request.name.to_string();
     let change = AlterKeptTopics::Restore { id, name };
     let outcome = kept::alter(cx, request.timeout_ms, change).await;
-    // If the topic's mirror has been deleted, the topic becomes writable only a moment after it is restored. Wait for that, because a
-    // producer would get a fatal error until then.
+    // A mirrored topic whose mirror has been deleted becomes writable shortly after the restore, when the topic is promoted.
+    // Wait for the promotion, because producers get a fatal error until then.
     let is_orphan = || {
         cx.broker
             .metadata

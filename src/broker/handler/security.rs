@@ -68,7 +68,7 @@ pub(super) fn check_cluster(cx: &Context, operation: Operation) -> Result<(), Fa
     Err(Failure::new(ErrorCode::ClusterAuthorizationFailed, message))
 }
 
-/// Like `check_cluster`, but also fails if no authorizer is configured. The ACL APIs require one.
+/// Checks that the client may perform `operation` on the cluster, and that an authorizer is configured, as the ACL APIs require.
 pub(super) fn check_acl_access(cx: &Context, operation: Operation) -> Result<(), Failure> {
     check_cluster(cx, operation)?;
     if cx.broker.security.access.has_authorizer() {

@@ -32,7 +32,7 @@ pub(super) fn refusal(id: &str, error: &GroupError) -> Refusal {
     }
 }
 
-/// Like [`share::admit`], but also refuses an empty id.
+/// Runs the checks of [`share::admit`] for a request to the share group `id`, and also rejects an empty group id.
 pub(super) fn admit_named(
     cx: &Context,
     operation: Operation,
@@ -53,8 +53,9 @@ pub(super) struct Leaders(pub(super) BTreeMap<i32, (String, i32, Option<String>)
 impl Leaders {
     /// Returns the leader id and leader epoch to report for a partition, and records the leader's endpoint.
     ///
-    /// The real leader is reported only if one of `codes` redirects the client to another broker. Without an error, both values are 0, as
-    /// in Kafka. With any other error they must be -1, because franz-go would take 0 for the id of the new leader.
+    /// - If `codes` has no error, returns `(0, 0)`, as Kafka does.
+    /// - If `codes` has `NOT_LEADER_OR_FOLLOWER` and another broker with a known endpoint is the leader, returns that leader.
+    /// - Otherwise returns `(-1, -1)`, because franz-go would take 0 for the id of the new leader.
     pub(super) fn hint(
         &mut self,
         cx: &Context,

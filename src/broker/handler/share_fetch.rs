@@ -1,6 +1,7 @@
-//! `ShareFetch`: a member of a share group acknowledges records and acquires more. One write at the coordinator saves both changes.
+//! `ShareFetch`: a member of a share group acknowledges records and acquires more records.
+//! The group coordinator saves the acknowledgements and the acquisitions in one write.
 //!
-//! The response lists the partitions that are new in the session, were acknowledged, or have records or an error.
+//! The response lists each partition that is new in the share session, has acknowledgements in the request, or has records or an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::share::gather::{Gathering, Limits};
 use crate::share::session::{self, CLOSE, OPEN, Session};
 use crate::share::{self, Key, Refusal};
 
-/// The values of `share_acquire_mode`.
+/// This constant and `RECORD_LIMIT` are the two values of the request's `share_acquire_mode` field.
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
@@ -57,8 +58,8 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
     }
 }
 
-/// Updates the session and applies the acknowledgements. This is synchronous, because it must follow the order of the connection's
-/// requests.
+/// Updates the share session and applies the acknowledgements.
+/// The function is not async, so that the requests of one connection take effect in the order of their arrival.
 fn update_session_and_acknowledge(
     cx: &Context,
     request: &ShareFetchRequest<'_>,

@@ -1,4 +1,4 @@
-//! `StoreShareState`: the leader of a partition loads or saves a share group's progress at the group's coordinator.
+//! `StoreShareState`: a partition leader asks the group coordinator to load or save a share group's progress in that partition.
 
 use ottla_coordinator::group::share::StoreShare;
 use ottla_metadata::{PartitionIndex, TopicId};

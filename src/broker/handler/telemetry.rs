@@ -1,4 +1,5 @@
-//! Helpers for the two client telemetry APIs: the client's identity, and the error codes. As in Kafka, these APIs need no permission.
+//! Helpers for `GetTelemetrySubscriptions` and `PushTelemetry`, which identify the client and map errors to error codes.
+//! As in Kafka, these APIs need no permission.
 
 use std::sync::Arc;
 

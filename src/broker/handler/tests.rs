@@ -77,7 +77,7 @@ impl Carry for FailingTransport {
     }
 }
 
-/// A broker with id 1 that has joined a cluster of its own.
+/// The test fixture: broker 1, registered in a single-node cluster, with a simulated disk.
 pub(crate) struct World {
     disk: SimDisk,
     pub(crate) broker: Arc<Broker>,
@@ -250,7 +250,7 @@ fn a_client_that_expects_another_node_must_rebootstrap() {
             if code == ErrorCode::None {
                 let level = response.finalized_features[0].max_version_level;
                 assert_eq!(level, i16::try_from(FEATURE_MAX).unwrap());
-                // Without a subscription, the two APIs of clients' metrics are left out.
+                // The two client telemetry APIs are not advertised, because no client metrics subscription exists.
                 let of_kafka = ApiKey::ALL.iter().filter(|api| !api.is_own());
                 assert_eq!(response.api_keys.len(), of_kafka.count() - 2);
             }
@@ -304,8 +304,8 @@ fn producer_ids_are_unique_across_blocks() {
     });
 }
 
-/// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from its lowest advertised versions. These must be as low as Kafka's,
-/// even where the broker does not serve them.
+/// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from the minimum API versions that the broker advertises.
+/// The advertised minimums must therefore equal Kafka's, even for versions that this broker rejects.
 #[test]
 fn old_clients_find_the_versions_that_they_look_for() {
     use ottla_wire::messages::api_versions::ApiVersionsRequest;

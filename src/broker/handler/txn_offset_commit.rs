@@ -1,7 +1,7 @@
 //! `TxnOffsetCommit`: stores offsets that take effect only if the producer's transaction commits.
 //!
-//! The group's partition of `__consumer_offsets` is verified like any other partition that a transaction writes to. If the producer sends
-//! its consumer's member id and generation, the commit is rejected when they are no longer current (KIP-447).
+//! As for a transactional produce, the transaction coordinator must confirm that the group's `__consumer_offsets` partition belongs to
+//! the transaction. If the request has a consumer's member id and generation, both must still be current (KIP-447).
 
 use ottla_coordinator::core::TopicPartition;
 use ottla_coordinator::group::error::GroupError;
@@ -27,7 +27,7 @@ use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 4;
-/// The first API version that uses transaction version 2, in which the commit implicitly adds the group's partition to the transaction.
+/// The first version in which the commit implicitly adds the group's `__consumer_offsets` partition to the transaction (KIP-890).
 const TXN_V2_SINCE: i16 = 5;
 /// The first version with topic ids, and with specific error codes for an unknown group and a stale member epoch.
 const TOPIC_IDS_SINCE: i16 = 6;
@@ -139,7 +139,7 @@ async fn commit(
 /// The error code for a commit that the coordinator has rejected as a whole.
 fn refusal_code(error: &GroupError) -> ErrorCode {
     match error {
-        // The Java producer treats any unexpected code here as fatal, and could then not abort its transaction.
+        // Use a code after which the Java producer can still abort the transaction. It treats any unexpected code here as fatal.
         GroupError::NoRoomForGroup(_) => ErrorCode::GroupAuthorizationFailed,
         GroupError::TooLarge => ErrorCode::InvalidCommitOffsetSize,
         error => error.code(),

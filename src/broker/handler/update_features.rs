@@ -50,8 +50,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Whether this broker can reject the request from its own metadata, without forwarding it. A controller that runs an older release might
-/// not be able to explain the rejection.
+/// Whether this broker's own metadata show the request to be invalid. Such a request is rejected locally instead of being forwarded,
+/// because a controller that runs an older release might not be able to explain the rejection.
 pub(crate) fn is_refused_here(cx: &Context, body: &Body) -> bool {
     let request = UpdateFeaturesRequest::decode(&mut body.reader(), cx.version);
     let command = request.ok().and_then(|request| parse_command(cx, &request));

@@ -1,4 +1,5 @@
-//! `WriteTxnMarkers`: a coordinator ends a transaction in partitions that this broker leads, or an operator aborts one that hangs.
+//! `WriteTxnMarkers`: appends commit or abort markers to partitions that this broker leads.
+//! The request comes from a transaction coordinator, or from an operator who aborts a hanging transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -30,7 +30,7 @@ use crate::controller_channel::{ControllerChannel, Unanswered};
 use crate::partitions;
 use crate::vouch::Watchdog;
 
-/// The timeout of one call, including the time to find the controller.
+/// The timeout of a registration or heartbeat call, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 /// The capacity of the event queue. The node sends each kind of event only once or twice.
 const EVENTS_MAX: usize = 16;
@@ -80,7 +80,7 @@ struct Driver {
     life: Life,
     watchdog: Watchdog,
     full_disks: FullDisks,
-    /// Whether the metadata were stale at the last check, so that only changes are logged.
+    /// Whether this broker's metadata were stale at the last health check. A message is logged only when this value changes.
     was_stale: bool,
     has_warned_of_handovers: bool,
     health_checks: Interval,
@@ -149,7 +149,7 @@ impl Lifecycle {
     }
 
     fn send_event(&self, event: Event) {
-        // A failure is harmless: either the task has finished, or its queue is already full of such events.
+        // Ignore the error. The lifecycle task has finished, or its queue is already full of `Ready` and `Stop` events.
         let _ = self.events.try_send(event);
     }
 }
@@ -228,7 +228,7 @@ impl Driver {
     }
 
     fn compare_metadata(&self, controllers: ImageVersion) {
-        // Skip this during startup. Loading a snapshot can take long, and the broker is fenced until then anyway.
+        // Do not check for stale metadata during startup. Loading a snapshot can take long, and a starting broker is fenced anyway.
         if self.life.state() >= State::Running {
             let own = self.broker.metadata.load().version();
             self.broker.contact.compare(clock::mono(), own, controllers);
@@ -249,11 +249,11 @@ impl Driver {
         is_stale
     }
 
-    /// Handles the failure of a data directory, normally by reporting it to the controller at once. The node exits in two cases:
+    /// Handles the failure of a data directory, normally by sending an urgent heartbeat. The node exits instead in two cases:
     ///
-    /// - All directories have failed. The broker would be given leaderships that it cannot serve.
-    /// - The directory with the quorum's log hangs. Nothing else would report that, and as the quorum's leader the node would block
-    ///   all decisions.
+    /// - All directories have failed, so the broker could not serve any partition.
+    /// - The directory with the Raft log hangs. No other check reports this hang, and if this node led the quorum, the hang would block
+    ///   all metadata changes.
     fn directory_lost(&self) -> DriverInput {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
@@ -280,7 +280,7 @@ impl Driver {
         if before != Some(epoch) {
             tracing::info!(%epoch, "registered with the controller");
         }
-        // The previous epoch proves a clean shutdown, which holds only for this process's first registration.
+        // `previous_epoch` tells the controller that the last shutdown was clean. Only this process's first registration may claim that.
         self.registration.command.previous_epoch = None;
     }
 
@@ -315,7 +315,7 @@ impl Driver {
         }
     }
 
-    /// Warns, at most once, if the broker gives up its leaderships while handovers are still unfinished.
+    /// Logs a warning, at most once, if this stopping broker still leads partitions whose transfer to a new leader is unfinished.
     fn warn_of_handovers(&mut self) {
         if std::mem::replace(&mut self.has_warned_of_handovers, true) {
             return;
@@ -345,7 +345,7 @@ impl Driver {
             .observe(clock::mono(), full.map(|dir| dir.id()));
         let offline = dirs.filter(|dir| dir.failure().is_some());
         let applied = *self.broker.applied.borrow();
-        // Before it has applied the metadata, the broker does not know of a cordon that was set at run time.
+        // Report cordoned directories only once metadata have been applied. Until then, a dynamic `cordoned.log.dirs` is unknown.
         let cordoned = (applied > ImageVersion::default()).then(|| self.broker.replicas.cordoned());
         let uuids = |ids: Vec<DirectoryId>| ids.into_iter().map(DirectoryId::uuid).collect();
         BrokerHeartbeatRequest {
@@ -386,7 +386,7 @@ async fn register(
     ) {
         (ErrorCode::None, Some(epoch)) => DriverInput::Event(Event::Registered(epoch)),
         (ErrorCode::BrokerIdNotRegistered, _) => DriverInput::End(End::Decommissioned),
-        // A retry would fail in the same way.
+        // These errors are fatal, because a retry would be rejected for the same reason.
         (
             code @ (ErrorCode::InconsistentClusterId
             | ErrorCode::InvalidRegistration
@@ -429,7 +429,8 @@ async fn send_heartbeat(
     };
     let version = BrokerHeartbeatRequest::API.served().max;
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
-    // If the answer comes from the current controller, its metadata version includes any earlier fencing of this broker.
+    // A response from the current controller carries a metadata version that includes any earlier fencing of this broker.
+    // After catching up to that version, the broker knows which partitions it still leads.
     let is_proof = response.as_ref().is_ok_and(is_from_current_controller);
     let may_lead = response.as_ref().is_ok_and(confirms_unfenced);
     if is_proof && (is_waking || may_lead) && partitions::catch_up(&broker, answered.version).await
@@ -462,8 +463,10 @@ async fn send_heartbeat(
     })
 }
 
-/// Whether the response proves that its sender was still the controller, and so that its metadata version was current. The controller
-/// returns these codes only after a majority has confirmed its leadership. A deposed one can return any other error, with an old version.
+/// Whether the response proves that the sender was still the controller, so that the response's metadata version was current.
+///
+/// A controller returns the three codes below only after a majority of the voters has confirmed its leadership.
+/// Any other error may come from a deposed controller with outdated metadata.
 fn is_from_current_controller(response: &BrokerHeartbeatResponse) -> bool {
     matches!(
         response.error_code,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_storage::DirectoryId;
 use ottla_storage::time::MonoMillis;
 
-/// How long a disk must have had room before the controller is told.
+/// How long a full disk must have had free space again before the broker stops reporting it as full.
 const STEADY_FOR: Duration = Duration::from_secs(5);
 
 /// The directories that are reported as full. The value is the time at which a directory regained free space, or `None` while it has none.
@@ -15,7 +15,7 @@ const STEADY_FOR: Duration = Duration::from_secs(5);
 pub(super) struct FullDisks(BTreeMap<DirectoryId, Option<MonoMillis>>);
 
 impl FullDisks {
-    /// Takes the directories that are full now, and returns those to report.
+    /// Records that the directories in `full` are full now. Returns these directories and the directories that were full until recently.
     pub(super) fn observe(
         &mut self,
         now: MonoMillis,

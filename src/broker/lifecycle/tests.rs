@@ -108,7 +108,7 @@ fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
     );
     let entered = Effect::Entered(State::Recovery);
     assert_eq!(story.on(heartbeat_answer(true, true)), [entered]);
-    // Nothing can change until the broker is ready, so it uses the normal interval.
+    // The broker cannot be unfenced before it is ready, so heartbeats use the normal interval instead of the fast interval.
     assert_eq!(story.next(), (INTERVAL, vec![heartbeat(true, false)]));
     // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the answer at once.
     assert_eq!(story.on(Event::Ready), []);
@@ -121,7 +121,8 @@ fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
     assert_eq!(story.next(), (INTERVAL, vec![heartbeat(false, false)]));
 }
 
-/// A single node is ready before the controller says that it has caught up. It must not need another heartbeat to start running.
+/// In a single-node cluster, the broker is ready before a heartbeat response reports it as caught up.
+/// That one response must then be enough to reach `State::Running`.
 #[test]
 fn a_broker_that_is_ready_early_runs_after_one_answer() {
     let mut story = Harness::begin();
@@ -226,7 +227,8 @@ fn a_starting_or_single_broker_stops_at_once() {
     assert_eq!(story.on(Event::Stop { patience }), over);
 }
 
-/// Regression: such a broker exited while it was still a leader, and its partitions were unavailable until its session expired.
+/// Regression: a broker whose leadership transfers did not finish exited while it still led partitions.
+/// These partitions were unavailable until the broker's session expired.
 #[test]
 fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
     let mut story = Harness::running();

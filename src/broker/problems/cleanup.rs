@@ -1,4 +1,5 @@
-//! Reports logs whose retention or compaction has stopped. A blocked log records the cause as a `Holdup`, and only such logs are visited.
+//! Reports logs whose retention or compaction is blocked.
+//! A blocked log records the cause in a `Holdup`, so this module needs to visit only the logs that have a `Holdup`.
 
 mod verdict;
 
@@ -15,10 +16,11 @@ use ottla_telemetry::problems::{Code, Problem};
 use self::verdict::{Cause, Facts, Stoppage};
 use crate::Broker;
 
-/// The most partitions that a node reports for each cause.
+/// The maximum number of blocked partitions that a node reports per `Cause`.
 const PARTITIONS_MAX: usize = 10;
 
-/// Returns a separate problem for each partition, because the cure names the partition, and not every user may see every topic.
+/// Returns the problems of logs whose retention or compaction is blocked.
+/// Each problem covers at most one partition, because its suggested fix names the partition, and ACLs may hide some topics from a user.
 pub(super) fn of_logs(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found: BTreeMap<Cause, Vec<(String, Stoppage)>> = BTreeMap::new();
     for (facts, holdup) in holdups(broker, image) {
@@ -73,7 +75,7 @@ fn of_disabled_cleaner(broker: &Broker) -> Option<Problem> {
 }
 
 impl Broker {
-    /// The longest time for which an open transaction has been the oldest one in a partition that this broker leads.
+    /// For each partition that this broker leads, measures how long the first open transaction has been the first. Returns the maximum.
     pub fn oldest_transaction_age(&self) -> Duration {
         let image = self.metadata.image();
         let ages =
@@ -96,7 +98,7 @@ fn holdups<'a>(
         .filter_map(move |(log, holdup)| Some((facts_of(broker, image, log)?, holdup)))
 }
 
-/// `None` if the topic has been deleted.
+/// Collects the metadata and settings that are needed to assess a blocked log. Returns `None` if the partition no longer exists.
 fn facts_of<'a>(broker: &Broker, image: &'a MetadataImage, log: LogKey) -> Option<Facts<'a>> {
     let id = TopicId::new(log.log.uuid());
     let partition = PartitionIndex::from_wire(log.partition.try_into().ok()?)?;

@@ -60,7 +60,8 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         .collect()
 }
 
-/// Reports a read-only cluster that is not a standby. That state is usually left over from an interrupted switch to another cluster.
+/// Reports a cluster that was made read-only and is not a standby (a mirrored copy of another cluster).
+/// The usual cause is an interrupted switchover to another cluster.
 fn of_read_only(image: &MetadataImage) -> Option<Problem> {
     if image.read_only() != Some(ReadOnly::Ordered) {
         return None;
@@ -70,7 +71,7 @@ fn of_read_only(image: &MetadataImage) -> Option<Problem> {
     Some(Problem::new(Code::ClusterReadOnly, message).affecting("broker", brokers))
 }
 
-/// Whether `broker` leads a partition that another replica would take over if the broker restarted.
+/// Whether `broker` leads at least one partition that has more than one replica.
 fn still_leads(image: &MetadataImage, broker: BrokerId) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     partitions.any(|(_, it)| it.leader == Some(broker) && it.replicas.len() > 1)
@@ -114,7 +115,7 @@ fn of_difference(difference: &Difference<'_>) -> Problem {
         .affecting("node", deviating.flat_map(|(_, nodes)| nodes))
 }
 
-/// One problem about all affected partitions, if there are any.
+/// Returns a single problem that counts and names the partitions for which `is_affected` holds, or `None` if there are none.
 pub(super) fn of_partitions(
     image: &MetadataImage,
     code: Code,
@@ -141,7 +142,8 @@ pub(super) fn of_quorum(broker: &Broker, image: &MetadataImage) -> Vec<Problem> 
             "the quorum's log has no space, so this node cannot store changes of the metadata";
         found.push(Problem::new(Code::QuorumDiskFull, message));
     }
-    // Only the quorum's leader knows which voters answer. Brokers are skipped, because one that is down is reported as fenced.
+    // Report dedicated controllers that vote but do not respond. Only the Raft leader has this information.
+    // Brokers are skipped, because a broker that is down is already reported as fenced.
     for (id, _) in image
         .nodes()
         .filter(|(id, node)| !node.is_broker && *id != broker.id)
@@ -158,7 +160,8 @@ pub(super) fn of_quorum(broker: &Broker, image: &MetadataImage) -> Vec<Problem> 
 }
 
 impl Broker {
-    /// Why the quorum cannot rely on this node, if it cannot. Such a node is not ready.
+    /// Returns a problem if this node has stale metadata, has no contact with the controller, or is still waiting to become a voter.
+    /// A node with such a problem fails the readiness check.
     pub fn quorum_problem(&self, image: &MetadataImage) -> Option<Problem> {
         const NO_CONTACT: &str = "no contact with the controller";
         if self.contact.is_stale() {
@@ -176,7 +179,7 @@ impl Broker {
                 format!("{NO_CONTACT}: {reason}"),
             ));
         }
-        // A missing leader counts only after a whole session without contact, so that a normal election raises no problem.
+        // Report the missing controller only after a whole session timeout without contact, so that a normal election is not reported.
         if !self.has_controller() {
             return Some(Problem::new(Code::QuorumNoLeader, NO_CONTACT));
         }

@@ -12,8 +12,8 @@ use super::cluster::of_partitions;
 use crate::Broker;
 use crate::repair::Troubled;
 
-/// The most replicas that get a problem of their own for a broken invariant. The rest are only reported as offline. The limit is needed
-/// because metadata that were restored from a backup can stop every replica.
+/// The maximum number of replicas that are reported individually for a broken invariant. Further replicas are only reported as offline.
+/// The limit is needed because restoring the metadata from a backup can make every replica break an invariant.
 const BREACHES_MAX: usize = 20;
 
 pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
@@ -134,7 +134,7 @@ fn code_of(replica: &Troubled) -> Code {
     }
 }
 
-/// Reports this broker's replicas that the metadata show as offline. Damaged replicas are left out, because they have their own codes.
+/// Reports this broker's replicas that the metadata show as offline. Damaged replicas are left out, as they are reported separately.
 pub(super) fn of_offline_replicas(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let own = image.brokers().find(broker.id)?;
     of_partitions(

@@ -10,7 +10,7 @@ use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
 
-/// The most topic settings that are reported as unused, and the most reported as unsafe. Many topics may have the same mistake.
+/// The maximum number of topic settings reported per category (unused or unsafe), because many topics may have the same mistake.
 const TOPIC_SETTINGS_MAX: usize = 20;
 const FLUSH_MESSAGES: &str = topic_keys::FLUSH_MESSAGES.key.name;
 

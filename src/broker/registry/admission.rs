@@ -16,13 +16,14 @@ use ottla_wire::error_code::ErrorCode;
 use super::{Origin, RestRequest, route};
 use crate::context::Context;
 
-/// A cached id is rechecked in the background after this time. It stays valid meanwhile, so an unavailable registry stops no producer.
+/// A cached schema id is checked again when it is used after this time. The id stays valid unless the registry rejects it,
+/// so producers that use cached ids keep working while the registry is unavailable.
 const FRESH_FOR: Duration = Duration::from_secs(30);
-/// How long a produce request waits for a recheck. A healthy registry answers within this time.
+/// How long a produce request waits for the recheck of a cached schema id. After this timeout, the id is accepted.
 const RECHECK_WITHIN: Duration = Duration::from_millis(100);
 const CACHED_IDS_MAX: usize = 100_000;
 
-/// The cache of valid ids. It maps the URL of each successful query to the time of its last check.
+/// The cache of valid schema ids. The key is the registry URL that validated the id, and the value is the time of the last check.
 #[derive(Debug, Default)]
 pub(super) struct Admitted(Mutex<HashMap<String, MonoMillis>>);
 
@@ -30,7 +31,7 @@ fn lock_valid_ids(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
     cx.broker.schemas.admitted.0.lock()
 }
 
-/// Checks the id of a record's `part`, which is `key` or `value`.
+/// Checks that the schema `id` is valid for `topic`. `part` says where the record uses the id, and is either "key" or "value".
 pub(crate) async fn check(
     cx: &Context,
     (topic, part): (&str, &str),
@@ -90,7 +91,7 @@ async fn ask_registry(node: Context, target: String) -> Result<(), (ErrorCode, S
     }
     let (code, message) = reply.error().unwrap_or_default();
     if reply.status >= 500 || code == Code::Disabled as u64 {
-        // This code is used because all producers retry it.
+        // The registry is unavailable or disabled. Report `NOT_ENOUGH_REPLICAS`, because producers retry after that error.
         return Err((ErrorCode::NotEnoughReplicas, message));
     }
     admitted.remove(&request.target);

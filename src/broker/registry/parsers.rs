@@ -1,6 +1,6 @@
-//! The threads that parse and compare schemas, so that the registry's own thread never does.
+//! Thread pools that parse and compare schemas, so that this work does not block the schema registry's own thread.
 //!
-//! Small and large schemas have separate threads, on which the calls take turns. A slow check therefore does not block other calls.
+//! Small and large schemas have separate pools, and calls share a pool in time slices. A slow call therefore does not block other calls.
 
 use std::time::Duration;
 
@@ -11,17 +11,18 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use crate::workers::ThreadPool;
 
-/// The most schema text in one step on the threads for small schemas. Such a step takes some tens of milliseconds.
+/// The maximum size of the schema text that the small-schema pool handles in one step. This much text takes tens of milliseconds.
 const SMALL_BYTES_MAX: usize = 32 << 10;
 const THREAD_COUNT: usize = 2;
 const LARGE_NICENESS: i32 = 5;
 const SMALL_CALLS_MAX: usize = 1024;
-/// The most pending calls with large schemas. A broker that forwards such calls must have connections left for its other calls.
+/// The maximum number of pending registry calls with large schemas. Each forwarded call of this kind occupies one of the forwarding
+/// broker's `ALONE_MAX` exclusive connections, so the limit leaves half of these connections for other calls.
 const LARGE_CALLS_MAX: usize = ALONE_MAX / 2;
-/// A call's time slice, after which it goes to the back of its queue.
+/// How long a registry call runs on a parser thread before the call goes to the back of the queue.
 const TIME_SLICE: Duration = Duration::from_millis(10);
 
-/// The two thread pools. Their threads start on demand, and exit after being idle for a while.
+/// The thread pools for parsing small and large schemas. Threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
 pub(super) struct Parsers {
     small: Queue,

@@ -1,4 +1,5 @@
-//! Routes a registry call to the broker that leads `_schemas`, retrying during a failover. The first change also creates that topic.
+//! Routes a schema registry call to the broker that leads `_schemas`, retrying during a failover.
+//! The first call that changes the registry also creates the `_schemas` topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,8 @@ use crate::peers::Connection;
 /// How long a call is retried. An attempt that has already started may finish later.
 const RETRY_FOR: Duration = Duration::from_secs(8);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
-/// A call starts no further round of parsing after this time. Otherwise it might never finish if its subject keeps changing.
+/// The time after which a registry call fails instead of parsing more schemas.
+/// Without this limit, a call might never finish while other clients keep changing the same subject.
 const PARSE_FOR: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
 /// The `max.message.bytes` of `_schemas`. It fits the largest schema, including JSON escapes.
 const BATCH_BYTES_MAX: &str = "8388608";
@@ -110,7 +112,8 @@ async fn try_call(
     }
 }
 
-/// Runs the parsing that the registry has requested for `call`. Returns `true` if there was any, and the call must then be resubmitted.
+/// Parses or compares the schemas that the registry needs in order to answer `call`.
+/// Returns `true` if there was such work. The caller must then submit `call` to the registry again.
 async fn run_requested_parsing(
     broker: &Broker,
     call: &Call,
@@ -205,7 +208,8 @@ async fn ask_local_registry(
     if !call.is_timeless() {
         check_metadata(broker)?;
     }
-    // A broker that may no longer lead _schemas must not say that a schema does not exist, so this error replaces such a reply below.
+    // A broker that may have lost the leadership of `_schemas` must not claim that a schema does not exist.
+    // If this check fails, its error replaces a rejection by the registry below.
     let currency = check_current(broker);
     schemas.start()?;
     let reply = schemas
@@ -266,8 +270,8 @@ fn request_with_visibility(broker: &Broker, origin: &Origin, call: &Arc<Call>) -
     }
 }
 
-/// If a mirror would copy `_schemas`, returns the message with which the registry rejects changes. Invariant G2: a standby must not start
-/// its own registry while its source may still start one.
+/// If a mirror is configured to copy `_schemas`, returns the message with which the registry rejects changes.
+/// Invariant G2: a mirror's target must not create its own `_schemas`, because the source cluster may still create that topic.
 fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<String> {
     let selects = broker.schemas.selects.get();
     let (name, _) = image.mirrors().iter().find(|(_, it)| {
@@ -280,7 +284,8 @@ fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<Str
     ))
 }
 
-/// Asks the controller to create `_schemas`. It always returns a retriable error, which the client sees only if the topic never appears.
+/// Asks the controller to create `_schemas`. Returns an "unavailable" error even on success, so that `to_leader` retries the call.
+/// The client sees that error only if the topic does not appear before the retries end.
 async fn create_topic(cx: &Context) -> Refusal {
     let settings = TOPIC_SETTINGS.into_iter().chain([
         ("max.message.bytes", BATCH_BYTES_MAX),

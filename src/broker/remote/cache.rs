@@ -1,11 +1,11 @@
-//! The policy of the local disk cache for tiered chunks. Pure.
+//! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and evicts. Pure.
 //!
 //! A reader that needs a chunk leaves a request, called a *wish*. The tiering thread collects the wishes, reserves room with `begin`,
 //! downloads the chunk, and calls `finish`, which wakes the waiting readers.
 //!
-//! - All chunks, including those being downloaded, fit into the capacity. A chunk may exceed it only if it is the only one.
+//! - The total size of the chunks, including running downloads, stays within the capacity, unless a single chunk exceeds the capacity.
 //! - A requested chunk stays until its reader has had time to read it, so that many readers cannot starve each other.
-//! - If there are more readers than chunks, they take turns. Evicting a half-read chunk would cost a whole download for each fetch.
+//! - If the cache cannot hold a chunk for every reader, some readers wait. Evicting half-read chunks would cost a download per fetch.
 //! - Invariant S9: a chunk is served only for a limited time after its file was verified.
 
 use std::collections::BTreeMap;
@@ -19,29 +19,32 @@ use ottla_storage::fs::File;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LogView, Offset};
 
-/// The most cached chunks. Each holds a file descriptor.
+/// The maximum number of cached chunks. The number is limited because each chunk holds a file descriptor.
 const CHUNKS_MAX: usize = 512;
 const CHUNK_REQUESTS_MAX: usize = 4096;
 const EVICTED_MAX: usize = 4096;
 
-/// How long a verified file is trusted. A chunk that is in use is verified again after half of that.
+/// How long a cached chunk may be served after its file was verified. A chunk in use is verified again after half of this time.
 const TRUSTED_FOR: Duration = Duration::from_secs(10);
 
-/// How long a chunk is protected from eviction before its first fetch. `NEXT_READ_WITHIN` is the minimum between later fetches.
+/// The minimum time for which a requested chunk is protected from eviction while it waits for its first fetch.
 const FIRST_READ_WITHIN: Duration = Duration::from_secs(20);
+/// The minimum time for which a partly read chunk is protected from eviction after each fetch.
 const NEXT_READ_WITHIN: Duration = Duration::from_secs(2);
 
-/// The upper limit of `Cache::patience`, the time for which a chunk is kept for a slow reader while others need its room.
+/// The upper limit of `Cache::patience`, which is how long a slow reader's chunk is protected from eviction between two fetches.
 const PROTECTION_MAX: Duration = Duration::from_mins(2);
 
 /// A chunk that has not been read for this long is removed, to free its disk space.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// How many chunks are read ahead for a new reader. `READ_AHEAD_LATER` is the number once the reader has moved on to a following chunk.
+/// How many chunks are read ahead while a reader is in its first chunk.
 const READ_AHEAD_FIRST: usize = 2;
+/// How many chunks are read ahead once a reader has continued from one chunk into the next.
 const READ_AHEAD_LATER: usize = 10;
 
-/// A partition, the lineage of its remote log, and an offset. A chunk's key in the cache uses its end offset.
+/// A position in tiered storage: the partition, the `RemoteLog::lineage` of its remote log, and an offset.
+/// The cache stores each chunk under the position of the chunk's end offset.
 pub type Place = (ReplicaKey, u64, Offset);
 
 /// A chunk on the local disk.
@@ -51,12 +54,16 @@ pub struct Stored {
     pub file: Arc<dyn File>,
 }
 
-/// A chunk's state, in eviction order: read to its end, read ahead but not requested yet, being read, or awaited by a reader.
+/// How a cached chunk is being used. Chunks in an earlier variant are evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
+    /// A reader has read the chunk to its end.
     Passed,
+    /// The chunk was read ahead, and no reader has requested it yet.
     Ahead,
+    /// A reader is reading the chunk.
     Read,
+    /// A reader is waiting for the chunk.
     Awaited,
 }
 
@@ -78,7 +85,7 @@ struct Entry {
 #[derive(Debug)]
 pub enum Need {
     Nothing,
-    /// The cache is full of chunks that are in use.
+    /// The chunk cannot be downloaded now, because the cache's space is needed for other chunks.
     Room,
     /// The caller must download the chunk, and drop these evicted chunks to close their files.
     Download(Vec<Stored>),
@@ -92,9 +99,9 @@ pub struct Cache {
     wishes: BTreeMap<Place, usize>,
     /// The entries of chunks that were evicted before a reader had finished them. Their files are gone.
     evicted: BTreeMap<Place, Entry>,
-    /// How long chunks are protected from eviction for the sake of slow readers, and when `extend_protection` last set that time.
+    /// `(duration, set at)`: how long chunks are protected from eviction for slow readers, and when `extend_protection` set the duration.
     patience: Option<(Duration, MonoMillis)>,
-    /// When a chunk that a reader was waiting for last did not fit into the cache. Read-ahead pauses briefly after that.
+    /// The last time that the cache had no room for a chunk that a reader was waiting for. Read-ahead pauses briefly after this time.
     crowded_at: Option<MonoMillis>,
     arrivals: u64,
     waiting: Vec<Waker>,
@@ -121,7 +128,8 @@ impl Entry {
 }
 
 impl Cache {
-    /// Returns the chunk that holds the offset if it can be served, and requests it otherwise. `reads_on` enables read-ahead.
+    /// Returns the chunk that contains the offset in `place`, if the chunk is cached and was verified recently.
+    /// Otherwise requests the chunk from the tiering thread and returns `None`. `reads_on` enables read-ahead.
     pub(super) fn read(
         &mut self,
         now: MonoMillis,
@@ -172,8 +180,8 @@ impl Cache {
         view
     }
 
-    /// Adapts to slow readers. If a reader returns to a chunk that was evicted between two of its fetches, all chunks are from now on
-    /// protected for twice the time between those fetches.
+    /// Adapts to slow readers. If a reader returns to a chunk that was evicted since the reader's previous fetch, raises the eviction
+    /// protection to twice the time between the two fetches, up to `PROTECTION_MAX`.
     fn extend_protection(&mut self, now: MonoMillis, place @ (key, lineage, offset): Place) {
         let mut later = self
             .evicted
@@ -272,7 +280,7 @@ impl Cache {
         Need::Download(evicted)
     }
 
-    /// Completes a download or verification, and wakes the readers. `stored` is `None` if it has failed.
+    /// Completes a chunk's download or verification, and wakes the waiting readers. After a failure, pass `None` to remove the chunk.
     pub fn finish(&mut self, now: MonoMillis, place: Place, stored: Option<Stored>) {
         match self.entries.get_mut(&place).filter(|_| stored.is_some()) {
             Some(entry) => {
@@ -415,6 +423,7 @@ mod tests {
         }
     }
 
+    /// Invariant S9: a cached chunk is served only for a limited time after its file was verified.
     #[test]
     fn s9_a_chunk_is_verified_again_before_it_is_served_after_a_pause() {
         let mut cache = Cache::default();

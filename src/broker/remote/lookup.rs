@@ -1,4 +1,4 @@
-//! Finds records by their timestamps, in the local log and in the remote one.
+//! Finds records by timestamp, both in the local log and in tiered storage.
 
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ impl Broker {
             else {
                 return Ok(None);
             };
-            // Retention may have deleted the chunk meanwhile.
+            // If retention has deleted the chunk since it was located, locate the next candidate.
             let Some(chunk) = self.remote.load(key, from).await else {
                 continue;
             };
@@ -98,7 +98,8 @@ impl Broker {
         let first = search.clone();
         let found = match self.cold_reads.run(move || first(CORE_WORK)).await {
             Some(found) => found,
-            // The search has exceeded its budget, so repeat it on the workers. They are few, which limits the memory for decompression.
+            // The search needs more work than `CORE_WORK` allows, so repeat it on a worker thread.
+            // There are only a few workers, which limits the memory used for decompression.
             None => self.workers.finish(search).await,
         };
         found.map_err(|error| {

@@ -1,4 +1,5 @@
-//! One attempt to fill the holes of one replica: it carries out the steps of a [`Search`] and logs the results.
+//! One attempt to restore the offset ranges (holes) that a damaged replica lacks.
+//! The attempt carries out the steps of a [`Search`] and logs the results.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,13 +14,14 @@ use super::search::{Answer, Search, Step};
 use super::{donors, ranges};
 use crate::Broker;
 
-/// Each failed attempt halves the bytes requested at once, so that a response can cross a slow link in time. This limits the halvings.
+/// The maximum number of times that the requested response size is halved.
+/// Each failed repair attempt halves the size, so that a response can cross a slow link before the timeout.
 const HALVINGS_MAX: u32 = 5;
-/// After this many failed attempts, which take several seconds, a warning explains why the repair is waiting.
+/// After this many consecutive failed repair attempts (several seconds), a warning is logged with the reason why the repair is stuck.
 const FAILURES_BEFORE_WARNING: u32 = 6;
 
-/// Tries once to restore the replica's missing records, and returns whether it restored any. `failures` is the number of earlier attempts
-/// in a row that restored none.
+/// Tries once to repair the replica's missing offset ranges, and returns whether the attempt made progress.
+/// `failures` is the number of consecutive earlier attempts without progress.
 pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bool {
     if replica.condition().is_none() {
         replica.ask_open();
@@ -52,7 +54,7 @@ struct Attempt<'a> {
     piece_bytes: i32,
     has_repaired: bool,
     lost: Vec<Range<Offset>>,
-    /// For each other replica that gave no usable answer, the reason.
+    /// Why the request to another replica has failed, by that replica's broker id. The reasons are logged if the repair stays stuck.
     obstacles: BTreeMap<BrokerId, String>,
     /// Why the source of a mirrored topic gave no usable answer.
     source_obstacle: Option<String>,
@@ -116,7 +118,7 @@ impl Attempt<'_> {
         Ok(Answer::Supplied { end })
     }
 
-    /// Repairs as much as possible from the partition's remote log, and returns the offsets beyond the end of that log.
+    /// Restores as much of `need` as possible from tiered storage. Returns the part of `need` that lies beyond the uploaded offsets.
     async fn take_from_remote_log(&mut self, mut need: Need) -> Range<Offset> {
         let (key, remote) = (self.replica.key(), &self.broker.remote);
         let uploaded = remote
@@ -147,8 +149,8 @@ impl Attempt<'_> {
         beyond
     }
 
-    /// Repairs as much as possible from the backups, and returns the offsets after the last repaired range. Any gaps before that range
-    /// are left to the next attempt.
+    /// Restores as much of `need` as possible from the backups. Returns the part of `need` after the last restored record.
+    /// Gaps before that record are left to the next repair attempt.
     async fn take_from_backups(&mut self, mut need: Need) -> Range<Offset> {
         let key = self.replica.key();
         while let Ok(Some((start, lent @ Lent::Records { end, .. }))) = self
@@ -174,8 +176,8 @@ impl Attempt<'_> {
         need.offsets
     }
 
-    /// Repairs as much as possible from the source of a mirrored topic. Returns the remaining offsets, or `None` after a failure,
-    /// because the source may still have them.
+    /// Restores as much of `need` as possible from the source cluster of a mirrored topic. Returns the offsets that are still missing.
+    /// Returns `None` after a failure: the source may still have the records, so they must not be reported as lost.
     async fn take_from_source(&mut self, mut need: Need) -> Option<Range<Offset>> {
         let key = self.replica.key();
         let obstacle = loop {

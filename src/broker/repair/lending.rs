@@ -10,10 +10,10 @@ use ottla_wire::records::Records;
 
 use crate::Broker;
 
-/// The most bytes in one response, unless its first batch is larger.
+/// The maximum size of the batches in one `ReadLogRange` response. The first batch is returned even if it is larger.
 pub(crate) const PIECE_BYTES_MAX: i32 = 32 << 20;
 
-/// The values of the field `outcome`.
+/// This constant and the next two are the values of the `outcome` field of a `ReadLogRange` response.
 const RECORDS: i8 = 0;
 const DELETED: i8 = 1;
 const LACKS: i8 = 2;
@@ -52,8 +52,8 @@ fn parse_response(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
     }
 }
 
-/// Asks the replica on broker `donor` for the offsets of `need`. It fails at once if that broker is fenced, so that the other replicas
-/// are asked without delay.
+/// Asks the replica on broker `donor` for the batches in `need.offsets`.
+/// The call fails at once if `donor` is fenced, so that the caller can ask the next replica without delay.
 pub(super) async fn ask(
     broker: &Broker,
     donor: BrokerId,

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use ottla_storage::Offset;
 
-/// The set that contains all of `ranges`, which may be in any order.
+/// Sorts `ranges`, and merges the ranges that overlap or touch.
 pub(super) fn merged(ranges: impl Iterator<Item = Range<Offset>>) -> Vec<Range<Offset>> {
     let mut ranges: Vec<_> = ranges.collect();
     ranges.sort_by_key(|range| range.start);
@@ -18,7 +18,7 @@ pub(super) fn merged(ranges: impl Iterator<Item = Range<Offset>>) -> Vec<Range<O
     ranges
 }
 
-/// Divides `set` into the parts that are inside `other` (`true`) and those that are outside it.
+/// Splits the ranges of `set` at the boundaries of `other`. Each part is paired with `true` if the part lies inside `other`.
 pub(super) fn split_by_overlap(
     set: &[Range<Offset>],
     other: &[Range<Offset>],

@@ -1,7 +1,7 @@
-//! Decides which replica (a *donor*) to ask for which part of a hole, and what their answers mean. Pure.
+//! Plans the repair of a *hole*, an offset range that a damaged log lacks, from the partition's other replicas, the *donors*. Pure.
 //!
-//! - The search moves from the start of the hole to its end. At each position it asks the donors in order until one has the
-//!   batches, so donors with holes of their own can each supply a part.
+//! - The search moves from the start of the hole to its end. At each offset, the donors are asked in order until a donor has the
+//!   batches. Several donors that are damaged themselves can thus each supply a part.
 //! - Offsets count as lost only if every donor has answered that it lacks them.
 //! - Records that one donor's retention has deleted are dropped only if no other donor has them.
 
@@ -10,39 +10,39 @@ use std::ops::Range;
 use ottla_metadata::BrokerId;
 use ottla_storage::Offset;
 
-/// The next action for the caller, or the result for a part of the hole.
+/// A step in the search for missing offsets: either a request that the caller must send, or the result for some of the offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Ask the donor for these offsets, and report its [`Answer`].
+    /// The caller must ask the given broker for these offsets, and pass the [`Answer`] back to the search.
     Ask(BrokerId, Range<Offset>),
-    /// Retention has deleted these offsets on this donor, and no other has them.
+    /// Retention has deleted these offsets on the given broker, and no other replica has the offsets.
     Deleted(BrokerId, Range<Offset>),
-    /// Every donor lacks these offsets.
+    /// Every other replica has answered that it lacks these offsets.
     Lost(Range<Offset>),
-    /// These donors did not answer, and the others lack the offsets.
+    /// The listed brokers gave no usable answer for these offsets, and the remaining replicas do not have the offsets.
     Unanswered(Vec<BrokerId>, Range<Offset>),
 }
 
 /// The outcome of a [`Step::Ask`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// The donor supplied everything below `end`.
+    /// The asked replica has supplied the requested offsets below `end`.
     Supplied { end: Offset },
-    /// The donor's log starts at `log_start`.
+    /// The asked replica has deleted the first requested offset: its log starts at `log_start`.
     Deleted { log_start: Offset },
-    /// The donor lacks the requested offsets below `until`.
+    /// The asked replica lacks the requested offsets below `until`.
     Lacks { until: Offset },
-    /// The donor gave no usable answer.
+    /// The asked replica gave no usable answer.
     None,
 }
 
 /// One search of the other replicas (`donors`) for a range of offsets that this replica lacks.
 #[derive(Debug)]
 pub(super) struct Search {
-    /// The part of the hole that is not decided yet.
+    /// The missing offsets that the search has not handled yet.
     rest: Range<Offset>,
     donors: Vec<BrokerId>,
-    /// The answers at the current position, in the order of `donors`.
+    /// The answers received so far for the offset `rest.start`, in the order of `donors`.
     answers: Vec<Answer>,
 }
 
@@ -55,7 +55,7 @@ impl Search {
         }
     }
 
-    /// The next step, or `None` at the end of the hole.
+    /// Returns the next step, or `None` once the whole missing range has been handled.
     pub(super) fn step(&mut self) -> Option<Step> {
         if self.rest.is_empty() {
             return None;
@@ -123,7 +123,8 @@ mod tests {
         Answer::Lacks { until }
     }
 
-    /// Searches the hole 10..20 with donors 1 and 2. `script` lists each expected request as its donor, first offset and answer.
+    /// Runs a search for the offsets 10..20 on brokers 1 and 2, and returns every step other than `Step::Ask`.
+    /// `script` lists the expected requests as `(broker, first offset, answer to give)`.
     fn verdicts(script: &[(i32, u32, Answer)]) -> Vec<Step> {
         let mut search = Search::new(range(10, 20), vec![id(1), id(2)]);
         let (mut script, mut verdicts) = (script.iter(), Vec::new());

@@ -1,7 +1,7 @@
 //! Skips the lost offsets of a partition that this broker leads, so that consumers can continue. Only an operator can request this.
 //!
-//! The other replicas are asked again first, and offsets that one of them has are never skipped. `--force` is required if a replica
-//! does not answer, or if a backup or a mirror's source may have the offsets.
+//! The other replicas are asked again first. If a replica answers that it has the offsets, nothing is skipped, even with `--force`.
+//! `--force` is required if a replica does not answer, or if a backup or a mirror's source cluster may have the offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use super::search::{Answer, Search, Step};
 use super::{donors, lending, ranges};
 use crate::Broker;
 
-/// Why nothing was skipped.
+/// Why an operator's request to skip lost offsets was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SkipError {
     #[error("the log is being opened, checked or repaired: try again in a moment")]
@@ -53,7 +53,8 @@ impl SkipError {
     }
 }
 
-/// Skips all of the replica's holes, after confirming that they are lost. Returns the skipped offsets.
+/// Skips all offset ranges that the replica lacks, after checking that they cannot be restored. Returns the skipped ranges.
+/// With `force`, replicas that do not answer are ignored, and neither the backups nor a mirror's source are checked.
 pub(crate) async fn lost(
     broker: &Broker,
     replica: &Replica,
@@ -83,7 +84,7 @@ pub(crate) async fn lost(
             }
         }
     }
-    // The replica does nothing if its holes have changed meanwhile.
+    // The replica skips nothing if its missing ranges have changed during the checks above.
     let skipped = replica.skip(condition.holes).await.unwrap_or_default();
     if skipped.is_empty() {
         return Err(SkipError::Busy);
@@ -100,7 +101,7 @@ pub(crate) async fn lost(
     Ok(skipped)
 }
 
-/// Checks that no other replica has any part of a hole.
+/// Fails if another replica has any offset of the missing range `hole`. Without `force`, also fails if a replica does not answer.
 async fn confirm_lost(
     broker: &Broker,
     replica: &Replica,

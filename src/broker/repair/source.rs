@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::Broker;
 use crate::remote::Answer;
 
-/// A request to a mirror's source for the first records of a hole. The answer is `None` if the source's history differs from this
-/// log's. An error means that the source may still have the records.
+/// A request to a mirror's source cluster for the first records of `hole`, an offset range that the local log lacks.
+/// The answer is `None` if the source's log has diverged from the local log. After an error, the source may still have the records.
 #[non_exhaustive]
 pub struct Loan {
     pub key: ReplicaKey,
@@ -21,7 +21,7 @@ pub struct Loan {
 }
 
 impl Broker {
-    /// Returns the channel on which the mirror task receives these requests. Only the first call returns a connected channel.
+    /// Returns the channel on which the mirror task receives `Loan` requests for lost records. Later calls return a closed channel.
     pub fn loans(&self) -> mpsc::Receiver<Loan> {
         let (sender, loans) = mpsc::channel(super::ATTEMPTS_MAX);
         self.loans.get_or_init(|| sender);

@@ -1,7 +1,7 @@
-//! Decides when each damaged replica is tried next. Pure.
+//! Schedules the next repair attempt of each damaged replica. Pure.
 //!
-//! A replica has at most one attempt at a time. The pause after an attempt that repaired nothing doubles, until the replica's
-//! holes change.
+//! At most one attempt per replica runs at a time. The pause doubles after each attempt that repairs nothing, up to a maximum.
+//! The pause is reset when an attempt makes progress, or when the replica's missing offset ranges change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,7 +17,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 #[derive(Debug, Default)]
 pub(super) struct RepairSchedule {
     damaged: BTreeMap<ReplicaKey, Turn>,
-    /// The damaged replicas that have no attempt running, by the time of their next one.
+    /// The damaged replicas with no repair attempt running, ordered by the time at which their next attempt is due.
     waiting: BTreeSet<(MonoMillis, ReplicaKey)>,
     running: BTreeSet<ReplicaKey>,
 }
@@ -31,7 +31,8 @@ struct Turn {
 }
 
 impl RepairSchedule {
-    /// Replaces the set of damaged replicas and their holes. A replica that is new, or whose holes have changed, is due at once.
+    /// Replaces the set of damaged replicas and their missing offset ranges.
+    /// A repair is due at once for a newly damaged replica, and for a replica whose missing ranges have changed.
     pub(super) fn set_damaged(&mut self, damaged: BTreeMap<ReplicaKey, Vec<Range<Offset>>>) {
         let mut before = std::mem::take(&mut self.damaged);
         self.waiting.clear();
@@ -53,7 +54,7 @@ impl RepairSchedule {
         self.waiting.first().map(|(due, _)| *due)
     }
 
-    /// Starts an attempt that is due, and returns its replica and the number of failures before it.
+    /// If a repair attempt is due, marks it as running. Returns the replica and the number of its consecutive failed attempts.
     pub(super) fn take_due(&mut self, now: MonoMillis) -> Option<(ReplicaKey, u32)> {
         self.next_due().filter(|due| *due <= now)?;
         let (_, key) = self.waiting.pop_first()?;

@@ -1,6 +1,6 @@
 //! Times the sync of a small file in a data directory.
 //!
-//! - The fastest of several syncs counts, so a disk that is only busy for a moment does not look slow.
+//! - A probe reports the fastest of several syncs, so a disk that is only busy for a moment does not look slow.
 //! - One probe runs at a time, on a thread of its own. A hanging disk therefore blocks only one thread, however many requests arrive.
 
 use std::fs::{self, File};

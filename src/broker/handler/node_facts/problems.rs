@@ -1,4 +1,4 @@
-//! Serves the list of problems. Invariant A1: a user sees only the problems of resources that it may describe.
+//! Serves the list of health problems. Invariant A1: a user sees a problem only if the user may describe the affected resources.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,7 +33,7 @@ use crate::peers::CLIENT_ID;
 const LOCAL_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const CONTROLLER_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// The most problems of one code that a response lists for a node.
+/// The maximum number of problems that a response lists per node and problem code.
 const PROBLEMS_PER_CODE_MAX: usize = 100;
 
 pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
@@ -141,8 +141,8 @@ async fn all_controller_problems(cx: &Context) -> Listing {
     all
 }
 
-/// Fetches the problems of a dedicated controller, as the node's principal. This broker then filters them by the user's permissions,
-/// because the controller may have no authorizer.
+/// Fetches the problems of the dedicated controller `id`. The request is sent with the nodes' internal principal, not the user's.
+/// This broker later filters the problems by the user's permissions, because the controller may have no authorizer.
 async fn fetch_controller_problems(cx: Context, id: BrokerId) -> Option<Listing> {
     let (api, version) = (
         ApiKey::DescribeConfigs,

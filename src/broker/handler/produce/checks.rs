@@ -1,7 +1,7 @@
 //! Validates the batches of a produce request before they are submitted to their partitions.
 //!
-//! The data core does a limited amount of this work, and leaves the rest to the broker's [workers](crate::workers). Later requests of the
-//! connection wait, so batches keep their order.
+//! The connection's thread does a limited amount of validation, and leaves the rest to the broker's [workers](crate::workers).
+//! Later requests on the connection wait for the validation to finish, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
 use ottla_replica::request::Holding;
@@ -42,7 +42,7 @@ impl Checks {
         self.batches.push(batch);
     }
 
-    /// Validates as many batches as the data core's work limit allows. Returns whether all batches were checked.
+    /// Validates batches on the calling thread, up to the work limit `CORE_WORK`. Returns whether every batch now has a result.
     pub(super) fn begin(&mut self) -> bool {
         self.validate_more(CORE_WORK)
     }

@@ -64,7 +64,8 @@ pub(super) fn is_required(cx: &Context, plan: &Plan) -> bool {
         || !cx.connection.learned.first_unchecked.borrow().is_empty()
 }
 
-/// Returns the producer, epochs and sequence by which an idempotent batch is ordered among its producer's other batches.
+/// Returns the values that order a batch among its producer's batches: producer id, producer epoch, leader epoch and base sequence.
+/// Returns `None` if the batch is malformed or not idempotent, or if the partition is unknown.
 fn batch_order(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Option<Unsent> {
     let header = *BatchView::parse(batch).ok()?.header();
     let image = cx.broker.metadata.load();
@@ -108,7 +109,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
         } else if topic.schemas == [None, None] {
             continue;
         } else if let Some(reason) = &outage {
-            // The registry was unavailable for an earlier batch of this request, so fail at once instead of waiting for it again.
+            // The schema registry was unavailable for an earlier batch of this request. Fail at once instead of waiting again.
             Err(unavailable(reason))
         } else {
             check_schema_ids(cx, &topic.name, topic.schemas, &mut batch.bytes).await
@@ -191,7 +192,8 @@ async fn check_schema_ids(
     Ok(())
 }
 
-/// Returns the schema ids that a batch uses, or `None` if finding them means reading more than `work_max` bytes.
+/// Returns the schema ids that a batch uses. Returns `None` if the records could not be read within a limit of `work_max` bytes.
+/// The caller then retries with a higher limit.
 fn find_schema_uses(
     bytes: &[u8],
     required: Required,
@@ -230,7 +232,7 @@ fn add_schema_uses(
         let Some((strategy, bytes)) = strategy.zip(bytes) else {
             continue;
         };
-        // As deserializers do, take the schema id from the last header of that name, or else from the start of the key or value.
+        // As deserializers do, take the schema id from the record's last schema id header, or else from the start of the key or value.
         let header = record
             .headers
             .into_iter()

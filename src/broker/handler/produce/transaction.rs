@@ -1,11 +1,11 @@
 //! Verifies transactional batches. Before a batch opens a transaction in a partition, the coordinator must confirm that the partition
-//! belongs to the transaction. Later requests of the connection wait for that, so batches keep their order.
+//! belongs to the transaction. Later requests on the connection wait for the confirmation, so batches keep their order.
 //!
-//! If this first batch fails with a retriable error, the batches after it must fail too. A log accepts any sequence from a producer that it
-//! does not know yet. If it accepted a later batch, every retry of the first batch would be out of order.
+//! If the opening batch fails with a retriable error, the producer's later batches must fail too. A log accepts any sequence number from
+//! an unknown producer. If the log accepted a later batch, every retry of the opening batch would be out of order.
 //!
-//! The first batch may also be queued but not appended yet, because the log is being created, repaired or moved, or because another thread
-//! is writing to the log. The later batches then wait for its outcome instead of being rejected.
+//! The opening batch may also be queued but not appended yet: the log is being created, repaired or moved, or another thread is writing
+//! to the log. The later batches are then not rejected, but wait for the outcome of the opening batch.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -32,10 +32,10 @@ use crate::wait::Wait;
 
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;
-/// The first API version that uses transaction version 2, in which a batch implicitly adds its partition to the transaction.
+/// The first `Produce` version in which a batch implicitly adds its partition to the transaction (transaction version 2, KIP-890).
 const TXN_V2_SINCE: i16 = 12;
-/// How often a batch that waits for its transaction's first batch checks whether that batch was rejected. It has to poll, because a
-/// rejection does not change the partition and so wakes no watcher.
+/// How often `await_first_batch` checks whether the first batch of a transaction was rejected.
+/// Polling is needed because a rejection does not change the partition, and so does not wake the tasks that watch the partition.
 const REFUSAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the batch's header if the batch is transactional.
@@ -72,7 +72,7 @@ pub(super) fn identify_producer(
     }))
 }
 
-/// Returns the part's replica and base sequence, if its batch is transactional and has not been rejected.
+/// Returns the target replica and the base sequence of the batch, if the batch is transactional and has not been rejected.
 fn transactional_target(part: &Part) -> Option<(&Arc<Replica>, Sequence)> {
     part.target.as_ref().ok().zip(part.sequence_in_transaction)
 }
@@ -90,8 +90,8 @@ fn is_transaction_open(replica: &Replica, claim: &Claim) -> bool {
     matches!(&**replica.view(), View::Led(led) if led.log.has_open_transaction(claim.producer, claim.epoch))
 }
 
-/// Verifies each transactional batch, asking the coordinator where necessary. A batch is either rejected, or marked `Writer::Verified` so
-/// that its log accepts it.
+/// Verifies each transactional batch, asking the transaction coordinator where necessary.
+/// Each such batch is either rejected or marked `Writer::Verified`, which allows the batch to open a transaction in the log.
 pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
     let Some(claim) = &plan.claim else { return };
     let mut asked = Vec::new();
@@ -104,7 +104,8 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
         let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,
             Err(code) => {
-                // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not know that code, so send one that they retry.
+                // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not expect that code.
+                // Send `NOT_ENOUGH_REPLICAS` instead, which makes them retry.
                 let is_opening = code == ErrorCode::OffsetNotAvailable;
                 part.target = Err(if is_opening {
                     ErrorCode::NotEnoughReplicas
@@ -150,7 +151,8 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
     }
 }
 
-/// If this connection has a batch in flight that opens the transaction in the partition, waits for its outcome, at most until `deadline`.
+/// Waits while this connection has a batch in flight that would open the transaction in the partition.
+/// The wait ends when the transaction is open, when that batch's request has all its results, or at `deadline`.
 async fn await_first_batch(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -180,7 +182,7 @@ async fn await_first_batch(
     .await;
 }
 
-/// If the batch is the first of its transaction in the partition, records its request so that later batches can wait for the outcome.
+/// If the batch opens a transaction in the partition, remembers `request`, so that later batches can wait for the request's outcome.
 pub(super) fn note_batch_submitted(cx: &Context, part: &Part, request: &Arc<Wait>) {
     let Some((replica, sequence)) = transactional_target(part) else {
         return;
@@ -193,7 +195,8 @@ pub(super) fn note_batch_submitted(cx: &Context, part: &Part, request: &Arc<Wait
     }
 }
 
-/// Called when a batch is answered with `code`. Unless the client will retry the batch, later batches no longer have to wait for it.
+/// Called when a batch is answered with `code`. After a success or a fatal error, forgets the batch that opens the transaction in this
+/// partition, so that later batches are no longer held back.
 pub(super) fn note_batch_answered(cx: &Context, part: &Part, code: ErrorCode) {
     if let Some((replica, _)) = transactional_target(part).filter(|_| !code.is_retriable()) {
         let first_unsent = &cx.connection.learned.first_unsent;

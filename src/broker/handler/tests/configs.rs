@@ -364,7 +364,7 @@ fn a_broker_serves_only_its_own_loggers_and_validates_changes() {
     });
 }
 
-/// Regression: kafka-configs.sh reported "Completed updating config" for keys that are read only at startup, or never.
+/// Regression: kafka-configs.sh reported "Completed updating config" for keys that the broker ignores, or reads only at startup.
 #[test]
 fn a_change_without_effect_is_rejected_with_the_reason() {
     with_world(&[], |world| async move {
@@ -492,7 +492,7 @@ fn the_feature_level_is_reported_and_changed() {
     });
 }
 
-/// Regression: a request that changed both a retention time and an unused thread count failed as a whole.
+/// Regression: a request that changed `log.retention.ms` failed if it also changed a key that ottla ignores, such as `num.io.threads`.
 #[test]
 fn a_dynamic_key_without_use_is_stored_and_described_as_unused() {
     with_world(&[], |world| async move {

@@ -191,7 +191,7 @@ fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     });
 }
 
-/// Invariant M1: a node must stop if its image differs from the controller's image at the same version.
+/// Invariant M1: a node must stop if its metadata image differs from the controller's image of the same version.
 #[test]
 fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_world(&[], |world| async move {
@@ -237,7 +237,7 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
 
 /// Invariant W1: a malformed call gets an explicit rejection and does no harm.
 ///
-/// Regression: such a call got no answer, so its sender assumed that the node was still starting and retried 300 times.
+/// Regression: a malformed call got an empty answer, so the sender assumed that the receiver was still starting, and retried 300 times.
 #[test]
 fn a_malformed_call_is_rejected_explicitly() {
     with_world(&[], |world| async move {
@@ -254,7 +254,7 @@ fn a_malformed_call_is_rejected_explicitly() {
     });
 }
 
-/// Returns a channel that reaches the quorum's leader, node 2, through `carry`.
+/// Returns a controller channel that sends its calls to the quorum's leader, node 2, over the transport `carry`.
 fn channel_to_leader(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
     let led_by = || QuorumLedBy(Some(NodeId(2)));
     let runtime = tokio::runtime::Handle::current();
@@ -262,8 +262,8 @@ fn channel_to_leader(world: &World, carry: impl Carry + 'static) -> ControllerCh
     ControllerChannel::new(service(world, led_by()), quorum, Box::new(carry), runtime)
 }
 
-/// Regression: a node that was decommissioned while it was cut off knew no leader to ask, so it kept running and never learned of its
-/// removal.
+/// Regression: a node was decommissioned during a network partition. Afterwards the node knew no quorum leader to contact, so it never
+/// learned of its removal and kept running.
 #[test]
 fn a_node_that_knows_no_leader_asks_any_member() {
     with_world(&[], |world| async move {
@@ -278,7 +278,7 @@ fn a_node_that_knows_no_leader_asks_any_member() {
     });
 }
 
-/// Starts the broker's lifecycle task, which panics if it decides to stop the node.
+/// Starts the task that registers the broker and sends its heartbeats. The task panics where it would otherwise stop the node.
 fn start_lifecycle(world: &World, clerk: &RecordingController) -> Lifecycle {
     let channel = channel_to_leader(world, clerk.clone());
     let registration = Registration {
@@ -296,7 +296,8 @@ fn start_lifecycle(world: &World, clerk: &RecordingController) -> Lifecycle {
     )
 }
 
-/// Regression: a broker whose data cores hung kept sending heartbeats, so it remained the leader of partitions that no client could reach.
+/// Regression: a broker kept sending normal heartbeats while its request threads (data cores) hung.
+/// The broker therefore remained the leader of its partitions, although no client could reach it.
 #[test]
 fn a_broker_asks_to_be_fenced_while_a_data_core_hangs() {
     let flags = [
@@ -322,8 +323,8 @@ fn a_broker_asks_to_be_fenced_while_a_data_core_hangs() {
     });
 }
 
-/// Regression: a controller was paused together with its broker, and the quorum went on without it. After the pause, the broker took that
-/// controller's inconclusive answer as confirmation of its leaderships, and accepted writes.
+/// Regression: a process that was both controller and broker was paused, and the quorum elected another controller. After the pause, the
+/// broker took an error from the old controller as proof that it still led its partitions, and accepted writes.
 #[test]
 fn after_a_pause_the_broker_waits_for_a_conclusive_heartbeat_response() {
     let interval = ("broker.heartbeat.interval.ms", "20");
@@ -389,7 +390,7 @@ fn a_failed_directory_is_reported_at_once() {
 #[test]
 fn a_call_with_an_undecodable_answer_is_not_retried() {
     with_world(&[], |world| async move {
-        // The cases are an answer that lacks its image version, `Answer::Unanswerable`, and an answer that only a later release knows.
+        // The three answers are: a truncated `Answer::Ok`, `Answer::Unanswerable`, and a kind of answer that this release does not know.
         for says in [&b"\0"[..], b"\x04", b"\x7f"] {
             let parrot = FixedAnswerTransport {
                 says,

@@ -25,7 +25,7 @@ use super::*;
 use crate::dispatch::Dispatcher;
 use crate::reply::{CloseReason, Service};
 
-/// A directory without threads: its I/O is done by `run_io`.
+/// Starts a log directory on the simulated disk. The directory has no I/O threads, so the caller must spawn `run_io` for it.
 pub(super) fn directory(disk: &SimDisk, number: usize, map: Arc<ReplicaMap>) -> Arc<LogDir> {
     let path = PathBuf::from(format!("/data{number}"));
     let mut options = LogDirOptions::new(
@@ -71,7 +71,7 @@ impl World {
         assert_eq!(self.try_append().await, ErrorCode::None);
     }
 
-    /// Like `append`, but returns the error code instead of asserting success.
+    /// Tries to append one record to partition 0 of topic "t", and returns the response's error code.
     pub(in crate::handler) async fn try_append(&self) -> ErrorCode {
         let answer = produce::produce(self, &self.client(), 9, &batch_of(1, 10)).await;
         answer.error_code

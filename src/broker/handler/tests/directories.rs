@@ -197,7 +197,7 @@ fn a_replica_that_is_to_move_is_shown_in_both_directories() {
     });
 }
 
-/// If a topic is deleted before its replicas' directories are reported, the other topics are still reported.
+/// A topic is deleted before the broker reports its replicas' directories. The broker must still report those of the remaining topic.
 #[test]
 fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
     with_world(TWO_LOG_DIRS, |world| async move {
@@ -215,7 +215,7 @@ fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
     });
 }
 
-/// Regression: the quorum's leader hung while syncing its own log. It could commit nothing, but kept asserting its leadership.
+/// Regression: the Raft leader's disk hung during a sync of the Raft log. The node could commit nothing, but remained the leader.
 #[test]
 fn a_node_exits_if_its_quorum_directory_hangs_permanently() {
     for (at, must_end) in [(0, true), (1, false)] {

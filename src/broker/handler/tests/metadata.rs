@@ -316,7 +316,8 @@ fn a_missing_listener_is_distinguished_from_a_missing_leader() {
     });
 }
 
-/// Regression: only the number of topics was limited, so a data core described any number of partitions in one step.
+/// Regression: only the topic count decided whether a response was built on another thread.
+/// Describing one topic with very many partitions therefore blocked the connection's thread (data core).
 #[test]
 fn a_response_with_many_partitions_is_built_outside_the_data_core() {
     with_world(&[], |world| async move {

@@ -1,4 +1,4 @@
-//! Creating, deleting and growing topics.
+//! Tests of `CreateTopics`, `DeleteTopics`, `CreatePartitions` and `ElectLeaders`.
 
 use ottla_wire::Uuid;
 use ottla_wire::messages::create_partitions::{

@@ -1,4 +1,4 @@
-//! Decides whether a log's retention or compaction has been blocked for too long, and describes the cure. Pure.
+//! Decides whether a log's retention or compaction has been blocked for too long, and tells the operator how to unblock it. Pure.
 //!
 //! Each threshold is derived from the setting that limits the normal delay, so that normal operation raises no problem.
 
@@ -8,12 +8,13 @@ use ottla_metadata::{BrokerId, PartitionIndex};
 use ottla_storage::holdup::{Holdup, Postdated};
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-/// The time that a coordinator gets to abort a transaction after its timeout. It covers a failover.
+/// The extra time after the maximum transaction timeout in which a coordinator must abort a transaction. It allows for a failover.
 const ABORT_TIME: Duration = Duration::from_secs(20);
-/// The cleaner may make no progress for this many times `log.cleaner.backoff.ms`, and at least for [`PATIENCE_MIN`].
+/// Compaction counts as stalled after this many `log.cleaner.backoff.ms` periods without progress, but not before `STALL_TIMEOUT_MIN`.
 const PATIENCE_BACKOFFS: u32 = 20;
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
-/// The number of consecutive failed rounds that counts as a problem. A truncation or a change of settings can fail a single round.
+/// The minimum number of consecutive failed compaction passes for a problem to be reported.
+/// A single failure is normal after a log truncation or a config change.
 const FAILURES_MIN: u32 = 3;
 
 /// The partition's state and the settings that decide whether its retention or compaction has been blocked for too long.
@@ -25,12 +26,12 @@ pub(super) struct Facts<'a> {
     pub(super) wall: WallMillis,
     /// Whether this broker leads the partition. Only the leader reports a cause that affects all replicas alike.
     pub(super) is_leader: bool,
-    /// A mirrored topic's open transactions are not reported, because only the source cluster can end them.
+    /// Whether the topic is mirrored. If so, open transactions are not reported, because only the source cluster can end them.
     pub(super) is_mirrored: bool,
     pub(super) out_of_sync: Vec<BrokerId>,
-    /// `transaction.max.timeout.ms`.
+    /// The value of `transaction.max.timeout.ms`. A transaction that stays open well beyond this time is reported as hanging.
     pub(super) transaction_timeout_max: Duration,
-    /// `log.cleaner.backoff.ms`, unless the cleaner is off.
+    /// The value of `log.cleaner.backoff.ms`, or `None` if the log cleaner is disabled.
     pub(super) backoff: Option<Duration>,
 }
 
@@ -58,7 +59,8 @@ impl Facts<'_> {
         format!("{}-{}", self.topic, self.partition)
     }
 
-    /// How long an open transaction has blocked `read_committed` consumers. `None` for other holdups, followers and mirrored topics.
+    /// How long an open transaction has blocked `read_committed` consumers.
+    /// Returns `None` if `holdup` is not a transaction, if this broker is not the leader, or if the topic is mirrored.
     pub(super) fn transaction_age(&self, holdup: &Holdup) -> Option<Duration> {
         let Holdup::Transaction { since, .. } = holdup else {
             return None;
@@ -136,7 +138,8 @@ impl Facts<'_> {
                 })
             }
             Holdup::Deletes { horizon, delete_retention } => {
-                // Only an out-of-sync replica counts. An in-sync one cleans at its own pace, and reports its own cleaner's failures.
+                // Report expired tombstones only if a replica is out of sync. An in-sync replica may merely be slow to compact,
+                // and reports its own compaction failures.
                 let absent = self.out_of_sync.first().filter(|_| self.is_leader)?;
                 let is_late = horizon.saturating_add(self.stall_timeout()?.max(*delete_retention)) < self.wall;
                 is_late.then(|| Stoppage {
@@ -153,7 +156,7 @@ impl Facts<'_> {
         }
     }
 
-    /// How long the cleaner may make no progress. `None` if it is disabled, which is reported as a separate problem.
+    /// How long compaction may make no progress. Returns `None` if the log cleaner is disabled, which is reported as a separate problem.
     fn stall_timeout(&self) -> Option<Duration> {
         Some(
             self.backoff?
@@ -222,7 +225,7 @@ mod tests {
         }
     }
 
-    /// A holdup of `count` failed rounds in `within` seconds, the last of them an hour ago.
+    /// Describes a log whose compaction failed `count` times in `within` seconds. The last failure was an hour ago.
     fn failed_rounds(count: u32, within: u32) -> Holdup {
         Holdup::Failures {
             first_at: mono(NOW - HOUR - within),

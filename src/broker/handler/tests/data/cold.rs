@@ -1,4 +1,4 @@
-//! Tests that a fetch reads records outside the data core unless they were written recently.
+//! Tests of fetches of cold records, which were not written recently. Such records are read on another thread than the connection's.
 
 use std::pin::pin;
 
@@ -47,7 +47,7 @@ async fn record_sizes(answer: impl Future<Output = RequestOutcome>) -> Vec<usize
     records.map(|it| it.unwrap().len()).collect()
 }
 
-/// Regression: the data core verified small partitions itself, and blocked on the disk once for each of them.
+/// Regression: the connection's thread verified small amounts of old records itself, and so blocked on the disk once per partition.
 #[test]
 fn a_fetch_goes_on_from_its_first_cold_partition_on_another_thread() {
     with_world(&[], |world| async move {

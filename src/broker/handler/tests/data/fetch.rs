@@ -21,7 +21,7 @@ pub(super) fn partition(partition: i32, fetch_offset: i64) -> FetchPartition {
     }
 }
 
-/// A request that does not wait and wants no session.
+/// Builds a fetch request for topic "t", with no wait time and no fetch session.
 pub(super) fn request(world: &World, partitions: Vec<FetchPartition>) -> FetchRequest<'static> {
     FetchRequest {
         max_bytes: 1 << 20,
@@ -255,8 +255,8 @@ fn an_unknown_partition_does_not_end_a_consumers_wait() {
     });
 }
 
-/// Regression: a follower learned of a new topic before its leader did. Its fetch waited for records in the other partitions, which delayed
-/// the new topic's first producers.
+/// Regression: a follower learned of a new topic before the leader did. The leader held the follower's fetch, waiting for records in
+/// other partitions. This delayed the first acknowledgements in the new topic.
 #[test]
 fn a_follower_hears_at_once_that_a_topic_is_unknown() {
     with_world(&[], |world| async move {
@@ -298,8 +298,8 @@ fn a_fetch_returns_less_than_min_bytes_after_max_wait() {
     });
 }
 
-/// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even a fetch that had enough bytes. For a follower,
-/// this also delayed the acknowledgement of its other partitions.
+/// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even if `min_bytes` were available.
+/// A delayed follower fetch in turn delayed the acknowledgements to producers of the other partitions.
 #[test]
 fn a_closed_log_does_not_delay_the_other_partitions() {
     with_world(&[], |world| async move {
@@ -307,7 +307,7 @@ fn a_closed_log_does_not_delay_the_other_partitions() {
         let client = world.client();
         let batch = batch_of(1, 100);
         produce(&world, &client, 9, &batch).await;
-        // Nothing is awaited before the answer, so that the second log stays closed.
+        // Do not await before the fetch is answered: the I/O task could then run and open the log of partition 1.
         let mut ask = request(&world, vec![partition(0, 0), partition(1, 0)]);
         ask.max_wait_ms = 60_000;
         let reply = client.start(&ask, 11);
@@ -381,7 +381,7 @@ fn a_deleted_topic_ends_the_wait() {
     });
 }
 
-/// The index and the size of the records, in bytes, of each partition in a response.
+/// Returns `(partition index, bytes of records)` for each partition in a response.
 pub(super) fn partition_sizes(response: &FetchResponse<'_>) -> Vec<(i32, usize)> {
     let partitions = response
         .responses
@@ -445,7 +445,7 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
     }
 }
 
-/// A superseded fetch is rejected at once, because it would be rejected at the end of its wait anyway.
+/// A waiting fetch is rejected as soon as a newer fetch of the same session arrives, because its session epoch is then out of date.
 #[test]
 fn a_superseded_fetch_is_rejected_at_once() {
     with_world(&[], |world| async move {
@@ -491,7 +491,7 @@ fn a_broker_without_a_replica_cannot_fetch_as_a_follower() {
     });
 }
 
-/// KIP-903: the process that sent the fetch has exited, and the broker's log may have changed since then.
+/// KIP-903: a fetch with an old broker epoch comes from an earlier process of the follower. The follower's log may have changed since.
 #[test]
 fn a_fetch_with_a_stale_broker_epoch_is_refused() {
     with_world(&[], |world| async move {

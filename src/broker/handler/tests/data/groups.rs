@@ -16,7 +16,7 @@ use ottla_wire::messages::offset_fetch::{
 
 use super::*;
 
-/// Finds the coordinator, and polls until it has loaded its log.
+/// Sends `FindCoordinator` for group "g", then polls until the group coordinator has finished loading `__consumer_offsets`.
 async fn wait_for_coordinator(client: &Client) {
     let request = FindCoordinatorRequest {
         key: "g".into(),
@@ -57,7 +57,7 @@ async fn commit(world: &World, client: &Client, version: i16, offset: i64) -> Er
     response.topics[0].partitions[0].error_code
 }
 
-/// Fetches the committed offset, and returns it with the error code of the group or of the partition.
+/// Fetches the offset that group "g" has committed for partition 0 of "t". Returns the error code and the offset, or -1 for no offset.
 async fn fetch(world: &World, client: &Client, version: i16) -> (ErrorCode, i64) {
     let request = OffsetFetchRequest {
         group_id: "g".into(),
@@ -109,7 +109,7 @@ fn what_is_committed_in_any_version_is_fetched_in_every_version() {
     });
 }
 
-/// Regression: the coordinator answered `NOT_COORDINATOR`, after which a librdkafka consumer never read again.
+/// Regression: a coordinator that could not reach the controller answered `NOT_COORDINATOR`, and librdkafka consumers then hung forever.
 #[test]
 fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
     with_world(&[("broker.session.timeout.ms", "200")], async |world| {
@@ -127,7 +127,7 @@ fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
     });
 }
 
-/// Invariant C2: a new coordinator may have acknowledged newer offsets.
+/// Invariant C2: a coordinator with outdated metadata must not return offsets, because its successor may have acknowledged newer commits.
 #[test]
 fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
     with_world(&[], async |world| {

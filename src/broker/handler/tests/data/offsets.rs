@@ -1,4 +1,4 @@
-//! `ListOffsets`, `OffsetForLeaderEpoch`, `DeleteRecords` and `DescribeLogDirs` in every version.
+//! Tests of `ListOffsets`, `OffsetForLeaderEpoch`, `DeleteRecords` and `DescribeLogDirs`.
 
 use ottla_controller::command::{Assignment, CreateTopics};
 use ottla_controller::testing::registration;
@@ -231,8 +231,8 @@ fn log_directories_report_their_sizes() {
     });
 }
 
-/// KIP-207: a new leader's high watermark may be lower than the one that the previous leader reported. A consumer that reset to it would
-/// move backwards.
+/// KIP-207: a new leader's high watermark may be lower than the previous leader's.
+/// A consumer that reset its position to the lower offset would move backwards.
 #[test]
 fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
     with_world(&[("min.insync.replicas", "2")], |world| async move {
@@ -250,8 +250,8 @@ fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
         let ask = produce::request("t", world.topic_id("t"), 1, &records);
         client.call(&ask, 9).await;
         assert_eq!(list_offset(&client, 5, -1).await, (ErrorCode::None, 0, 0));
-        // With the ISR below `min.insync.replicas`, the leader commits nothing. It is then re-elected, and its new epoch starts at offset
-        // 3.
+        // Fence broker 2, so that the ISR is below `min.insync.replicas` and nothing is committed.
+        // Then get broker 1 re-elected. Its new leader epoch starts at offset 3, above the high watermark.
         world.set_broker_state(2, BrokerState::Fenced).await;
         world.set_own_state(BrokerState::Fenced).await;
         world.set_own_state(BrokerState::Unfenced).await;
@@ -266,8 +266,8 @@ fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
     });
 }
 
-/// Regression: a broker lost a leadership and regained it, and its metadata showed the new epoch before its replica did. The replica
-/// answered from its old epoch, with an offset that could be lower than one that the intervening leader had reported.
+/// Regression: a broker lost and regained a partition's leadership. The new leader epoch reached the broker's metadata before it reached
+/// the replica. The replica then reported its old end offset, which could be below the offset that the interim leader had reported.
 #[test]
 fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
     with_world(&[], |world| async move {
@@ -286,7 +286,7 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
         assert!(early.is_err(), "{early:?}");
         world.set_own_state(BrokerState::Fenced).await;
         world.set_own_state(BrokerState::Unfenced).await;
-        // The partition has no leader between the two changes, so a lookup at that moment fails and is repeated.
+        // The partition has no leader between fencing and unfencing. If the lookup failed at that moment, repeat the lookup.
         let led = match led.await {
             Ok(led) => led,
             Err(code) => {
@@ -300,7 +300,8 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
     });
 }
 
-/// As in Kafka, a follower checks the leader epoch before it rejects a client. It serves a debugging tool, which sends replica id -2.
+/// As in Kafka, a follower reports a wrong leader epoch in preference to `NOT_LEADER_OR_FOLLOWER`.
+/// A follower returns an offset only to a debugging tool, which sends replica id -2.
 #[test]
 fn a_follower_checks_the_epoch_and_tells_a_debugger_where_its_log_ends() {
     with_world(&[], |world| async move {

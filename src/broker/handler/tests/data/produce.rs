@@ -71,7 +71,7 @@ fn every_served_version_appends() {
     });
 }
 
-/// An exception to W3: these versions are advertised for compatibility with old clients, but rejected.
+/// `Produce` versions 0 to 2 are advertised for compatibility with old clients, but are rejected. This is an exception to invariant W3.
 #[test]
 fn produce_before_version_three_is_refused_per_partition() {
     with_world(&[], |world| async move {
@@ -209,8 +209,8 @@ fn record_errors_list_each_invalid_record() {
     });
 }
 
-/// Regression: a small batch that decompressed to gigabytes blocked every connection on its data core. Only later requests of the same
-/// connection must wait, so that batches keep their order.
+/// Regression: a small batch that decompressed to gigabytes blocked every connection on the same thread (data core).
+/// Only later requests on the batch's own connection should wait, so that batches keep their order.
 #[test]
 fn a_long_validation_runs_outside_the_data_core() {
     with_world(&[], |world| async move {
@@ -325,8 +325,8 @@ fn a_batch_with_zero_timeout_still_opens_its_log() {
     });
 }
 
-/// Regression: reading a new partition left its log open but not yet created on disk. The first batch then got no extra time for the
-/// creation, and was dropped.
+/// Regression: a read of a new partition opened the log without creating the log's files. Because the log was open, the first produce
+/// request got no extra time for creating the files, and its batch was dropped.
 #[test]
 fn a_batch_with_zero_timeout_still_creates_an_unwritten_log() {
     with_world(&[], |world| async move {
@@ -346,8 +346,8 @@ fn a_batch_with_zero_timeout_still_creates_an_unwritten_log() {
     });
 }
 
-/// Invariant W2: `acks=0` has no answer. If its failure did not close the connection, the client would never look for the leader
-/// again.
+/// Invariant W2: a request with `acks=0` gets no response. A failure must therefore close the connection, or else the client would never
+/// refresh its metadata and find the new leader.
 #[test]
 fn without_acks_a_failure_closes_the_connection() {
     with_world(&[], |world| async move {
@@ -440,7 +440,7 @@ fn a_produce_times_out_if_its_flush_misses_the_deadline() {
         let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(part.error_code, ErrorCode::RequestTimedOut);
-        // The HTTP listener relies on this: a batch that has reached its replica fails with a message.
+        // The HTTP listener relies on the error message to recognize a batch that has reached the replica, and so may have been appended.
         assert!(part.error_message.is_some());
     });
 }
@@ -466,7 +466,7 @@ fn trailing_bytes_after_a_request_are_ignored() {
     });
 }
 
-/// After a pause, a leader must learn whether it was replaced before it handles the requests that have queued up in its sockets.
+/// After its process was paused, a leader must ask the controller whether it still leads before it appends any waiting batch.
 #[test]
 fn after_a_pause_a_write_waits_for_the_controller() {
     for (is_replaced, expected) in [
@@ -496,8 +496,8 @@ fn after_a_pause_a_write_waits_for_the_controller() {
     }
 }
 
-/// Regression: a client with a short timeout learned of a new partition before its leader did. Its batch timed out while the log was being
-/// opened, although the timeout should apply only to acknowledgements.
+/// Regression: a client with a short timeout produced to a new partition before the leader had created its replica. The batch timed out
+/// while the log was being opened, although the timeout should apply only to acknowledgements.
 #[test]
 fn a_partition_that_was_made_a_moment_ago_has_time_to_open_its_log() {
     with_world(&[], |world| async move {
@@ -513,7 +513,7 @@ fn a_partition_that_was_made_a_moment_ago_has_time_to_open_its_log() {
                     .by_name("t")
                     .is_some()
             };
-            // Busy-poll, so that this task sees the new topic before the broker applies it to its replicas.
+            // Busy-poll, so that this task sees the new topic in the metadata before the broker creates the topic's replica.
             std::future::poll_fn(|task| {
                 if is_known() {
                     return Poll::Ready(());

@@ -1,4 +1,5 @@
-//! Tests that a fetch skips resting partitions (fully read and unchanged since), and yet misses no change to them.
+//! Tests of resting partitions: partitions that the client has read to the end, and that have not changed since.
+//! A fetch must skip a resting partition, but must notice when the partition changes.
 
 use std::pin::pin;
 
@@ -9,7 +10,7 @@ use super::fetch::{assert_waiting, partition, partition_sizes, request};
 use super::produce::produce;
 use super::*;
 
-/// The number of fetches after which the logs are open, and further fetches skip the unchanged partitions.
+/// The number of fetches that a test sends first, so that the logs are open and later fetches skip the unchanged partitions.
 const WARM_UP_FETCH_COUNT: usize = 4;
 
 /// A consumer of the three partitions of `t`, with or without a session.

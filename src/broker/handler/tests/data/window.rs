@@ -1,4 +1,4 @@
-//! A follower that has several fetches in flight.
+//! Tests of pipelined replication, in which a follower has several fetches in flight.
 
 use std::pin::pin;
 
@@ -7,7 +7,7 @@ use ottla_wire::messages::fetch::{FetchGrant, FetchPartition, FetchRequest};
 use super::fetch::{assert_waiting, partition, partition_sizes, request};
 use super::*;
 
-/// A follower with a session for partition 0 of "t", which has one record.
+/// A follower with a fetch session for partition 0 of topic "t". The partition starts with one record.
 struct Follower {
     client: Client,
     ask: FetchRequest<'static>,
@@ -51,7 +51,7 @@ impl Follower {
     }
 }
 
-/// Returns a response's stream id, the offset from which it was read, and its number of batches.
+/// Returns `(stream id, offset at which the read started, number of batches)` for the first partition of a fetch response.
 fn stream_position_and_batch_count(answer: RequestOutcome) -> (i32, i64, usize) {
     let bytes = answer.unwrap().unwrap();
     let response = decoded::<FetchRequest<'_>>(&bytes, 18);
