@@ -396,10 +396,10 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
 
 /// Passes a request to the controller. Settings that name this broker's files are checked here first, and confirmed here afterwards.
 async fn check_and_forward(cx: Context, body: Body) -> Reply {
-    if let Some(refusal) = handler::own_paths::refusal(&cx, &body).await {
+    if let Some(refusal) = handler::own_paths::reject_unusable_paths(&cx, &body).await {
         return refusal;
     }
-    let confirmation = handler::own_paths::confirmation(&cx, &body);
+    let confirmation = handler::own_paths::wait_for_cordon_change(&cx, &body);
     let reply = super::own_loggers::apply_and_forward(cx, body).await;
     confirmation.await.unwrap_or(reply)
 }
@@ -473,8 +473,8 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             handle!(cx, body, find_coordinator::FindCoordinatorRequest)
         }
         ApiKey::ApiVersions => handle!(cx, body, api_versions::ApiVersionsRequest),
-        ApiKey::Metadata => match handler::metadata::all_topics(&cx, &body) {
-            Some(made) => handler::metadata::answer_all(cx, body, made),
+        ApiKey::Metadata => match handler::metadata::all_topics_cache_slot(&cx, &body) {
+            Some(made) => handler::metadata::answer_all_topics(cx, body, made),
             None => handle!(cx, body, metadata::MetadataRequest),
         },
         ApiKey::CreateTopics => handle!(cx, body, create_topics::CreateTopicsRequest),

@@ -17,7 +17,7 @@ use super::Broker;
 const PARTITIONS_PER_YIELD: usize = 16;
 
 /// The maximum delay from startup to the first retention check, as in Kafka. A node that restarts often thus still deletes old data.
-const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
+const FIRST_RETENTION_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Long work on one partition is done in slices. This is the pause between two slices, during which producers can use the partition.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
@@ -29,7 +29,7 @@ pub(super) async fn run(broker: &Arc<Broker>) {
     // With this interval, a lagging follower leaves the ISR after at most 1.5 times replica.lag.time.max.ms.
     let isr_check_interval = broker.config.replica.lag_max / 2;
     let retention_interval = storage.retention_check_interval;
-    let first_retention = retention_interval.min(FIRST_RETENTION_MAX);
+    let first_retention = retention_interval.min(FIRST_RETENTION_DELAY_MAX);
     let expiration_interval = storage.producer_id_expiration_check_interval;
     tokio::join!(
         repeat_chore(
@@ -43,11 +43,11 @@ pub(super) async fn run(broker: &Arc<Broker>) {
             (expiration_interval, expiration_interval),
             Chore::ExpireProducers
         ),
-        expire_clients(broker),
+        expire_sessions_and_client_metrics(broker),
     );
 }
 
-async fn expire_clients(broker: &Arc<Broker>) {
+async fn expire_sessions_and_client_metrics(broker: &Arc<Broker>) {
     let holdings = &broker.replicas.counters().holdings;
     loop {
         tokio::time::sleep(CLIENT_EXPIRY_INTERVAL).await;

@@ -30,11 +30,14 @@ const MARKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often free disk space is checked. The interval leaves time to remove the files of topics that the previous check has purged.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the controller may take to purge a topic.
-const TIMEOUT_MS: i32 = 5000;
+const CONTROLLER_TIMEOUT_MS: i32 = 5000;
 
 /// Purges deleted topics that have expired or whose space is needed, until the node stops. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
-    tokio::join!(expire_and_write_markers(&broker), watch_disks(&broker));
+    tokio::join!(
+        expire_and_write_markers(&broker),
+        purge_when_disks_fill(&broker)
+    );
 }
 
 async fn expire_and_write_markers(broker: &Arc<Broker>) {
@@ -64,7 +67,7 @@ async fn expire_and_write_markers(broker: &Arc<Broker>) {
     }
 }
 
-async fn watch_disks(broker: &Arc<Broker>) {
+async fn purge_when_disks_fill(broker: &Arc<Broker>) {
     loop {
         tokio::time::sleep(DISK_CHECK_INTERVAL).await;
         if broker.metadata.load().deletions().is_empty() {
@@ -87,7 +90,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
         });
         if let Ok(Some((dir, deletions))) = found.await {
             for deletion in deletions {
-                purge(broker, &dir, &deletion).await;
+                purge_topic_early(broker, &dir, &deletion).await;
             }
         }
     }
@@ -122,11 +125,11 @@ fn topics_to_purge(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc
     deletions
 }
 
-async fn purge(broker: &Broker, dir: &LogDir, deletion: &Deletion) {
+async fn purge_topic_early(broker: &Broker, dir: &LogDir, deletion: &Deletion) {
     let request = PurgeTopicRequest {
         topic_id: deletion.id.uuid(),
         name: deletion.name.to_string().into(),
-        timeout_ms: TIMEOUT_MS,
+        timeout_ms: CONTROLLER_TIMEOUT_MS,
     };
     let change = AlterKeptTopics::Purge(deletion.id, clock::wall());
     let asked = ask_controller(broker, change, request, |_| true, |told| told.error_code);
@@ -160,7 +163,7 @@ pub(crate) async fn ask_controller<R: Request + Send + 'static>(
     }
     let altered = broker.admin.controller.alter_kept_topics(change);
     tokio::time::timeout(
-        Duration::from_millis(TIMEOUT_MS.unsigned_abs().into()),
+        Duration::from_millis(CONTROLLER_TIMEOUT_MS.unsigned_abs().into()),
         altered,
     )
     .await

@@ -162,7 +162,7 @@ pub struct Broker {
     aside: LongRequestPool,
     backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLive,
-    all_topics: handler::metadata::AllTopics,
+    all_topics: handler::metadata::AllTopicsCache,
     losses: repair::Losses,
     scrubber: scrub::Scrubber,
     survey: Mutex<problems::Survey>,
@@ -236,7 +236,7 @@ impl Broker {
             aside: LongRequestPool::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),
             recently_live: RecentlyLive::default(),
-            all_topics: handler::metadata::AllTopics::default(),
+            all_topics: handler::metadata::AllTopicsCache::default(),
             losses: repair::Losses::default(),
             scrubber: scrub::Scrubber::default(),
         }

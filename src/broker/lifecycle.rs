@@ -24,7 +24,7 @@ const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// If the controller does not answer for this long during a controlled shutdown, the broker stops without waiting any longer.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+const CONTROLLER_SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The shutdown timeout is divided by this number to get a final period, such as the last 3 s of 30 s.
 /// In that period the broker asks to be fenced, so that its remaining partitions get new leaders before the broker exits.
 const FENCE_PERIOD_DIVISOR: u32 = 10;
@@ -99,7 +99,7 @@ pub enum Effect {
 
 /// Whether a call to the controller is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Call {
+enum CallState {
     /// No call is in flight.
     Idle,
     /// A call is in flight.
@@ -117,7 +117,7 @@ pub struct Life {
     is_ready: bool,
     /// Whether the last health check passed.
     is_healthy: bool,
-    call: Call,
+    call: CallState,
     failures: u32,
     /// When the next call is due.
     next: MonoMillis,
@@ -138,7 +138,7 @@ impl Life {
             is_registered: false,
             is_ready: false,
             is_healthy: true,
-            call: Call::Idle,
+            call: CallState::Idle,
             failures: 0,
             next: now,
             shutdown_deadline: None,
@@ -157,7 +157,7 @@ impl Life {
         if self.state == State::ShuttingDown {
             return None;
         }
-        let call = (self.call == Call::Idle).then_some(self.next);
+        let call = (self.call == CallState::Idle).then_some(self.next);
         let patience = self
             .shutdown_deadline
             .map(|at| at.min(self.silence_deadline()));
@@ -200,7 +200,7 @@ impl Life {
                 }
             }
             Event::Urgent => self.expedite_next_call(now),
-            Event::Stop { patience } => self.stop(now, patience, effects),
+            Event::Stop { patience } => self.begin_shutdown(now, patience, effects),
         }
         self.emit_due_effects(now, effects);
     }
@@ -209,19 +209,19 @@ impl Life {
     fn record_answer(&mut self, now: MonoMillis) -> bool {
         self.failures = 0;
         self.heard = now;
-        std::mem::replace(&mut self.call, Call::Idle) == Call::InFlightThenUrgent
+        std::mem::replace(&mut self.call, CallState::Idle) == CallState::InFlightThenUrgent
     }
 
     fn on_heartbeat_answer(&mut self, standing: Standing, effects: &mut Vec<Effect>) {
         if self.state == State::Starting && standing.is_caught_up {
-            self.enter(State::Recovery, effects);
+            self.enter_state(State::Recovery, effects);
         }
         // No `else`: if the broker is already ready and unfenced, one response takes it from `Starting` through `Recovery` to `Running`.
         if self.state == State::Recovery && self.is_ready && !standing.is_fenced {
-            self.enter(State::Running, effects);
+            self.enter_state(State::Running, effects);
         }
         if self.state == State::PendingControlledShutdown && standing.should_shut_down {
-            self.enter(State::ShuttingDown, effects);
+            self.enter_state(State::ShuttingDown, effects);
         }
     }
 
@@ -241,7 +241,7 @@ impl Life {
     }
 
     fn back_off(&mut self, now: MonoMillis) {
-        self.call = Call::Idle;
+        self.call = CallState::Idle;
         let factor = 1_u32.checked_shl(self.failures.min(16)).unwrap_or(u32::MAX);
         self.failures = self.failures.saturating_add(1);
         let pause = BACKOFF_MIN.saturating_mul(factor).min(BACKOFF_MAX);
@@ -250,19 +250,19 @@ impl Life {
 
     /// Schedules the next call to the controller as early as possible. It does not shorten the back-off after a failed call.
     fn expedite_next_call(&mut self, now: MonoMillis) {
-        if self.call != Call::Idle {
-            self.call = Call::InFlightThenUrgent;
+        if self.call != CallState::Idle {
+            self.call = CallState::InFlightThenUrgent;
         } else if self.failures == 0 {
             self.next = now;
         }
     }
 
-    fn stop(&mut self, now: MonoMillis, patience: Duration, effects: &mut Vec<Effect>) {
+    fn begin_shutdown(&mut self, now: MonoMillis, patience: Duration, effects: &mut Vec<Effect>) {
         match self.state {
-            State::Starting | State::Recovery => self.enter(State::ShuttingDown, effects),
-            State::Running if patience.is_zero() => self.enter(State::ShuttingDown, effects),
+            State::Starting | State::Recovery => self.enter_state(State::ShuttingDown, effects),
+            State::Running if patience.is_zero() => self.enter_state(State::ShuttingDown, effects),
             State::Running => {
-                self.enter(State::PendingControlledShutdown, effects);
+                self.enter_state(State::PendingControlledShutdown, effects);
                 let for_handovers = patience.saturating_sub(patience / FENCE_PERIOD_DIVISOR);
                 self.shutdown_deadline = Some(now.saturating_add(patience));
                 self.handover_deadline = Some(now.saturating_add(for_handovers));
@@ -278,7 +278,7 @@ impl Life {
     }
 
     fn silence_deadline(&self) -> MonoMillis {
-        self.heard.saturating_add(SILENCE_MAX)
+        self.heard.saturating_add(CONTROLLER_SILENCE_MAX)
     }
 
     fn emit_due_effects(&mut self, now: MonoMillis, effects: &mut Vec<Effect>) {
@@ -286,12 +286,12 @@ impl Life {
             .shutdown_deadline
             .is_some_and(|at| now >= at || now >= self.silence_deadline());
         if self.state == State::PendingControlledShutdown && is_over {
-            self.enter(State::ShuttingDown, effects);
+            self.enter_state(State::ShuttingDown, effects);
         }
-        if self.state == State::ShuttingDown || self.call != Call::Idle || now < self.next {
+        if self.state == State::ShuttingDown || self.call != CallState::Idle || now < self.next {
             return;
         }
-        self.call = Call::InFlight;
+        self.call = CallState::InFlight;
         let is_abandoning = self.handover_deadline.is_some_and(|at| now >= at);
         effects.push(if self.is_registered {
             Effect::Beat {
@@ -303,7 +303,7 @@ impl Life {
         });
     }
 
-    fn enter(&mut self, state: State, effects: &mut Vec<Effect>) {
+    fn enter_state(&mut self, state: State, effects: &mut Vec<Effect>) {
         self.state = state;
         effects.push(Effect::Entered(state));
     }

@@ -10,7 +10,7 @@ use ottla_raft::members::is_vote_due;
 use ottla_raft::{Member, Metrics, NodeId};
 
 /// A dedicated controller counts as running for this long after its last response to the Raft leader.
-pub(crate) const RUNNING_FOR: Duration = Duration::from_secs(3);
+pub(crate) const CONTROLLER_LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// While the quorum has fewer voters than this, an observer that is eligible to vote is expected to become a voter.
 const VOTERS_MIN: usize = 3;
 
@@ -42,7 +42,7 @@ pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> 
             .replicas
             .get(&node_id(id))
             .and_then(|it| it.since_answer);
-        node_id(id) == quorum.node || since.is_some_and(|since| since < RUNNING_FOR)
+        node_id(id) == quorum.node || since.is_some_and(|since| since < CONTROLLER_LIVENESS_TIMEOUT)
     };
     let votes = |id| {
         quorum

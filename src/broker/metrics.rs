@@ -19,7 +19,7 @@ use super::reply::Served;
 
 const SHARD_COUNT: usize = 64;
 /// The rate limit for logging slow requests. One stall can make thousands of requests slow at once.
-const SLOW_LINES_PER_SECOND: u32 = 10;
+const SLOW_REQUEST_LOGS_PER_SECOND: u32 = 10;
 
 /// The category in which a request is counted. Each API is one category, except that follower fetches have a separate category.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +126,11 @@ impl Metrics {
     }
 
     pub(super) fn count_errors(&self, api: ApiKey, code: ErrorCode, count: u64) {
-        *self.shard().errors.entry((api, code)).or_default() += count;
+        *self
+            .lock_thread_shard()
+            .errors
+            .entry((api, code))
+            .or_default() += count;
     }
 
     /// Counts a finished request, and logs it if it was slow.
@@ -154,7 +158,7 @@ impl Metrics {
         };
         let is_slow = judged >= Duration::from_millis(self.slow_ms.load(Ordering::Relaxed));
 
-        let mut shard = self.shard();
+        let mut shard = self.lock_thread_shard();
         let stats = shard.finished.entry(kind).or_default();
         stats.total.record(total);
         for (part, time) in stats.parts.iter_mut().zip([queue, local, remote, send]) {
@@ -191,7 +195,7 @@ impl Metrics {
         all
     }
 
-    fn shard(&self) -> MutexGuard<'_, Requests> {
+    fn lock_thread_shard(&self) -> MutexGuard<'_, Requests> {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static OWN: usize = NEXT.fetch_add(1, Ordering::Relaxed) % SHARD_COUNT);
         self.shards[OWN.with(|own| *own)].0.lock()
@@ -201,6 +205,6 @@ impl Metrics {
         let mut lines = self.slow_lines.lock();
         let second = clock::uptime().as_secs();
         *lines = (second, if lines.0 == second { lines.1 + 1 } else { 1 });
-        lines.1 <= SLOW_LINES_PER_SECOND
+        lines.1 <= SLOW_REQUEST_LOGS_PER_SECOND
     }
 }

@@ -12,39 +12,40 @@ use ottla_wire::reader::Reader;
 
 use crate::context::{Body, Context};
 use crate::dispatch::handle_locally;
-use crate::rehearsal::{ask_if_authorized, message_of, with_message};
+use crate::rehearsal::{forward_if_authorized, response_body, with_message};
 
 /// Applies a request's log level changes on this broker, and forwards the rest of the request to the controller.
 pub(crate) async fn apply_and_forward(cx: Context, body: Body) -> Reply {
-    if !names_loggers(&cx, &body) {
-        return ask_if_authorized(cx, body).await;
+    if !has_logger_resources(&cx, &body) {
+        return forward_if_authorized(cx, body).await;
     }
-    let reply = Box::pin(answer_in_parts(&cx, &body)).await;
+    let reply = Box::pin(split_request_and_merge_results(&cx, &body)).await;
     reply.unwrap_or(Reply::Close(CloseReason::UnreadableAnswer))
 }
 
-fn names_loggers(cx: &Context, body: &Body) -> bool {
+fn has_logger_resources(cx: &Context, body: &Body) -> bool {
     if cx.api != ApiKey::IncrementalAlterConfigs {
         return false;
     }
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version);
-    request.is_ok_and(|request| request.resources.iter().any(is_loggers))
+    request.is_ok_and(|request| request.resources.iter().any(is_logger_resource))
 }
 
-fn is_loggers(resource: &AlterConfigsResource<'_>) -> bool {
+fn is_logger_resource(resource: &AlterConfigsResource<'_>) -> bool {
     resource.resource_type == LOGGERS
 }
 
 /// Handles the loggers locally and forwards the other resources, then merges the results in the order of the request.
-async fn answer_in_parts(cx: &Context, body: &Body) -> Option<Reply> {
+async fn split_request_and_merge_results(cx: &Context, body: &Body) -> Option<Reply> {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version).ok()?;
     let part = |of_loggers: bool| {
         let mut part = request.clone();
-        part.resources.retain(|it| is_loggers(it) == of_loggers);
+        part.resources
+            .retain(|it| is_logger_resource(it) == of_loggers);
         with_message(body, &|writer| part.encode(writer, cx.version))
     };
-    let own = message_of(cx, handle_locally(cx.clone(), part(true)?).settled().await)?;
-    let rest = message_of(cx, ask_if_authorized(cx.clone(), part(false)?).await)?;
+    let own = response_body(cx, handle_locally(cx.clone(), part(true)?).settled().await)?;
+    let rest = response_body(cx, forward_if_authorized(cx.clone(), part(false)?).await)?;
     let own =
         IncrementalAlterConfigsRequest::decode_response(&mut Reader::new(&own), cx.version).ok()?;
     let mut response =
@@ -53,7 +54,7 @@ async fn answer_in_parts(cx: &Context, body: &Body) -> Option<Reply> {
     let mut own_results = own.responses.into_iter();
     let mut other_results = std::mem::take(&mut response.responses).into_iter();
     for resource in &request.resources {
-        let result = if is_loggers(resource) {
+        let result = if is_logger_resource(resource) {
             own_results.next()
         } else {
             other_results.next()

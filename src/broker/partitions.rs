@@ -22,7 +22,7 @@ use super::purgatory::WakeCell;
 use crate::ToErrorCode as _;
 
 /// How long a request waits for a metadata change to reach this broker's replicas. Clients can learn of a change before the replicas do.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const METADATA_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request waits for a log to be opened.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -160,7 +160,7 @@ pub(crate) async fn find_led_replica(
     partition: i32,
     current_epoch: i32,
 ) -> Result<(Arc<Replica>, Led), ErrorCode> {
-    let replica = find_leader_now(&cx.broker, named, partition).await;
+    let replica = await_local_leader(&cx.broker, named, partition).await;
     let image = cx.broker.metadata.image();
     let known = find_topic(&image, named).and_then(|topic| find_partition(topic, partition));
     let (_, known) = known.map_err(|missing| missing.error_code())?;
@@ -169,7 +169,7 @@ pub(crate) async fn find_led_replica(
         check_epoch(known.leader_epoch, current_epoch)?;
     }
     let replica = replica?;
-    let led = open_view(cx, &replica, known.leader_epoch).await?;
+    let led = await_leader_view(cx, &replica, known.leader_epoch).await?;
     check_epoch(led.state.leader_epoch, current_epoch)?;
     Ok((replica, led))
 }
@@ -199,7 +199,7 @@ pub(crate) async fn find_followed(
 }
 
 /// Like `find_leader`, but waits briefly if the replica has not applied its leadership yet.
-pub(crate) async fn find_leader_now(
+pub(crate) async fn await_local_leader(
     broker: &Broker,
     named: Named<'_>,
     partition: i32,
@@ -228,7 +228,7 @@ pub(crate) fn check_epoch(known: LeaderEpoch, claimed: i32) -> Result<(), ErrorC
 /// Waits until the replica's log is open and the replica leads in `leader_epoch` or later. Returns a snapshot of the replica's state.
 ///
 /// A snapshot from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
-pub(crate) async fn open_view(
+pub(crate) async fn await_leader_view(
     cx: &Context,
     replica: &Arc<Replica>,
     leader_epoch: LeaderEpoch,
@@ -281,7 +281,7 @@ pub(crate) async fn catch_up(broker: &Broker, version: ImageVersion) -> bool {
     let mut applied = broker.applied.subscribe();
     let reached = applied.wait_for(|applied| *applied >= version);
     matches!(
-        tokio::time::timeout(APPLY_TIMEOUT, reached).await,
+        tokio::time::timeout(METADATA_APPLY_TIMEOUT, reached).await,
         Ok(Ok(_))
     )
 }

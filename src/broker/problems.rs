@@ -19,7 +19,7 @@ use ottla_telemetry::problems::{Code, Listing, Problem, Problems, Reporter};
 use crate::members::node_id;
 use crate::{Broker, registry, share};
 
-const SURVEY_EVERY: Duration = Duration::from_secs(5);
+const PROBLEM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state that is kept between two checks of the node for problems.
 #[derive(Debug)]
@@ -44,30 +44,30 @@ impl Survey {
 impl Broker {
     /// Checks this node for problems, and returns all of them. The check may block on a disk, so do not call it on a request thread.
     pub fn problems(&self) -> Listing {
-        let mut found = node::of_disks(self);
+        let mut found = node::disk_problems(self);
         let mut survey = self.survey.lock();
         let image = self.metadata.image();
         let is_controller = self.confirmed_quorum_leader() == Some(node_id(self.id));
         let basis = Some((image.version(), is_controller));
         if std::mem::replace(&mut survey.basis, basis) != basis {
-            let mut derived = settings::of_node(self, &image);
-            derived.extend(node::of_offline_replicas(self, &image));
+            let mut derived = settings::node_setting_problems(self, &image);
+            derived.extend(node::offline_replicas_problem(self, &image));
             derived.extend(share::problems::of_settings(self, &image));
             if is_controller {
-                derived.extend(cluster::of_metadata(&image));
-                derived.extend(registry::unchecked_topics(self, &image));
-                derived.extend(settings::of_cluster(self, &image, |_| true));
+                derived.extend(cluster::metadata_problems(&image));
+                derived.extend(registry::unverifiable_topics_problem(self, &image));
+                derived.extend(settings::cluster_setting_problems(self, &image, |_| true));
             }
             survey.of_metadata.replace(derived, Vec::new());
         }
         // Check for a running log recovery first. If the recovery has finished, the next two checks see all the damage that it found.
-        found.extend(node::of_recovery(self));
-        found.extend(node::of_possible_losses(self, &image));
-        found.extend(node::of_replicas(self));
-        found.extend(cleanup::of_logs(self, &image));
-        found.extend(node::of_process(self));
+        found.extend(node::log_recovery_problem(self));
+        found.extend(node::possible_loss_problem(self, &image));
+        found.extend(node::replica_problems(self));
+        found.extend(cleanup::blocked_log_problems(self, &image));
+        found.extend(node::process_problems(self));
         found.extend(self.replicas.counters().holdings.problems());
-        found.extend(cluster::of_quorum(self, &image));
+        found.extend(cluster::quorum_problems(self, &image));
         found.extend(share::problems::of_lenders(self, &image));
         let activity = self.activity.get().and_then(Weak::upgrade);
         found.extend(activity.and_then(|it| it.lag_problem()));
@@ -86,7 +86,7 @@ impl Broker {
     pub async fn watch_problems(self: Arc<Self>) {
         let mut logged = Vec::new();
         loop {
-            tokio::time::sleep(SURVEY_EVERY).await;
+            tokio::time::sleep(PROBLEM_CHECK_INTERVAL).await;
             let broker = self.clone();
             if let Ok(listing) = tokio::task::spawn_blocking(move || broker.problems()).await {
                 listing.log_changes(&mut logged);

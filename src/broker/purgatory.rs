@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_bounded_and_given_back() {
+    fn parking_is_limited_and_dropping_frees_a_slot() {
         let purgatory = Purgatory::new(2);
         let first = purgatory.park().unwrap();
         let _second = purgatory.park().unwrap();

@@ -27,7 +27,7 @@ use super::context::{ConnectionContext, Context};
 pub use ottla_net::Bucket;
 
 /// The minimum number of token buckets at which a cleanup runs. A cleanup removes each bucket that is unused and not overdrawn.
-const SWEEP_BUCKETS_MIN: usize = 1_024;
+const BUCKET_CLEANUP_THRESHOLD: usize = 1_024;
 /// From this many token buckets on, a cleanup also removes unused buckets that are overdrawn. Clients can invent any number of ids.
 const BUCKETS_MAX: usize = 100_000;
 /// The shortest throttle time that is applied, because timers and responses count whole milliseconds.
@@ -109,7 +109,7 @@ impl Quotas {
         );
         let (now, windows) = (clock::uptime(), self.windows);
         let mut buckets = self.buckets.lock();
-        buckets.sweep(now);
+        buckets.remove_unused(now);
         let bucket = buckets
             .by_name
             .entry(self.names.hash_one(name))
@@ -127,13 +127,13 @@ impl Quotas {
 }
 
 impl Buckets {
-    fn sweep(&mut self, now: Duration) {
+    fn remove_unused(&mut self, now: Duration) {
         if self.by_name.len() >= self.sweep_at {
             let keeps_debts = self.by_name.len() < BUCKETS_MAX;
             self.by_name.retain(|_, bucket| {
                 Arc::strong_count(bucket) > 1 || (keeps_debts && bucket.lock().balance(now) < 0.0)
             });
-            self.sweep_at = SWEEP_BUCKETS_MIN.max(2 * self.by_name.len());
+            self.sweep_at = BUCKET_CLEANUP_THRESHOLD.max(2 * self.by_name.len());
         }
     }
 }
@@ -271,7 +271,7 @@ impl Context {
 
     /// The maximum size of this client's fetch responses in bytes, or `None` if the client has no fetch quota.
     /// The limit is the quota for one window, so a single response throttles the client for at most about one window.
-    pub(super) fn fetch_quota(&self) -> Option<u64> {
+    pub(super) fn fetch_bytes_limit(&self) -> Option<u64> {
         let bytes = self.meter().limit(QuotaKey::ConsumerByteRate)?.rate
             * self.broker.quotas.windows.first.as_secs_f64();
         #[expect(
@@ -284,10 +284,10 @@ impl Context {
 
     /// Starts metering a request that creates or deletes partitions. `strict_since` is the first API version whose clients understand
     /// `THROTTLING_QUOTA_EXCEEDED`.
-    pub(super) fn mutations(&self, strict_since: i16) -> Mutations<'_> {
+    pub(super) fn mutations(&self, strict_since: i16) -> MutationBudget<'_> {
         let limit = self.meter().limit(QuotaKey::ControllerMutationRate);
         let saved = limit.map(|limit| limit.bucket.lock().balance(clock::uptime()) * limit.rate);
-        Mutations {
+        MutationBudget {
             cx: self,
             left: saved.filter(|_| self.version >= strict_since),
             has_refused: false,
@@ -296,7 +296,7 @@ impl Context {
 }
 
 /// Tracks how many partitions one request may still create or delete.
-pub(super) struct Mutations<'a> {
+pub(super) struct MutationBudget<'a> {
     cx: &'a Context,
     /// The number of partitions that may still be created or deleted.
     /// `None` means no limit: there is no quota, or the client is too old to understand a rejection and is throttled instead.
@@ -304,7 +304,7 @@ pub(super) struct Mutations<'a> {
     has_refused: bool,
 }
 
-impl Mutations<'_> {
+impl MutationBudget<'_> {
     /// Returns whether `partitions` partitions may be created or deleted, and if so deducts them from the request's budget.
     /// A change of any size is admitted while the budget is not negative.
     pub(super) fn admit(&mut self, partitions: u64) -> bool {

@@ -21,13 +21,13 @@ pub(crate) fn refusal(cx: &Context) -> Option<ReadOnly> {
 pub(crate) fn refusal_in(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
-    (!cx.is_own_work() && refuses(&reason, cx.api, copies_users)).then_some(reason)
+    (!cx.is_own_work() && refuses_api(&reason, cx.api, copies_users)).then_some(reason)
 }
 
 /// Whether a read-only cluster rejects requests of `api`. `copies_users` says whether a standby's mirror copies user credentials.
 ///
 /// `EndTxn` is allowed, so that open transactions can end. Group joins are not listed, because the group coordinators reject them.
-const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
+const fn refuses_api(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
     match api {
         // An operator deletes a topic on a standby to make the mirror copy it again.
@@ -86,7 +86,7 @@ mod tests {
             (&ReadOnly::Ordered, ApiKey::EndTxn, false, false),
             (&ReadOnly::Ordered, ApiKey::UpdateMirror, false, false),
         ] {
-            let actual = refuses(reason, api, copies_users);
+            let actual = refuses_api(reason, api, copies_users);
             assert_eq!(actual, is_refused, "{reason:?} {api}");
         }
     }

@@ -13,7 +13,7 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 /// How long a dead broker stays listed. librdkafka asks for metadata within a second of losing a leader.
-const GRACE: Duration = Duration::from_secs(3);
+const DEAD_BROKER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The time until which `Metadata` responses may list each broker.
 /// Live brokers have an entry too, because a request can see that a broker is fenced before `apply` has updated this map.
@@ -35,7 +35,7 @@ impl RecentlyLive {
                 }
                 Some(new) if new.is_fenced => {
                     if let Some(until) = listed.get_mut(id) {
-                        *until = now.saturating_add(GRACE).min(*until);
+                        *until = now.saturating_add(DEAD_BROKER_GRACE_PERIOD).min(*until);
                     }
                 }
                 Some(_) => {

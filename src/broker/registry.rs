@@ -82,7 +82,7 @@ pub(crate) struct Schemas {
     is_started: Mutex<bool>,
     summary: Mutex<Option<Job<RegistryMachine>>>,
     selects: OnceLock<Selects>,
-    admitted: admission::Admitted,
+    admitted: admission::ValidIdCache,
     parsers: parsers::Parsers,
 }
 
@@ -93,7 +93,7 @@ impl Schemas {
             is_started: Mutex::default(),
             summary: Mutex::default(),
             selects: OnceLock::new(),
-            admitted: admission::Admitted::default(),
+            admitted: admission::ValidIdCache::default(),
             parsers: parsers::Parsers::default(),
         }
     }
@@ -205,7 +205,7 @@ pub(crate) async fn answer_forwarded(
     request: &RestRequest,
 ) -> Reply {
     match request.parse() {
-        Ok(call) => route::here(broker, origin, &call)
+        Ok(call) => route::answer_locally(broker, origin, &call)
             .await
             .unwrap_or_else(Reply::from),
         Err(refusal) => refusal.into(),
@@ -238,7 +238,10 @@ pub(crate) fn is_created_by_registry(broker: &Broker, image: &MetadataImage, nam
 }
 
 /// Reports the topics that require valid schema ids, if the schema registry is turned off or `_schemas` has been deleted.
-pub(crate) fn unchecked_topics(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+pub(crate) fn unverifiable_topics_problem(
+    broker: &Broker,
+    image: &MetadataImage,
+) -> Option<Problem> {
     let cause = if check_enabled(broker, image).is_err() {
         "the schema registry is turned off"
     } else if image.topics().by_name(TOPIC).is_none()

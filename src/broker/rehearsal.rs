@@ -44,7 +44,7 @@ impl Context {
     }
 }
 
-pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
+pub(crate) async fn forward_if_authorized(cx: Context, body: Body) -> Reply {
     if !has_authorizer(&cx)
         || !cx.broker.config.is_clustered()
         || principal::is_node(&cx.connection.principal)
@@ -94,7 +94,7 @@ async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -
                 .retain(|$it| passed.contains(&$key)) $(, $redact)?)
         };
         ($request:ident, $results:ident, |$it:ident| $keys:expr, |$asked:ident, $passed:ident| $retain:expr $(, $redact:path)?) => {{
-            let rehearsed = message_of(cx, rehearsed)?;
+            let rehearsed = response_body(cx, rehearsed)?;
             let answer;
             let mut response =
                 $request::decode_response(&mut Reader::new(&rehearsed), cx.version).ok()?;
@@ -107,7 +107,7 @@ async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -
                 let mut $asked = $request::decode(&mut body.reader(), cx.version).ok()?;
                 $retain;
                 let rest = with_message(body, &|writer| $asked.encode(writer, cx.version))?;
-                answer = message_of(cx, ask_controller(cx.clone(), rest).await)?;
+                answer = response_body(cx, ask_controller(cx.clone(), rest).await)?;
                 let decided = $request::decode_response(&mut Reader::new(&answer), cx.version)
                     .ok()?
                     .$results;
@@ -187,7 +187,7 @@ pub(crate) fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<
 }
 
 /// The body of a response, without its size prefix and header.
-pub(crate) fn message_of(cx: &Context, reply: Reply) -> Option<Bytes> {
+pub(crate) fn response_body(cx: &Context, reply: Reply) -> Option<Bytes> {
     let Reply::Ready(response) = reply else {
         return None;
     };

@@ -120,7 +120,7 @@ impl Remote {
     ) -> Option<Arc<LogView>> {
         let mut cache = self.cache();
         let found = cache.read(clock::mono(), (key, log.lineage, offset), reads_on);
-        if cache.has_wishes() {
+        if cache.has_chunk_requests() {
             self.wanted.notify_one();
         }
         found
@@ -192,7 +192,7 @@ pub(crate) async fn serve(
 
 impl Broker {
     /// Searches the backups for the earliest available records within `offsets`. Returns the start offset and the records.
-    pub(crate) async fn lent_by_backup(
+    pub(crate) async fn find_records_in_backups(
         &self,
         key: ReplicaKey,
         mut offsets: Range<Offset>,

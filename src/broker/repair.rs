@@ -32,7 +32,7 @@ pub use source::Loan;
 use turns::RepairSchedule;
 
 /// The most replicas that are repaired at once. Each repair holds one response of batches in memory.
-const ATTEMPTS_MAX: usize = 4;
+const CONCURRENT_REPAIRS_MAX: usize = 4;
 
 /// A local replica that has failed an integrity check, lacks offsets because of damage, or has committed records that its leader lacks.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ impl Losses {
     ///
     /// `holes` lists all ranges that the replica lacks. A lost range stays recorded while it lies within `holes`, even if the other
     /// replicas stop answering.
-    fn note(
+    fn record_lost(
         &self,
         key: ReplicaKey,
         found: &[Range<Offset>],
@@ -111,7 +111,7 @@ impl Broker {
     /// If the partition has no other replica and is not mirrored, the result covers every offset not yet uploaded to the object store.
     fn lost_ranges(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
-            && !self.has_source(key)
+            && !self.has_mirror_source(key)
         {
             let uploaded = self
                 .remote
@@ -139,7 +139,7 @@ pub async fn run(broker: Arc<Broker>) {
     refresh_schedule(&broker, &mut turns);
     loop {
         let now = clock::mono();
-        while attempts.len() < ATTEMPTS_MAX
+        while attempts.len() < CONCURRENT_REPAIRS_MAX
             && let Some((key, failures)) = turns.take_due(now)
         {
             let broker = broker.clone();
@@ -151,7 +151,9 @@ pub async fn run(broker: Arc<Broker>) {
                 }
             });
         }
-        let due = turns.next_due().filter(|_| attempts.len() < ATTEMPTS_MAX);
+        let due = turns
+            .next_due()
+            .filter(|_| attempts.len() < CONCURRENT_REPAIRS_MAX);
         tokio::select! {
             () = broker.replicas.damage_changed() => refresh_schedule(&broker, &mut turns),
             () = tokio::time::sleep(due.unwrap_or(now).since(now)), if due.is_some() => {}
@@ -187,9 +189,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_is_reported_once_and_is_forgotten_with_its_hole() {
+    fn lost_offsets_are_reported_once_and_forgotten_when_repaired() {
         let losses = Losses::default();
-        let note = |found, holes| losses.note(KEY, &offsets(found), &offsets(holes));
+        let note = |found, holes| losses.record_lost(KEY, &offsets(found), &offsets(holes));
         assert_eq!(note(&[(12, 15)], &[(10, 20)]), offsets(&[(12, 15)]));
         assert_eq!(note(&[], &[(10, 20)]), []);
         assert_eq!(note(&[(12, 18)], &[(10, 20)]), offsets(&[(15, 18)]));

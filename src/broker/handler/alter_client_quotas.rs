@@ -12,7 +12,7 @@ use ottla_wire::messages::alter_client_quotas::{
     RequestedEntityData, RequestedEntryData,
 };
 
-use super::security::{Failure, ask, check_cluster, error_fields};
+use super::security::{Failure, ask, check_cluster_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -22,7 +22,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: AlterClientQuotasRequest<'r>,
 ) -> AlterClientQuotasResponse<'r> {
-    let access = check_cluster(cx, Operation::AlterConfigs);
+    let access = check_cluster_access(cx, Operation::AlterConfigs);
     let mut named = BTreeSet::new();
     let checked = request.entries.iter().map(|entry| {
         access

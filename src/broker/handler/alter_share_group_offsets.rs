@@ -40,7 +40,7 @@ async fn alter_offsets<'r>(
     cx: &Context,
     request: AlterShareGroupOffsetsRequest<'r>,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
-    let group = share::admit_named(cx, Operation::Read, &request.group_id)?;
+    let group = share::admit_nonempty_group_id(cx, Operation::Read, &request.group_id)?;
     let has_copies = request.topics.iter().any(|it| !it.copies.is_empty());
     if has_copies && !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed.into());

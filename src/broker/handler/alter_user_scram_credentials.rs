@@ -15,7 +15,7 @@ use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
 };
 
-use super::security::{Failure, ask, check_cluster, error_fields};
+use super::security::{Failure, ask, check_cluster_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -25,7 +25,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: AlterUserScramCredentialsRequest<'r>,
 ) -> AlterUserScramCredentialsResponse<'r> {
-    let access = check_cluster(cx, Operation::Alter);
+    let access = check_cluster_access(cx, Operation::Alter);
     let deletions = request
         .deletions
         .iter()

@@ -115,7 +115,7 @@ async fn prepare_deletion(
         return Err(ErrorCode::PolicyViolation);
     }
     let named = Named::Name(topic);
-    let replica = partitions::find_leader_now(&cx.broker, named, asked.partition_index).await?;
+    let replica = partitions::await_local_leader(&cx.broker, named, asked.partition_index).await?;
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }

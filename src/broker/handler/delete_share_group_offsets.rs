@@ -35,7 +35,7 @@ async fn delete<'r>(
     cx: &Context,
     request: DeleteShareGroupOffsetsRequest<'r>,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
-    let group = share::admit_named(cx, Operation::Delete, &request.group_id)?;
+    let group = share::admit_nonempty_group_id(cx, Operation::Delete, &request.group_id)?;
     let image = cx.broker.metadata.image();
     let found = request
         .topics

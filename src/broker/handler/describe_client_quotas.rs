@@ -9,7 +9,7 @@ use ottla_wire::messages::describe_client_quotas::{
     EntryData, ValueData,
 };
 
-use super::security::{Failure, check_cluster, error_fields};
+use super::security::{Failure, check_cluster_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -40,7 +40,7 @@ fn describe<'r>(
     cx: &Context,
     request: &DescribeClientQuotasRequest<'r>,
 ) -> Result<Vec<EntryData<'r>>, Failure> {
-    check_cluster(cx, Operation::DescribeConfigs)?;
+    check_cluster_access(cx, Operation::DescribeConfigs)?;
     let filter = parse_filter(&request.components)?;
     let image = cx.broker.metadata.image();
     let mut matched: BTreeMap<&QuotaEntity, Vec<ValueData<'r>>> = BTreeMap::new();

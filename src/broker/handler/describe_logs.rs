@@ -14,7 +14,9 @@ use ottla_wire::messages::describe_logs::{
     LogHole, ScrubPass,
 };
 
-use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name, unavailable};
+use super::named_logs::{
+    PARTITIONS_MAX, by_topic, find_replica, topic_name, unavailable_error_code,
+};
 use crate::Broker;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
@@ -123,7 +125,7 @@ fn describe_replica(
     if open {
         replica.ask_open();
     }
-    let condition = match (replica.condition(), unavailable(replica)) {
+    let condition = match (replica.condition(), unavailable_error_code(replica)) {
         (Some(condition), _) => condition,
         (None, code @ ErrorCode::ReplicaNotAvailable) if !open => {
             closed_log_condition(broker, image, replica).ok_or(code)?

@@ -15,7 +15,7 @@ use ottla_wire::messages::describe_producers::{
 
 use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
-use crate::partitions::{Named, find_follower, find_leader_now, open_view};
+use crate::partitions::{Named, await_leader_view, await_local_leader, find_follower};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -60,8 +60,8 @@ async fn producers(
     let replica = if let Some(follower) = find_follower(&cx.broker, topic, partition) {
         follower
     } else {
-        let leader = find_leader_now(&cx.broker, Named::Name(topic.name()), partition).await?;
-        open_view(cx, &leader, LeaderEpoch::ZERO).await?;
+        let leader = await_local_leader(&cx.broker, Named::Name(topic.name()), partition).await?;
+        await_leader_view(cx, &leader, LeaderEpoch::ZERO).await?;
         leader
     };
     replica

@@ -10,7 +10,7 @@ use ottla_wire::messages::describe_user_scram_credentials::{
     DescribeUserScramCredentialsResult,
 };
 
-use super::security::{Failure, check_cluster, error_fields};
+use super::security::{Failure, check_cluster_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
@@ -19,7 +19,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeUserScramCredentialsRequest<'r>,
 ) -> DescribeUserScramCredentialsResponse<'r> {
-    let access = check_cluster(cx, Operation::Describe);
+    let access = check_cluster_access(cx, Operation::Describe);
     let image = cx.broker.metadata.image();
     let asked = request.users.unwrap_or_default();
     // Maps each user to whether the request names it more than once. A request that names no user selects all users.

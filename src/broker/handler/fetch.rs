@@ -225,7 +225,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     let follower = follower.filter(|_| !is_refused);
     let max_bytes = u64::try_from(request.max_bytes).unwrap_or(0);
     let max_bytes = max_bytes.min(u64::from(cx.broker.config.broker.fetch_size_max));
-    let quota = cx.fetch_quota().filter(|_| follower.is_none());
+    let quota = cx.fetch_bytes_limit().filter(|_| follower.is_none());
     let max_bytes = quota.map_or(max_bytes, |quota| quota.min(max_bytes));
     let number = |raw| u32::try_from(raw).unwrap_or(0);
     let grant = Grant {

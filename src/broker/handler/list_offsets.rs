@@ -27,7 +27,7 @@ const DEBUGGING_REPLICA_ID: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
 /// The maximum number of partitions that one request looks up concurrently. Each lookup may wait for the disk or the object store.
-const LOOKUPS_MAX: usize = 16;
+const CONCURRENT_LOOKUPS_MAX: usize = 16;
 /// The first version whose clients understand `OFFSET_NOT_AVAILABLE`.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 
@@ -48,7 +48,7 @@ enum OffsetSpec {
 
 impl OffsetSpec {
     /// Parses the timestamp field. Returns `None` for a special value that this version does not define.
-    fn of(timestamp: i64, version: i16) -> Option<Self> {
+    fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, since) = match timestamp {
             0.. => (Self::At(WallMillis::from_millis(timestamp)), 1),
             -1 => (Self::Latest, 1),
@@ -113,7 +113,7 @@ pub(crate) async fn handle<'r>(
             };
             partition_response(index, found)
         });
-        let partitions = answers.buffered(LOOKUPS_MAX).collect().await;
+        let partitions = answers.buffered(CONCURRENT_LOOKUPS_MAX).collect().await;
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
             partitions,
@@ -152,8 +152,8 @@ async fn find_offset(
     reach: UpperBound,
     deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
-    let wanted =
-        OffsetSpec::of(asked.timestamp, cx.version).ok_or(ErrorCode::UnsupportedVersion)?;
+    let wanted = OffsetSpec::from_timestamp(asked.timestamp, cx.version)
+        .ok_or(ErrorCode::UnsupportedVersion)?;
     let named = Named::Name(topic);
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
     if matches!(reach, UpperBound::LocalLogEnd)
@@ -250,10 +250,14 @@ async fn look_up_in_log(
         OffsetSpec::EarliestPending => {
             at_offset(uploaded.map_or(start, |(end, _)| end)).filter(|_| replica.is_tiered())
         }
-        OffsetSpec::MaxTimestamp => cx.broker.find_time(key, log, None, deadline).await?,
+        OffsetSpec::MaxTimestamp => {
+            cx.broker
+                .find_by_timestamp(key, log, None, deadline)
+                .await?
+        }
         OffsetSpec::At(timestamp) => {
             cx.broker
-                .find_time(key, log, Some(timestamp), deadline)
+                .find_by_timestamp(key, log, Some(timestamp), deadline)
                 .await?
         }
     })

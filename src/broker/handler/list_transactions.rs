@@ -24,7 +24,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: ListTransactionsRequest<'r>,
 ) -> ListTransactionsResponse<'r> {
-    let listed = match list(cx, &request).await {
+    let listed = match list_matching_transactions(cx, &request).await {
         Ok(listed) => listed,
         Err(error_code) => {
             return ListTransactionsResponse {
@@ -58,7 +58,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn list(
+async fn list_matching_transactions(
     cx: &Context,
     request: &ListTransactionsRequest<'_>,
 ) -> Result<Vec<Listed>, ErrorCode> {

@@ -15,7 +15,7 @@ type Refusal = (ErrorCode, Option<Cow<'static, str>>);
 
 /// Returns one config entry per logger, with the log level as its value. Fails if `broker` is not this broker's id.
 pub(super) fn entries(cx: &Context, broker: &str) -> Result<Vec<ConfigEntry>, Refusal> {
-    check_broker(cx, broker)?;
+    check_is_own_broker_id(cx, broker)?;
     let all = levels::all().into_iter();
     let entries = all.map(|(name, level)| ConfigEntry {
         name,
@@ -37,7 +37,7 @@ pub(super) fn alter(
     ops: &[(String, ConfigOp)],
     validate_only: bool,
 ) -> Result<(), Refusal> {
-    check_broker(cx, broker)?;
+    check_is_own_broker_id(cx, broker)?;
     let invalid = |code: ErrorCode, text: String| (code, Some(text.into()));
     let mut changes = Vec::new();
     for (name, op) in ops {
@@ -79,7 +79,7 @@ pub(super) fn alter(
     Ok(())
 }
 
-fn check_broker(cx: &Context, broker: &str) -> Result<(), Refusal> {
+fn check_is_own_broker_id(cx: &Context, broker: &str) -> Result<(), Refusal> {
     let own = cx.broker.id;
     if broker.parse::<i32>() == Ok(own.get()) {
         return Ok(());

@@ -37,14 +37,14 @@ use crate::registry;
 use crate::reply::{CloseReason, Reply};
 
 /// The first version in which an empty list selects no topics. Version 0 has no null list, and uses the empty list for all topics.
-const EMPTY_MEANS_NONE_SINCE: i16 = 1;
+const EMPTY_MEANS_NO_TOPICS_SINCE: i16 = 1;
 /// The first version whose response starts with a throttle time. That field differs between clients, so it cannot come from the cache.
 const THROTTLE_SINCE: i16 = 3;
 /// The first version that distinguishes a missing listener from a missing leader.
 const LISTENER_ERROR_SINCE: i16 = 6;
 /// The first version whose requests have a field for topic ids. Using the field is an error before version 12.
-const IDS_IN_REQUEST_SINCE: i16 = 10;
-const IDS_ANSWERED_SINCE: i16 = 12;
+const TOPIC_ID_FIELD_SINCE: i16 = 10;
+const TOPIC_ID_LOOKUP_SINCE: i16 = 12;
 
 /// If the cluster has more topics than this, the response for all topics is not built on a data core (a thread that serves connections).
 const ON_CORE_TOPICS_MAX: usize = 200;
@@ -55,7 +55,7 @@ const CACHED_RESPONSES_MAX: usize = 16;
 
 /// A cache of the encoded responses to requests for all topics.
 #[derive(Debug, Default)]
-pub(crate) struct AllTopics(Mutex<VecDeque<(AllTopicsKey, CachedResponse)>>);
+pub(crate) struct AllTopicsCache(Mutex<VecDeque<(AllTopicsKey, CachedResponse)>>);
 
 /// The inputs on which a cached response depends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +73,8 @@ struct AllTopicsKey {
 /// A cache slot for an encoded response body. The first request that needs the body fills the slot.
 pub(crate) type CachedResponse = Arc<OnceCell<Result<Bytes, EncodeError>>>;
 
-impl AllTopics {
-    fn find(&self, key: AllTopicsKey) -> CachedResponse {
+impl AllTopicsCache {
+    fn find_or_insert(&self, key: AllTopicsKey) -> CachedResponse {
         let mut kept = self.0.lock();
         if let Some((_, made)) = kept.iter().find(|(known, _)| *known == key) {
             return made.clone();
@@ -88,7 +88,7 @@ impl AllTopics {
 }
 
 /// Returns the cache slot, which may still be empty, for a request for all topics. Returns `None` for any other request.
-pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<CachedResponse> {
+pub(crate) fn all_topics_cache_slot(cx: &Context, body: &Body) -> Option<CachedResponse> {
     let request = MetadataRequest::decode(&mut body.reader(), cx.version).ok()?;
     let with_operations = (
         request.include_topic_authorized_operations,
@@ -101,7 +101,7 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<CachedResponse> {
         return None;
     }
     let image = cx.broker.metadata.load();
-    Some(cx.broker.all_topics.find(AllTopicsKey {
+    Some(cx.broker.all_topics.find_or_insert(AllTopicsKey {
         image: image.version(),
         controller: cx.broker.controller_id(&image),
         version: cx.version,
@@ -120,7 +120,7 @@ pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
     if !has_many_partitions && topics.iter().nth(ON_CORE_TOPICS_MAX).is_none() {
         return false;
     }
-    match all_topics(cx, body) {
+    match all_topics_cache_slot(cx, body) {
         Some(made) => !made.initialized(),
         None => has_many_partitions && named_partition_count(cx, body) > ON_CORE_PARTITIONS_MAX,
     }
@@ -142,7 +142,7 @@ fn named_partition_count(cx: &Context, body: &Body) -> usize {
 }
 
 /// Answers a request for all topics from the cache slot `made`, filling the slot first if it is empty.
-pub(crate) fn answer_all(cx: Context, body: Body, made: CachedResponse) -> Reply {
+pub(crate) fn answer_all_topics(cx: Context, body: Body, made: CachedResponse) -> Reply {
     let respond = |cx: &Context, made: &Result<Bytes, EncodeError>| match made {
         Ok(answer) if cx.version >= THROTTLE_SINCE && !answer.is_empty() => cx.respond(|writer| {
             writer.throttle_time(0);
@@ -187,11 +187,12 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
                 .collect()
         }
         TopicSelection::Some(wanted) => {
-            let created = create_missing(cx, &wanted, request.allow_auto_topic_creation).await;
+            let created =
+                create_missing_topics(cx, &wanted, request.allow_auto_topic_creation).await;
             let image = cx.broker.metadata.image();
             let answers = wanted
                 .into_iter()
-                .map(|topic| describe_requested(cx, &image, topic, &created));
+                .map(|topic| describe_requested_topic(cx, &image, topic, &created));
             answers.collect()
         }
         TopicSelection::Illegal(topics) => topics,
@@ -238,13 +239,13 @@ fn select_topics(
     let Some(topics) = topics else {
         return TopicSelection::All;
     };
-    if topics.is_empty() && version < EMPTY_MEANS_NONE_SINCE {
+    if topics.is_empty() && version < EMPTY_MEANS_NO_TOPICS_SINCE {
         return TopicSelection::All;
     }
     let is_illegal = |topic: &MetadataRequestTopic<'_>| {
         let has_id = !topic.topic_id.is_nil();
-        if version < IDS_ANSWERED_SINCE {
-            topic.name.is_none() || (version >= IDS_IN_REQUEST_SINCE && has_id)
+        if version < TOPIC_ID_LOOKUP_SINCE {
+            topic.name.is_none() || (version >= TOPIC_ID_FIELD_SINCE && has_id)
         } else {
             topic.name.is_none() && !has_id
         }
@@ -255,7 +256,7 @@ fn select_topics(
             // Before version 12 the name can't be null.
             name: topic
                 .name
-                .or_else(|| (version < IDS_ANSWERED_SINCE).then(|| "".into())),
+                .or_else(|| (version < TOPIC_ID_LOOKUP_SINCE).then(|| "".into())),
             topic_id: topic.topic_id,
             ..MetadataResponseTopic::default()
         });
@@ -272,7 +273,7 @@ fn select_topics(
 }
 
 /// Creates the missing topics if the client and the cluster both allow it. Returns the errors of the topics whose creation was rejected.
-async fn create_missing(
+async fn create_missing_topics(
     cx: &Context,
     wanted: &[RequestedTopic<'_>],
     client_allows: bool,
@@ -305,7 +306,7 @@ async fn create_missing(
     refusals
 }
 
-fn describe_requested<'r>(
+fn describe_requested_topic<'r>(
     cx: &Context,
     image: &MetadataImage,
     wanted: RequestedTopic<'r>,
@@ -405,7 +406,11 @@ fn partition_response(
 /// Whether to keep listing the dead `broker`. librdkafka switches to a new leader sooner if the old leader is still listed.
 ///
 /// True if `broker` was alive recently, and a partition in `named` has both a leader and an offline replica on `broker`.
-fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<'_>]) -> bool {
+fn should_list_dead_broker(
+    cx: &Context,
+    broker: BrokerId,
+    named: &[MetadataResponseTopic<'_>],
+) -> bool {
     let mut partitions = named.iter().flat_map(|topic| &topic.partitions);
     cx.broker.recently_live.contains(clock::mono(), broker)
         && partitions.any(|one| one.leader_id >= 0 && one.offline_replicas.contains(&broker.get()))
@@ -424,7 +429,7 @@ fn cluster_response(
     let shown = image.brokers().iter().filter(|broker| {
         is_live(broker)
             || (is_nobody_live && broker.id == cx.broker.id)
-            || has_just_left(cx, broker.id, named)
+            || should_list_dead_broker(cx, broker.id, named)
     });
     let brokers = shown.filter_map(|broker| {
         let endpoint = broker.endpoint(listener)?;

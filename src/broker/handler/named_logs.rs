@@ -17,14 +17,14 @@ use crate::partitions::{Named, find_partition, find_topic};
 pub(crate) const PARTITIONS_MAX: usize = 100_000;
 
 /// Distinct partition indexes, grouped by topic id.
-pub(super) type ByTopic = BTreeMap<Uuid, BTreeSet<i32>>;
+pub(super) type PartitionsByTopic = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// Groups the first `limit` partitions by topic. Also returns whether there were more partitions.
 pub(super) fn by_topic(
     mut partitions: impl Iterator<Item = (Uuid, i32)>,
     limit: usize,
-) -> (ByTopic, bool) {
-    let mut topics = ByTopic::new();
+) -> (PartitionsByTopic, bool) {
+    let mut topics = PartitionsByTopic::new();
     for (topic, partition) in partitions.by_ref().take(limit) {
         topics.entry(topic).or_default().insert(partition);
     }
@@ -51,7 +51,7 @@ pub(super) fn find_replica(
 }
 
 /// The error code for a replica that cannot serve a request: `KAFKA_STORAGE_ERROR` if it is offline, else `REPLICA_NOT_AVAILABLE`.
-pub(super) fn unavailable(replica: &Replica) -> ErrorCode {
+pub(super) fn unavailable_error_code(replica: &Replica) -> ErrorCode {
     match **replica.view() {
         View::Refused(Refusal::Offline) => ErrorCode::KafkaStorageError,
         _ => ErrorCode::ReplicaNotAvailable,

@@ -52,10 +52,12 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
 async fn machine_facts(cx: &Context) -> Machine {
     let (unresolved, disks) = tokio::join!(unresolved_hosts(&cx.broker), probe_disks(&cx.broker));
     let image = cx.broker.metadata.image();
-    let mut idle = settings::of_node(&cx.broker, &image);
-    idle.extend(settings::of_cluster(&cx.broker, &image, |topic| {
-        permits(cx, Operation::DescribeConfigs, Resource::Topic(topic))
-    }));
+    let mut idle = settings::node_setting_problems(&cx.broker, &image);
+    idle.extend(settings::cluster_setting_problems(
+        &cx.broker,
+        &image,
+        |topic| permits(cx, Operation::DescribeConfigs, Resource::Topic(topic)),
+    ));
     let idle = idle.into_iter().map(|it| IdleSetting {
         problem: it.message,
         cure: it.cure,
@@ -93,7 +95,7 @@ async fn probe_disks(broker: &Broker) -> Vec<Disk> {
     let mut disks = Vec::new();
     for dir in broker.replicas.directories() {
         let timed = if broker.replicas.answers(dir) {
-            fsync::time(dir.path()).await
+            fsync::measure_sync_time(dir.path()).await
         } else {
             Err("the directory has failed or does not respond".to_owned())
         };

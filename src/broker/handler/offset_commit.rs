@@ -41,7 +41,7 @@ pub(crate) async fn handle<'r>(
     let codes = if offsets.is_empty() {
         Vec::new()
     } else {
-        commit(cx, &request, offsets).await
+        commit_offsets(cx, &request, offsets).await
     };
     let mut codes = codes.into_iter();
     let answer = |mut topic: OffsetCommitResponseTopic<'r>| {
@@ -127,7 +127,7 @@ fn topic_name_or_id<'n>(cx: &Context, name: &'n str, id: Uuid) -> Named<'n> {
 }
 
 /// Sends the offsets to the coordinator, and returns one error code for each offset.
-async fn commit(
+async fn commit_offsets(
     cx: &Context,
     request: &OffsetCommitRequest<'_>,
     offsets: Vec<NewOffset>,

@@ -17,7 +17,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: OffsetDeleteRequest<'r>,
 ) -> OffsetDeleteResponse<'r> {
-    match delete(cx, request).await {
+    match delete_offsets(cx, request).await {
         Ok(topics) => OffsetDeleteResponse {
             topics,
             ..OffsetDeleteResponse::default()
@@ -29,7 +29,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn delete<'r>(
+async fn delete_offsets<'r>(
     cx: &Context,
     request: OffsetDeleteRequest<'r>,
 ) -> Result<Vec<OffsetDeleteResponseTopic<'r>>, ErrorCode> {

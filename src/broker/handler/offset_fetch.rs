@@ -25,7 +25,7 @@ use crate::context::Context;
 /// The first version with an error code for the whole group. Earlier versions repeat the error for each partition.
 const GROUP_ERROR_SINCE: i16 = 2;
 /// The first version in which a request can name several groups.
-const GROUPS_SINCE: i16 = 8;
+const MULTIPLE_GROUPS_SINCE: i16 = 8;
 /// The first version that identifies topics by id instead of by name.
 const TOPIC_IDS_SINCE: i16 = 10;
 
@@ -33,7 +33,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: OffsetFetchRequest<'r>,
 ) -> OffsetFetchResponse<'r> {
-    if cx.version >= GROUPS_SINCE {
+    if cx.version >= MULTIPLE_GROUPS_SINCE {
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut listed = BTreeSet::new();
         for asked in request.groups {
@@ -66,7 +66,7 @@ pub(crate) async fn handle<'r>(
     let topics = match partitions.flatten() {
         Some(asked) if answer.error_code != ErrorCode::None => {
             let topics = asked.into_iter();
-            let refused = topics.map(|topic| refused_topic(topic, answer.error_code));
+            let refused = topics.map(|topic| topic_error_response(topic, answer.error_code));
             refused.collect()
         }
         _ => answer.topics,
@@ -78,7 +78,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Converts a topic's response to the format of the versions before `GROUPS_SINCE`.
+/// Converts a topic's response to the format of the versions before `MULTIPLE_GROUPS_SINCE`.
 fn to_legacy_topic(topic: OffsetFetchResponseTopics<'_>) -> OffsetFetchResponseTopic<'_> {
     let partitions = topic.partitions.into_iter();
     let partitions = partitions.map(|partition| OffsetFetchResponsePartition {
@@ -119,7 +119,7 @@ async fn fetch_group_offsets<'r>(
                     }));
                     allowed.push((name, topic.partition_indexes.len()));
                 }
-                Err(code) => denied.push(refused_topic(topic, code)),
+                Err(code) => denied.push(topic_error_response(topic, code)),
             }
         }
         of
@@ -254,7 +254,7 @@ fn no_offset_response(
     }
 }
 
-fn refused_topic(
+fn topic_error_response(
     topic: OffsetFetchRequestTopics<'_>,
     code: ErrorCode,
 ) -> OffsetFetchResponseTopics<'_> {

@@ -14,12 +14,12 @@ use crate::context::{Body, Context};
 use crate::reply::Reply;
 
 /// The operation of `IncrementalAlterConfigs` that deletes a key.
-const DELETE: i8 = 1;
+const DELETE_OP: i8 = 1;
 /// The operation of `IncrementalAlterConfigs` that removes items from a list value.
-const SUBTRACT: i8 = 3;
+const SUBTRACT_OP: i8 = 3;
 
 /// The config changes that a request makes to one resource.
-struct Change {
+struct ResourceChanges {
     kind: i8,
     name: String,
     /// The keys and their new values. `None` means that the request deletes the key, or removes items from its list.
@@ -27,7 +27,7 @@ struct Change {
 }
 
 /// Returns a response that rejects the whole request, if the request names key stores, trust stores or directories that cannot be used.
-pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
+pub(crate) async fn reject_unusable_paths(cx: &Context, body: &Body) -> Option<Reply> {
     let changes = decode_changes(cx, body)?;
     // Skip the checks for an unauthorized client, so that it learns nothing about this node's files. The controller denies its request.
     if !permits(cx, Operation::AlterConfigs, Resource::Cluster) {
@@ -48,11 +48,11 @@ pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
 
 /// If the request changes this broker's cordoned log directories, waits until the controller has recorded the new set of directories.
 /// A topic that is created after the response then avoids the cordoned directories. Returns an error response if the wait times out.
-pub(crate) fn confirmation(
+pub(crate) fn wait_for_cordon_change(
     cx: &Context,
     body: &Body,
 ) -> impl Future<Output = Option<Reply>> + use<> {
-    let is_own_cordon = |change: &Change| {
+    let is_own_cordon = |change: &ResourceChanges| {
         change.kind == BROKER
             && cx.broker.config.roles.is_broker
             && change.name.parse() == Ok(cx.broker.id.get())
@@ -75,7 +75,7 @@ pub(crate) fn confirmation(
     }
 }
 
-fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
+fn check_cordon(cx: &Context, change: &ResourceChanges) -> Result<(), String> {
     let named = change
         .values
         .iter()
@@ -99,7 +99,7 @@ fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
     Ok(())
 }
 
-async fn check_paths(cx: &Context, change: &Change) -> Result<(), String> {
+async fn check_paths(cx: &Context, change: &ResourceChanges) -> Result<(), String> {
     check_cordon(cx, change)?;
     let replaces_all = cx.api == ApiKey::AlterConfigs;
     let names_stores = change
@@ -136,21 +136,25 @@ async fn check_paths(cx: &Context, change: &Change) -> Result<(), String> {
     })
 }
 
-fn decode_changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
+fn decode_changes(cx: &Context, body: &Body) -> Option<Vec<ResourceChanges>> {
     let owned = |value: Option<std::borrow::Cow<'_, str>>| value.map(std::borrow::Cow::into_owned);
     Some(match cx.api {
         ApiKey::AlterConfigs => {
             let request =
                 alter_configs::AlterConfigsRequest::decode(&mut body.reader(), cx.version);
-            let changes = request.ok()?.resources.into_iter().map(|one| Change {
-                kind: one.resource_type,
-                name: one.resource_name.into_owned(),
-                values: one
-                    .configs
-                    .into_iter()
-                    .map(|it| (it.name.into_owned(), owned(it.value)))
-                    .collect(),
-            });
+            let changes = request
+                .ok()?
+                .resources
+                .into_iter()
+                .map(|one| ResourceChanges {
+                    kind: one.resource_type,
+                    name: one.resource_name.into_owned(),
+                    values: one
+                        .configs
+                        .into_iter()
+                        .map(|it| (it.name.into_owned(), owned(it.value)))
+                        .collect(),
+                });
             changes.collect()
         }
         ApiKey::IncrementalAlterConfigs => {
@@ -158,21 +162,26 @@ fn decode_changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
                 &mut body.reader(),
                 cx.version,
             );
-            let changes = request.ok()?.resources.into_iter().map(|one| Change {
-                kind: one.resource_type,
-                name: one.resource_name.into_owned(),
-                values: one
-                    .configs
-                    .into_iter()
-                    .map(|it| {
-                        (
-                            it.name.into_owned(),
-                            owned(it.value)
-                                .filter(|_| ![DELETE, SUBTRACT].contains(&it.config_operation)),
-                        )
-                    })
-                    .collect(),
-            });
+            let changes = request
+                .ok()?
+                .resources
+                .into_iter()
+                .map(|one| ResourceChanges {
+                    kind: one.resource_type,
+                    name: one.resource_name.into_owned(),
+                    values: one
+                        .configs
+                        .into_iter()
+                        .map(|it| {
+                            (
+                                it.name.into_owned(),
+                                owned(it.value).filter(|_| {
+                                    ![DELETE_OP, SUBTRACT_OP].contains(&it.config_operation)
+                                }),
+                            )
+                        })
+                        .collect(),
+                });
             changes.collect()
         }
         _ => return None,
@@ -198,7 +207,12 @@ macro_rules! refuse {
     }};
 }
 
-fn respond_with_error(cx: &Context, changes: &[Change], code: ErrorCode, reason: &str) -> Reply {
+fn respond_with_error(
+    cx: &Context,
+    changes: &[ResourceChanges],
+    code: ErrorCode,
+    reason: &str,
+) -> Reply {
     if cx.api == ApiKey::AlterConfigs {
         refuse!(
             alter_configs::AlterConfigsResponse,

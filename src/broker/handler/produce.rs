@@ -56,11 +56,11 @@ use crate::read_only;
 use crate::reply::{CloseReason, Reply};
 use crate::transactions::Claim;
 use crate::wait::{Outcome, Wait, outcome_or_timeout};
-use checks::{Checks, ToCheck};
+use checks::{BatchCheck, Checks};
 
 /// The minimum timeout of a produce request to a log that must first be opened or created.
 /// The client's timeout is meant only for the wait for acknowledgements, and may be too short for opening a log.
-const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
+const LOG_OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// The shortest delay that is applied to a write when the disk cannot keep up. Shorter delays are skipped: a timer takes at least 1 ms.
 const WRITE_PAUSE_MIN: Duration = Duration::from_micros(500);
 /// A request with more partitions than this yields after each [`APPEND_TIME_SLICE`], so that the thread can serve other connections.
@@ -89,7 +89,7 @@ struct Plan {
 struct Topic {
     name: Arc<str>,
     id: Uuid,
-    schemas: schemas::Required,
+    schemas: schemas::RequiredStrategies,
 }
 
 #[derive(Debug)]
@@ -115,7 +115,7 @@ impl Plan {
 }
 
 pub(crate) fn start(cx: Context, body: Body) -> Reply {
-    let plan = match plan(&cx, &body) {
+    let plan = match decode_plan(&cx, &body) {
         Ok(plan) => plan,
         Err(error) => return cx.undecodable(error),
     };
@@ -128,7 +128,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
             let version = cx.broker.metadata.load().version();
             partitions::catch_up(&cx.broker, version).await;
         }
-        match self::plan(&cx, &body) {
+        match self::decode_plan(&cx, &body) {
             Ok(plan) => validate_and_append(cx, body.frame, plan),
             Err(error) => cx.undecodable(error),
         }
@@ -186,7 +186,7 @@ fn refused(index: i32, error_code: ErrorCode) -> PartitionProduceResponse<'stati
     }
 }
 
-fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
+fn decode_plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
     let mut reader = body.reader();
     let request = ProduceRequest::decode(&mut reader, cx.version)?;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
@@ -237,7 +237,7 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
                         .as_ref()
                         .is_ok_and(|replica| has_no_open_log(replica))
                     {
-                        let opened_by = now.saturating_add(OPENING_WAIT_MIN);
+                        let opened_by = now.saturating_add(LOG_OPEN_TIMEOUT_MIN);
                         plan.deadline = plan.deadline.max(opened_by);
                     }
                     leader.map_err(|missing| missing.error_code())
@@ -314,7 +314,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
             if let View::Led(led) = &**replica.view() {
                 pause = pause.max(led.log.write_pause(bytes.len()));
             }
-            checks.add(ToCheck {
+            checks.add(BatchCheck {
                 part,
                 bytes,
                 policy: replica.policy(),
@@ -324,9 +324,9 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
         }
     }
     let must_pause = pause >= WRITE_PAUSE_MIN;
-    if checks.begin()
+    if checks.validate_inline()
         && !must_pause
-        && transaction::is_verified(&plan)
+        && transaction::continues_open_transactions(&plan)
         && !schemas::is_required(&cx, &plan)
     {
         return append(cx, plan, checks);
@@ -390,7 +390,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
             },
             acks: match plan.acks {
                 0 => Acks::None,
-                1 if !is_stopping(&cx, &image) => Acks::Leader,
+                1 if !is_in_controlled_shutdown(&cx, &image) => Acks::Leader,
                 _ => Acks::All,
             },
             deadline: plan.deadline,
@@ -432,7 +432,7 @@ fn charged_client(cx: &Context) -> Option<Holder> {
 
 /// Whether this broker is in controlled shutdown.
 /// During the shutdown, `acks=1` is treated as `acks=all`, because the broker may exit before the followers have caught up.
-fn is_stopping(cx: &Context, image: &MetadataImage) -> bool {
+fn is_in_controlled_shutdown(cx: &Context, image: &MetadataImage) -> bool {
     let registration = image.brokers().find(cx.broker.id);
     registration.is_some_and(|it| it.in_controlled_shutdown)
 }
@@ -459,16 +459,16 @@ async fn submit_deferred(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMi
 /// Responds once every batch has a result, or at the deadline. The wait does not hold up the connection's later requests.
 fn answer_when_decided(cx: Context, plan: Plan, wait: Arc<Wait>) -> Reply {
     if wait.is_decided() {
-        return answer(&cx, &plan, &wait);
+        return build_reply(&cx, &plan, &wait);
     }
     Reply::waiting(async move {
         let replica = |part: usize| plan.parts.get(part)?.target.as_ref().ok();
         wait.until(&cx, plan.deadline, replica).await;
-        answer(&cx, &plan, &wait)
+        build_reply(&cx, &plan, &wait)
     })
 }
 
-fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
+fn build_reply(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
     let outcomes = wait.take();
     let is_error = |part: &Part, outcome: &Option<Outcome>| {
         part.target.is_err() || !matches!(outcome, Some(Ok(_)))
@@ -524,7 +524,7 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
         };
         transaction::note_batch_answered(cx, part, response.error_code);
         if response.error_code == ErrorCode::NotLeaderOrFollower {
-            response.current_leader = current_leader(cx, &image, plan, part, &mut leaders);
+            response.current_leader = current_leader_hint(cx, &image, plan, part, &mut leaders);
         }
         if let Some(topic) = responses.get_mut(part.topic) {
             topic.partition_responses.push(response);
@@ -595,7 +595,7 @@ fn record_error(record: &RejectedRecord) -> BatchIndexAndErrorMessage<'static> {
 }
 
 /// Returns the partition's current leader as a hint for the client, and adds that leader's endpoint to `leaders`.
-fn current_leader(
+fn current_leader_hint(
     cx: &Context,
     image: &MetadataImage,
     plan: &Plan,

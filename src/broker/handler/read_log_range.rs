@@ -5,16 +5,16 @@ use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::read_log_range::{ReadLogRangeRequest, ReadLogRangeResponse};
 
-use super::named_logs::{find_replica, unavailable};
+use super::named_logs::{find_replica, unavailable_error_code};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::repair::lending::{self, PIECE_BYTES_MAX};
+use crate::repair::lending::{self, RANGE_RESPONSE_BYTES_MAX};
 
 pub(crate) async fn handle(
     cx: &Context,
     request: ReadLogRangeRequest,
 ) -> ReadLogRangeResponse<'static> {
-    read(cx, &request)
+    read_range(cx, &request)
         .await
         .unwrap_or_else(|error_code| ReadLogRangeResponse {
             error_code,
@@ -22,7 +22,7 @@ pub(crate) async fn handle(
         })
 }
 
-async fn read(
+async fn read_range(
     cx: &Context,
     request: &ReadLogRangeRequest,
 ) -> Result<ReadLogRangeResponse<'static>, ErrorCode> {
@@ -38,14 +38,17 @@ async fn read(
         request.partition_index,
     )?;
     replica.ask_open();
-    let bytes_max = request.max_bytes.clamp(1, PIECE_BYTES_MAX).unsigned_abs();
+    let bytes_max = request
+        .max_bytes
+        .clamp(1, RANGE_RESPONSE_BYTES_MAX)
+        .unsigned_abs();
     let lender = replica.clone();
     // The read may block on the disk, so it must run on a worker thread for long jobs. Only such a thread passes `usize::MAX`.
     let read =
         move |work_max| (work_max == usize::MAX).then(|| lender.lend(&need, bytes_max.into()));
     let lent = cx.broker.workers.finish(read).await;
     lent.map(lending::response)
-        .ok_or_else(|| unavailable(&replica))
+        .ok_or_else(|| unavailable_error_code(&replica))
 }
 
 fn requested_range(request: &ReadLogRangeRequest) -> Option<Need> {

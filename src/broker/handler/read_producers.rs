@@ -18,7 +18,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: ReadProducersRequest,
 ) -> ReadProducersResponse<'static> {
-    match read(cx, &request).await {
+    match read_producer_snapshot(cx, &request).await {
         Ok(snapshot) => ReadProducersResponse {
             snapshot: snapshot.into(),
             ..ReadProducersResponse::default()
@@ -30,7 +30,10 @@ pub(crate) async fn handle(
     }
 }
 
-async fn read(cx: &Context, request: &ReadProducersRequest) -> Result<Vec<u8>, ErrorCode> {
+async fn read_producer_snapshot(
+    cx: &Context,
+    request: &ReadProducersRequest,
+) -> Result<Vec<u8>, ErrorCode> {
     if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }

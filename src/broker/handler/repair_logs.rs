@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::named_logs::{PARTITIONS_MAX, by_topic, find_replica, topic_name};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::partitions::{Named, find_leader_now, find_led};
+use crate::partitions::{Named, await_local_leader, find_led};
 use crate::repair::skip;
 
 pub(crate) async fn handle(
@@ -47,7 +47,7 @@ pub(crate) async fn handle(
         let mut partitions = Vec::new();
         for partition_index in indexes {
             let outcome = if request.skip_lost {
-                skip_lost(cx, topic_id, partition_index, request.force).await
+                skip_lost_offsets(cx, topic_id, partition_index, request.force).await
             } else {
                 find_replica(broker, &image, topic_id, partition_index).map(|replica| {
                     to_scrub.push(replica.key());
@@ -74,7 +74,7 @@ pub(crate) async fn handle(
     response
 }
 
-async fn skip_lost(
+async fn skip_lost_offsets(
     cx: &Context,
     topic: Uuid,
     partition: i32,
@@ -82,9 +82,9 @@ async fn skip_lost(
 ) -> Result<RepairedLog<'static>, ErrorCode> {
     // Wait until the log is open.
     find_led(cx, Named::Id(topic), partition, -1).await?;
-    let replica = find_leader_now(&cx.broker, Named::Id(topic), partition).await?;
+    let replica = await_local_leader(&cx.broker, Named::Id(topic), partition).await?;
     let mut log = RepairedLog::default();
-    match skip::lost(&cx.broker, &replica, force).await {
+    match skip::skip_lost_ranges(&cx.broker, &replica, force).await {
         Ok(skipped) => {
             log.skipped
                 .extend(skipped.iter().map(|offsets| SkippedOffsets {

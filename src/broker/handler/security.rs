@@ -57,7 +57,7 @@ pub(super) fn error_fields<T>(
     }
 }
 
-pub(super) fn check_cluster(cx: &Context, operation: Operation) -> Result<(), Failure> {
+pub(super) fn check_cluster_access(cx: &Context, operation: Operation) -> Result<(), Failure> {
     if authorize(cx, operation, Resource::Cluster) {
         return Ok(());
     }
@@ -70,7 +70,7 @@ pub(super) fn check_cluster(cx: &Context, operation: Operation) -> Result<(), Fa
 
 /// Checks that the client may perform `operation` on the cluster, and that an authorizer is configured, as the ACL APIs require.
 pub(super) fn check_acl_access(cx: &Context, operation: Operation) -> Result<(), Failure> {
-    check_cluster(cx, operation)?;
+    check_cluster_access(cx, operation)?;
     if cx.broker.security.access.has_authorizer() {
         return Ok(());
     }

@@ -33,7 +33,7 @@ pub(super) fn refusal(id: &str, error: &GroupError) -> Refusal {
 }
 
 /// Runs the checks of [`share::admit`] for a request to the share group `id`, and also rejects an empty group id.
-pub(super) fn admit_named(
+pub(super) fn admit_nonempty_group_id(
     cx: &Context,
     operation: Operation,
     id: &str,
@@ -48,9 +48,9 @@ pub(super) fn admit_named(
 
 /// The host, port and rack of each broker that a response names as a leader.
 #[derive(Debug, Default)]
-pub(super) struct Leaders(pub(super) BTreeMap<i32, (String, i32, Option<String>)>);
+pub(super) struct LeaderEndpoints(pub(super) BTreeMap<i32, (String, i32, Option<String>)>);
 
-impl Leaders {
+impl LeaderEndpoints {
     /// Returns the leader id and leader epoch to report for a partition, and records the leader's endpoint.
     ///
     /// - If `codes` has no error, returns `(0, 0)`, as Kafka does.

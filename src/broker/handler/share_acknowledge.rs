@@ -5,7 +5,7 @@ use ottla_wire::messages::share_acknowledge::{
     ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
 
-use super::share::Leaders;
+use super::share::LeaderEndpoints;
 use crate::context::Context;
 use crate::share::acknowledge::Requested;
 use crate::share::session::{self, CLOSE, Session};
@@ -58,7 +58,7 @@ async fn acknowledge_records(
     }
     let (mut responses, mut leaders) = (
         Vec::<ShareAcknowledgeTopicResponse<'_>>::new(),
-        Leaders::default(),
+        LeaderEndpoints::default(),
     );
     for (key @ (topic_id, partition_index), outcome) in
         applied.confirm(share::save_deadline()).await

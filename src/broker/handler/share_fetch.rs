@@ -16,7 +16,7 @@ use ottla_wire::messages::share_fetch::{
 };
 use ottla_wire::records::{ExternalRange, Records};
 
-use super::share::Leaders;
+use super::share::LeaderEndpoints;
 use crate::context::{Body, Context};
 use crate::reply::Reply;
 use crate::share::acknowledge::{Applied, Requested};
@@ -41,7 +41,7 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
     };
     let number = |value| u64::try_from(value).unwrap_or(0);
     let max_bytes = number(request.max_bytes).min(cx.broker.config.broker.fetch_size_max.into());
-    let max_bytes = max_bytes.min(cx.fetch_quota().unwrap_or(u64::MAX));
+    let max_bytes = max_bytes.min(cx.fetch_bytes_limit().unwrap_or(u64::MAX));
     let limits = Limits {
         appetite: Appetite {
             records: request.max_records.into(),
@@ -54,7 +54,7 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
     };
     match update_session_and_acknowledge(&cx, &request) {
         Ok(begun) => Reply::waiting(acquire_and_answer(cx, begun, limits)),
-        Err(refusal) => Reply::waiting(refuse(cx, refusal, limits.max_wait)),
+        Err(refusal) => Reply::waiting(respond_with_error(cx, refusal, limits.max_wait)),
     }
 }
 
@@ -135,7 +135,7 @@ fn update_session_and_acknowledge(
     })
 }
 
-async fn refuse(cx: Context, refusal: Refusal, max_wait: Duration) -> Reply {
+async fn respond_with_error(cx: Context, refusal: Refusal, max_wait: Duration) -> Reply {
     // At the session limit, delay the error by `max_wait`. Clients retry at once, and rely on the broker to slow them down.
     if refusal.code == ErrorCode::ShareSessionLimitReached
         && let Some(mut place) = cx.broker.purgatory.park()
@@ -192,7 +192,7 @@ async fn acquire_and_answer(cx: Context, begun: StartedFetch, limits: Limits) ->
     }
     let (mut responses, mut leaders) = (
         Vec::<ShareFetchableTopicResponse<'_>>::new(),
-        Leaders::default(),
+        LeaderEndpoints::default(),
     );
     for (key @ (topic_id, index), mut data) in partitions {
         let (leader_id, leader_epoch) =

@@ -18,14 +18,13 @@ pub(crate) async fn handle<'r>(
 ) -> ShareGroupDescribeResponse<'r> {
     let mut groups = Vec::new();
     for group_id in group::distinct_ids(request.group_ids) {
-        let mut described =
-            describe(cx, &group_id)
-                .await
-                .unwrap_or_else(|refusal| DescribedGroup {
-                    error_code: refusal.code,
-                    error_message: refusal.message,
-                    ..DescribedGroup::default()
-                });
+        let mut described = describe_group(cx, &group_id)
+            .await
+            .unwrap_or_else(|refusal| DescribedGroup {
+                error_code: refusal.code,
+                error_message: refusal.message,
+                ..DescribedGroup::default()
+            });
         if request.include_authorized_operations && !described.error_code.is_error() {
             described.authorized_operations =
                 allowed_operations(cx, Resource::Group(&group_id), GROUP_OPERATIONS);
@@ -41,8 +40,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn describe(cx: &Context, id: &str) -> Result<DescribedGroup<'static>, Refusal> {
-    let group = share::admit_named(cx, Operation::Describe, id)?;
+async fn describe_group(cx: &Context, id: &str) -> Result<DescribedGroup<'static>, Refusal> {
+    let group = share::admit_nonempty_group_id(cx, Operation::Describe, id)?;
     let described = share::ask(cx, id, DescribeShare(group)).await?;
     let (image, mut members) = (cx.broker.metadata.image(), Vec::new());
     for (id, member) in described.members {

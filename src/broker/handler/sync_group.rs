@@ -15,7 +15,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: SyncGroupRequest<'r>,
 ) -> SyncGroupResponse<'r> {
-    match sync(cx, &request).await {
+    match sync_with_coordinator(cx, &request).await {
         Ok(synced) => SyncGroupResponse {
             protocol_type: Some(synced.protocol_type.to_string().into()),
             protocol_name: Some(synced.protocol.to_string().into()),
@@ -29,7 +29,10 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn sync(cx: &Context, request: &SyncGroupRequest<'_>) -> Result<Synced, ErrorCode> {
+async fn sync_with_coordinator(
+    cx: &Context,
+    request: &SyncGroupRequest<'_>,
+) -> Result<Synced, ErrorCode> {
     let assignments = request.assignments.iter().map(|one| {
         let assignment = Bytes::copy_from_slice(&one.assignment);
         (MemberId::from(&*one.member_id), assignment)

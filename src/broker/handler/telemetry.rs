@@ -13,13 +13,13 @@ use crate::client_metrics::{Client, Refusal};
 use crate::context::Context;
 
 /// Kafka's placeholder for the software name and version of a client that has not sent them.
-const UNKNOWN: &str = "unknown";
+const UNKNOWN_SOFTWARE: &str = "unknown";
 
 pub(super) fn client(cx: &Context, instance: Uuid) -> Client {
     let connection = &cx.connection;
     let software = connection.learned.software.borrow().clone();
     let (software_name, software_version) =
-        software.unwrap_or_else(|| (UNKNOWN.to_owned(), UNKNOWN.to_owned()));
+        software.unwrap_or_else(|| (UNKNOWN_SOFTWARE.to_owned(), UNKNOWN_SOFTWARE.to_owned()));
     Client {
         instance_id: URL_SAFE_NO_PAD.encode(instance.as_bytes()),
         principal: connection.principal.clone(),

@@ -109,7 +109,7 @@ pub(crate) fn with_world<F: Future<Output = ()>>(
         let disk = SimDisk::new();
         let numbers = 0..config.storage.dirs.len();
         let dirs: Vec<_> = numbers
-            .map(|number| data::directory(&disk, number, map.clone()))
+            .map(|number| data::start_log_dir(&disk, number, map.clone()))
             .collect();
         let mut registration = testing::registration(1);
         registration.directories = dirs.iter().map(|dir| dir.id()).collect();
@@ -307,7 +307,7 @@ fn producer_ids_are_unique_across_blocks() {
 /// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from the minimum API versions that the broker advertises.
 /// The advertised minimums must therefore equal Kafka's, even for versions that this broker rejects.
 #[test]
-fn old_clients_find_the_versions_that_they_look_for() {
+fn advertised_minimum_api_versions_match_kafka() {
     use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {
         let request = ApiVersionsRequest::default();

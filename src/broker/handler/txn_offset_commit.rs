@@ -20,7 +20,7 @@ use super::{group, offset_commit, transaction};
 use crate::ToErrorCode as _;
 use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
-use crate::partitions::{Named, find_leader_now};
+use crate::partitions::{Named, await_local_leader};
 use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 
 /// The first version whose producers do not treat `COORDINATOR_LOAD_IN_PROGRESS` as fatal (KAFKA-7296).
@@ -39,7 +39,7 @@ pub(crate) async fn handle<'r>(
     let (mut topics, offsets) = check_partitions(cx, &request);
     let count = offsets.len();
     if count > 0 {
-        let codes = commit(cx, &request, offsets)
+        let codes = commit_offsets(cx, &request, offsets)
             .await
             .unwrap_or_else(|code| vec![code; count]);
         let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -94,7 +94,7 @@ fn check_partitions<'r>(
 }
 
 /// Verifies the transaction and sends the offsets to the group's coordinator. Returns one error code for each offset.
-async fn commit(
+async fn commit_offsets(
     cx: &Context,
     request: &TxnOffsetCommitRequest<'_>,
     offsets: Vec<NewOffset>,
@@ -154,7 +154,7 @@ async fn verify_transaction(
 ) -> Result<TxnContext, ErrorCode> {
     let elsewhere = ErrorCode::NotCoordinator;
     let partition = group::partition(cx, group).ok_or(elsewhere)?.get();
-    let replica = find_leader_now(&cx.broker, Named::Name(GROUP_TOPIC), partition).await;
+    let replica = await_local_leader(&cx.broker, Named::Name(GROUP_TOPIC), partition).await;
     let replica = replica.map_err(|_| elsewhere)?;
     let verification = begin_verification(cx, &replica, claim).await;
     let verification = verification.map_err(|code| match code {

@@ -11,7 +11,7 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::{Body, Context};
 
 /// The first version whose response has no per-feature results.
-const ONE_RESULT_SINCE: i16 = 2;
+const NO_FEATURE_RESULTS_SINCE: i16 = 2;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -40,7 +40,7 @@ pub(crate) async fn handle<'r>(
             UpdateFeaturesResponse {
                 error_message: None,
                 results: results
-                    .take_while(|_| cx.version < ONE_RESULT_SINCE)
+                    .take_while(|_| cx.version < NO_FEATURE_RESULTS_SINCE)
                     .collect(),
                 ..UpdateFeaturesResponse::default()
             }

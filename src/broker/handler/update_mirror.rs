@@ -12,7 +12,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: UpdateMirrorRequest<'r>,
 ) -> UpdateMirrorResponse<'r> {
-    let (error_code, message) = update(cx, &request).await;
+    let (error_code, message) = submit_change(cx, &request).await;
     UpdateMirrorResponse {
         throttle_time_ms: 0,
         error_code,
@@ -20,7 +20,10 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn update(cx: &Context, request: &UpdateMirrorRequest<'_>) -> (ErrorCode, Option<String>) {
+async fn submit_change(
+    cx: &Context,
+    request: &UpdateMirrorRequest<'_>,
+) -> (ErrorCode, Option<String>) {
     let may = |operation| authorize(cx, operation, Resource::Cluster);
     if !may(Operation::ClusterAction) || !may(Operation::Alter) {
         return (ErrorCode::ClusterAuthorizationFailed, None);

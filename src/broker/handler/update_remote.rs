@@ -13,7 +13,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: UpdateRemoteRequest<'_>,
 ) -> UpdateRemoteResponse<'static> {
-    match update(cx, &request.change).await {
+    match submit_change(cx, &request.change).await {
         Ok(version) => UpdateRemoteResponse {
             version: version.cast_signed(),
             ..UpdateRemoteResponse::default()
@@ -27,7 +27,7 @@ pub(crate) async fn handle(
 }
 
 /// Sends the change to the controller, and returns a metadata version that includes it.
-async fn update(cx: &Context, change: &[u8]) -> Result<u64, (ErrorCode, String)> {
+async fn submit_change(cx: &Context, change: &[u8]) -> Result<u64, (ErrorCode, String)> {
     if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         return Err((
             ErrorCode::ClusterAuthorizationFailed,

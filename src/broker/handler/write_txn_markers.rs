@@ -27,7 +27,7 @@ pub(crate) async fn handle<'r>(
     let mut outcomes: BTreeMap<i64, BTreeMap<TopicPartition, ErrorCode>> = BTreeMap::new();
     for asked in request.markers {
         let partitions = partitions_of(&asked);
-        let codes = match marker_of(&asked) {
+        let codes = match parse_marker(&asked) {
             _ if !is_allowed => vec![ErrorCode::ClusterAuthorizationFailed; partitions.len()],
             Ok(marker) => write_markers(&cx.broker, &marker, &partitions).await,
             Err(code) => vec![code; partitions.len()],
@@ -48,7 +48,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn marker_of(asked: &WritableTxnMarker<'_>) -> Result<MarkerAppend, ErrorCode> {
+fn parse_marker(asked: &WritableTxnMarker<'_>) -> Result<MarkerAppend, ErrorCode> {
     Ok(MarkerAppend {
         id: ProducerId::from_wire(asked.producer_id).ok_or(ErrorCode::InvalidRequest)?,
         epoch: ProducerEpoch::from_wire(asked.producer_epoch)

@@ -31,9 +31,9 @@ use crate::partitions;
 use crate::vouch::Watchdog;
 
 /// The timeout of a registration or heartbeat call, including the time to find the controller.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
+const CONTROLLER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The capacity of the event queue. The node sends each kind of event only once or twice.
-const EVENTS_MAX: usize = 16;
+const EVENT_QUEUE_CAPACITY: usize = 16;
 
 /// The data that this process sends when it registers. See [`RegisterBroker`].
 #[derive(Clone, Debug)]
@@ -61,9 +61,9 @@ pub enum End {
 }
 
 /// A callback that is invoked at most once, when the process must exit.
-type OnEnd = Box<dyn Fn(End) + Send>;
+type ExitCallback = Box<dyn Fn(End) + Send>;
 
-type Call = Pin<Box<dyn Future<Output = DriverInput> + Send>>;
+type ControllerCall = Pin<Box<dyn Future<Output = DriverInput> + Send>>;
 
 /// The outcome of a call to the controller, or another input for the driver.
 enum DriverInput {
@@ -84,10 +84,10 @@ struct Driver {
     was_stale: bool,
     has_warned_of_handovers: bool,
     health_checks: Interval,
-    call: Option<Call>,
+    call: Option<ControllerCall>,
     events: mpsc::Receiver<Event>,
     state: watch::Sender<State>,
-    on_end: OnEnd,
+    on_end: ExitCallback,
 }
 
 impl Lifecycle {
@@ -97,9 +97,9 @@ impl Lifecycle {
         broker: Arc<Broker>,
         channel: ControllerChannel,
         registration: Registration,
-        on_end: OnEnd,
+        on_end: ExitCallback,
     ) -> Self {
-        let (event_sender, events) = mpsc::channel(EVENTS_MAX);
+        let (event_sender, events) = mpsc::channel(EVENT_QUEUE_CAPACITY);
         let interval = broker.config.controller.heartbeat_interval;
         let life = Life::new(clock::mono(), interval);
         let (state_sender, state) = watch::channel(life.state());
@@ -169,7 +169,7 @@ impl Driver {
             event = match self.next_input().await {
                 DriverInput::Event(event) => event,
                 DriverInput::Beaten(standing, version) => {
-                    self.compare_metadata(version);
+                    self.compare_metadata_versions(version);
                     Event::Beaten(standing)
                 }
                 DriverInput::End(end) => return (self.on_end)(end),
@@ -205,7 +205,7 @@ impl Driver {
                 // The node has dropped the handle, so stop without a controlled shutdown.
                 None => DriverInput::Event(Event::Stop { patience: Duration::ZERO }),
             },
-            () = self.broker.replicas.directory_lost() => self.directory_lost(),
+            () = self.broker.replicas.directory_lost() => self.on_directory_failure(),
             () = self.broker.replicas.directory_states_changed() => DriverInput::Event(Event::Urgent),
             _ = self.health_checks.tick() => self.check_health(),
             () = due => DriverInput::Event(Event::Tick),
@@ -215,7 +215,7 @@ impl Driver {
     fn check_health(&mut self) -> DriverInput {
         let now = clock::mono();
         let is_healthy = self.watchdog.check_health(now, &self.broker);
-        let is_stale = self.log_staleness();
+        let is_stale = self.check_and_log_staleness();
         DriverInput::Event(if self.broker.contact.record_tick(now) {
             tracing::info!(
                 "this process was stopped for a while (suspended or starved of CPU), so it asks the controller which \
@@ -227,7 +227,7 @@ impl Driver {
         })
     }
 
-    fn compare_metadata(&self, controllers: ImageVersion) {
+    fn compare_metadata_versions(&self, controllers: ImageVersion) {
         // Do not check for stale metadata during startup. Loading a snapshot can take long, and a starting broker is fenced anyway.
         if self.life.state() >= State::Running {
             let own = self.broker.metadata.load().version();
@@ -236,7 +236,7 @@ impl Driver {
     }
 
     /// Returns whether the metadata are stale, and logs when that changes.
-    fn log_staleness(&mut self) -> bool {
+    fn check_and_log_staleness(&mut self) -> bool {
         let is_stale = self.broker.contact.is_stale();
         if is_stale && !self.was_stale {
             let own = self.broker.metadata.load().version();
@@ -254,7 +254,7 @@ impl Driver {
     /// - All directories have failed, so the broker could not serve any partition.
     /// - The directory with the Raft log hangs. No other check reports this hang, and if this node led the quorum, the hang would block
     ///   all metadata changes.
-    fn directory_lost(&self) -> DriverInput {
+    fn on_directory_failure(&self) -> DriverInput {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
             return fatal(
@@ -306,7 +306,7 @@ impl Driver {
                 wants_shut_down,
             } => {
                 if wants_fence && wants_shut_down {
-                    self.warn_of_handovers();
+                    self.warn_of_unfinished_handovers();
                 }
                 let request = self.heartbeat_request(wants_fence, wants_shut_down);
                 let (channel, broker) = (self.channel.clone(), self.broker.clone());
@@ -316,7 +316,7 @@ impl Driver {
     }
 
     /// Logs a warning, at most once, if this stopping broker still leads partitions whose transfer to a new leader is unfinished.
-    fn warn_of_handovers(&mut self) {
+    fn warn_of_unfinished_handovers(&mut self) {
         if std::mem::replace(&mut self.has_warned_of_handovers, true) {
             return;
         }
@@ -367,7 +367,7 @@ async fn register(
     broker: Arc<Broker>,
 ) -> DriverInput {
     let request = registration_request(&registration);
-    let body = match channel.ask(&request, CALL_WITHIN).await {
+    let body = match channel.ask(&request, CONTROLLER_CALL_TIMEOUT).await {
         Ok(answered) => answered.body,
         // The quorum answers only its members, so a decommissioned node finds no controller.
         Err(Unanswered::NoController) if is_decommissioned(&broker) => {
@@ -423,7 +423,7 @@ async fn send_heartbeat(
 ) -> DriverInput {
     let sent = clock::mono();
     let is_waking = broker.contact.is_waking(sent);
-    let answered = match channel.ask(&request, CALL_WITHIN).await {
+    let answered = match channel.ask(&request, CONTROLLER_CALL_TIMEOUT).await {
         Ok(answered) => answered,
         Err(error) => return on_unanswered(error, "heartbeat"),
     };

@@ -8,7 +8,7 @@ use ottla_storage::DirectoryId;
 use ottla_storage::time::MonoMillis;
 
 /// How long a full disk must have had free space again before the broker stops reporting it as full.
-const STEADY_FOR: Duration = Duration::from_secs(5);
+const FREE_SPACE_SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// The directories that are reported as full. The value is the time at which a directory regained free space, or `None` while it has none.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ impl FullDisks {
         full: impl IntoIterator<Item = DirectoryId>,
     ) -> Vec<DirectoryId> {
         self.0
-            .retain(|_, since| now.since(*since.get_or_insert(now)) < STEADY_FOR);
+            .retain(|_, since| now.since(*since.get_or_insert(now)) < FREE_SPACE_SETTLE_TIME);
         self.0.extend(full.into_iter().map(|id| (id, None)));
         self.0.keys().copied().collect()
     }
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_reported_only_once_it_has_lasted() {
+    fn a_disk_is_reported_full_until_it_has_had_space_for_five_seconds() {
         let id = DirectoryId::new(uuid::Uuid::from_u128(7000));
         let mut disks = FullDisks::default();
         for (millis, is_full, is_reported) in [

@@ -11,7 +11,7 @@ struct Harness {
 }
 
 impl Harness {
-    fn begin() -> Self {
+    fn starting() -> Self {
         let now = MonoMillis::from_millis(1_000);
         Self {
             life: Life::new(now, INTERVAL),
@@ -19,32 +19,32 @@ impl Harness {
         }
     }
 
-    fn on(&mut self, event: Event) -> Vec<Effect> {
+    fn handle(&mut self, event: Event) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.life.handle(self.now, event, &mut effects);
         effects
     }
 
     /// Advances the clock to the next deadline, and returns the elapsed time and the effects.
-    fn next(&mut self) -> (Duration, Vec<Effect>) {
+    fn advance_to_deadline(&mut self) -> (Duration, Vec<Effect>) {
         let due = self.life.next_deadline().unwrap();
         let waited = due.since(self.now);
         self.now = self.now.max(due);
-        (waited, self.on(Event::Tick))
+        (waited, self.handle(Event::Tick))
     }
 
     /// An unfenced broker whose next heartbeat is due in one interval.
     fn running() -> Self {
-        let mut story = Self::begin();
-        assert_eq!(story.on(Event::Tick), [Effect::Register]);
+        let mut story = Self::starting();
+        assert_eq!(story.handle(Event::Tick), [Effect::Register]);
         assert_eq!(
-            story.on(Event::Registered(epoch())),
+            story.handle(Event::Registered(epoch())),
             [heartbeat(true, false)]
         );
-        story.on(heartbeat_answer(true, true));
-        assert_eq!(story.on(Event::Ready), [heartbeat(false, false)]);
+        story.handle(heartbeat_answer(true, true));
+        assert_eq!(story.handle(Event::Ready), [heartbeat(false, false)]);
         assert_eq!(
-            story.on(heartbeat_answer(true, false)),
+            story.handle(heartbeat_answer(true, false)),
             [Effect::Entered(State::Running)]
         );
         story
@@ -55,13 +55,22 @@ impl Harness {
 #[test]
 fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
     let mut story = Harness::running();
-    assert_eq!(story.on(Event::Vouched(true)), []);
-    assert_eq!(story.on(Event::Vouched(false)), [heartbeat(true, false)]);
-    story.on(heartbeat_answer(true, true));
-    assert_eq!(story.on(Event::Vouched(false)), []);
-    assert_eq!(story.next(), (INTERVAL, vec![heartbeat(true, false)]));
-    story.on(heartbeat_answer(true, true));
-    assert_eq!(story.on(Event::Vouched(true)), [heartbeat(false, false)]);
+    assert_eq!(story.handle(Event::Vouched(true)), []);
+    assert_eq!(
+        story.handle(Event::Vouched(false)),
+        [heartbeat(true, false)]
+    );
+    story.handle(heartbeat_answer(true, true));
+    assert_eq!(story.handle(Event::Vouched(false)), []);
+    assert_eq!(
+        story.advance_to_deadline(),
+        (INTERVAL, vec![heartbeat(true, false)])
+    );
+    story.handle(heartbeat_answer(true, true));
+    assert_eq!(
+        story.handle(Event::Vouched(true)),
+        [heartbeat(false, false)]
+    );
 }
 
 fn epoch() -> BrokerEpoch {
@@ -95,52 +104,58 @@ const STOP: Event = Event::Stop {
 
 #[test]
 fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
-    let mut story = Harness::begin();
-    assert_eq!(story.on(Event::Tick), [Effect::Register]);
+    let mut story = Harness::starting();
+    assert_eq!(story.handle(Event::Tick), [Effect::Register]);
     assert_eq!(
-        story.on(Event::Registered(epoch())),
+        story.handle(Event::Registered(epoch())),
         [heartbeat(true, false)]
     );
-    assert_eq!(story.on(heartbeat_answer(false, true)), []);
+    assert_eq!(story.handle(heartbeat_answer(false, true)), []);
     assert_eq!(
-        story.next(),
+        story.advance_to_deadline(),
         (FAST_HEARTBEAT_INTERVAL, vec![heartbeat(true, false)])
     );
     let entered = Effect::Entered(State::Recovery);
-    assert_eq!(story.on(heartbeat_answer(true, true)), [entered]);
+    assert_eq!(story.handle(heartbeat_answer(true, true)), [entered]);
     // The broker cannot be unfenced before it is ready, so heartbeats use the normal interval instead of the fast interval.
-    assert_eq!(story.next(), (INTERVAL, vec![heartbeat(true, false)]));
-    // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the answer at once.
-    assert_eq!(story.on(Event::Ready), []);
     assert_eq!(
-        story.on(heartbeat_answer(true, true)),
+        story.advance_to_deadline(),
+        (INTERVAL, vec![heartbeat(true, false)])
+    );
+    // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the answer at once.
+    assert_eq!(story.handle(Event::Ready), []);
+    assert_eq!(
+        story.handle(heartbeat_answer(true, true)),
         [heartbeat(false, false)]
     );
     let entered = Effect::Entered(State::Running);
-    assert_eq!(story.on(heartbeat_answer(true, false)), [entered]);
-    assert_eq!(story.next(), (INTERVAL, vec![heartbeat(false, false)]));
+    assert_eq!(story.handle(heartbeat_answer(true, false)), [entered]);
+    assert_eq!(
+        story.advance_to_deadline(),
+        (INTERVAL, vec![heartbeat(false, false)])
+    );
 }
 
 /// In a single-node cluster, the broker is ready before a heartbeat response reports it as caught up.
 /// That one response must then be enough to reach `State::Running`.
 #[test]
 fn a_broker_that_is_ready_early_runs_after_one_answer() {
-    let mut story = Harness::begin();
-    story.on(Event::Tick);
-    story.on(Event::Registered(epoch()));
-    story.on(heartbeat_answer(false, true));
-    assert_eq!(story.on(Event::Ready), [heartbeat(false, false)]);
+    let mut story = Harness::starting();
+    story.handle(Event::Tick);
+    story.handle(Event::Registered(epoch()));
+    story.handle(heartbeat_answer(false, true));
+    assert_eq!(story.handle(Event::Ready), [heartbeat(false, false)]);
     let steps = [State::Recovery, State::Running].map(Effect::Entered);
-    assert_eq!(story.on(heartbeat_answer(true, false)), steps);
+    assert_eq!(story.handle(heartbeat_answer(true, false)), steps);
 }
 
 #[test]
 fn a_broker_does_not_run_before_it_is_ready() {
-    let mut story = Harness::begin();
-    story.on(Event::Tick);
-    story.on(Event::Registered(epoch()));
+    let mut story = Harness::starting();
+    story.handle(Event::Tick);
+    story.handle(Event::Registered(epoch()));
     assert_eq!(
-        story.on(heartbeat_answer(true, false)),
+        story.handle(heartbeat_answer(true, false)),
         [Effect::Entered(State::Recovery)]
     );
     assert_eq!(story.life.state(), State::Recovery);
@@ -148,69 +163,69 @@ fn a_broker_does_not_run_before_it_is_ready() {
 
 #[test]
 fn after_a_failure_the_next_call_waits_longer_each_time() {
-    let mut story = Harness::begin();
-    story.on(Event::Tick);
+    let mut story = Harness::starting();
+    story.handle(Event::Tick);
     let mut last = Duration::ZERO;
     for _ in 0..20 {
-        assert_eq!(story.on(Event::Failed), []);
-        assert_eq!(story.on(Event::Urgent), [], "nothing is urgent now");
-        let (waited, effects) = story.next();
+        assert_eq!(story.handle(Event::Failed), []);
+        assert_eq!(story.handle(Event::Urgent), [], "nothing is urgent now");
+        let (waited, effects) = story.advance_to_deadline();
         assert_eq!(effects, [Effect::Register]);
         assert!(waited >= last && waited <= BACKOFF_MAX);
         last = waited;
     }
     assert_eq!(last, BACKOFF_MAX);
-    story.on(Event::Registered(epoch()));
-    story.on(Event::Failed);
-    assert_eq!(story.next().0, BACKOFF_MIN);
+    story.handle(Event::Registered(epoch()));
+    story.handle(Event::Failed);
+    assert_eq!(story.advance_to_deadline().0, BACKOFF_MIN);
 }
 
 #[test]
 fn one_call_is_in_flight_at_a_time() {
     let mut story = Harness::running();
-    assert_eq!(story.on(Event::Urgent), [heartbeat(false, false)]);
-    assert_eq!(story.on(Event::Urgent), []);
+    assert_eq!(story.handle(Event::Urgent), [heartbeat(false, false)]);
+    assert_eq!(story.handle(Event::Urgent), []);
     assert_eq!(story.life.next_deadline(), None);
     story.now = story.now.saturating_add(INTERVAL * 5);
-    assert_eq!(story.on(Event::Tick), []);
+    assert_eq!(story.handle(Event::Tick), []);
     assert_eq!(
-        story.on(heartbeat_answer(true, false)),
+        story.handle(heartbeat_answer(true, false)),
         [heartbeat(false, false)]
     );
-    assert_eq!(story.on(heartbeat_answer(true, false)), []);
+    assert_eq!(story.handle(heartbeat_answer(true, false)), []);
 }
 
 #[test]
 fn a_broker_with_a_stale_epoch_registers_again_and_asks_to_be_unfenced() {
     let mut story = Harness::running();
-    story.next();
-    assert_eq!(story.on(Event::Stale), [Effect::Register]);
+    story.advance_to_deadline();
+    assert_eq!(story.handle(Event::Stale), [Effect::Register]);
     assert_eq!(
-        story.on(Event::Registered(epoch())),
+        story.handle(Event::Registered(epoch())),
         [heartbeat(false, false)]
     );
-    assert_eq!(story.on(heartbeat_answer(false, true)), []);
+    assert_eq!(story.handle(heartbeat_answer(false, true)), []);
     assert_eq!(
-        story.next(),
+        story.advance_to_deadline(),
         (FAST_HEARTBEAT_INTERVAL, vec![heartbeat(false, false)])
     );
-    story.on(heartbeat_answer(true, false));
+    story.handle(heartbeat_answer(true, false));
     assert_eq!(story.life.state(), State::Running);
-    assert_eq!(story.next().0, INTERVAL);
+    assert_eq!(story.advance_to_deadline().0, INTERVAL);
 }
 
 #[test]
 fn a_broker_waits_for_permission_to_shut_down() {
     let mut story = Harness::running();
     let pending = Effect::Entered(State::PendingControlledShutdown);
-    assert_eq!(story.on(STOP), [pending, heartbeat(false, true)]);
-    assert_eq!(story.on(heartbeat_answer(true, false)), []);
+    assert_eq!(story.handle(STOP), [pending, heartbeat(false, true)]);
+    assert_eq!(story.handle(heartbeat_answer(true, false)), []);
     assert_eq!(
-        story.next(),
+        story.advance_to_deadline(),
         (FAST_HEARTBEAT_INTERVAL, vec![heartbeat(false, true)])
     );
     assert_eq!(
-        story.on(MAY_SHUT_DOWN),
+        story.handle(MAY_SHUT_DOWN),
         [Effect::Entered(State::ShuttingDown)]
     );
     assert_eq!(story.life.next_deadline(), None);
@@ -219,12 +234,12 @@ fn a_broker_waits_for_permission_to_shut_down() {
 #[test]
 fn a_starting_or_single_broker_stops_at_once() {
     let over = [Effect::Entered(State::ShuttingDown)];
-    let mut story = Harness::begin();
-    story.on(Event::Tick);
-    assert_eq!(story.on(STOP), over);
+    let mut story = Harness::starting();
+    story.handle(Event::Tick);
+    assert_eq!(story.handle(STOP), over);
     let mut story = Harness::running();
     let patience = Duration::ZERO;
-    assert_eq!(story.on(Event::Stop { patience }), over);
+    assert_eq!(story.handle(Event::Stop { patience }), over);
 }
 
 /// Regression: a broker whose leadership transfers did not finish exited while it still led partitions.
@@ -233,10 +248,10 @@ fn a_starting_or_single_broker_stops_at_once() {
 fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
     let mut story = Harness::running();
     let stopped = story.now;
-    let mut effects = story.on(STOP);
+    let mut effects = story.handle(STOP);
     while effects.contains(&heartbeat(false, true)) {
-        story.on(heartbeat_answer(true, false));
-        effects = story.next().1;
+        story.handle(heartbeat_answer(true, false));
+        effects = story.advance_to_deadline().1;
     }
     assert_eq!(effects, [heartbeat(true, true)]);
     assert_eq!(story.now.since(stopped), Duration::from_secs(27));
@@ -248,23 +263,23 @@ fn a_controlled_shutdown_always_times_out() {
     // Every call to the controller fails.
     let mut story = Harness::running();
     let stopped = story.now;
-    story.on(STOP);
+    story.handle(STOP);
     while story.life.state() != State::ShuttingDown {
-        story.on(Event::Failed);
-        story.next();
+        story.handle(Event::Failed);
+        story.advance_to_deadline();
     }
-    assert_eq!(story.now.since(stopped), SILENCE_MAX);
+    assert_eq!(story.now.since(stopped), CONTROLLER_SILENCE_MAX);
     // A call that is never answered.
     let mut story = Harness::running();
-    story.on(STOP);
-    assert_eq!(story.next(), (SILENCE_MAX, over));
+    story.handle(STOP);
+    assert_eq!(story.advance_to_deadline(), (CONTROLLER_SILENCE_MAX, over));
     // The controller answers, but never permits the shutdown.
     let mut story = Harness::running();
     let stopped = story.now;
-    story.on(STOP);
+    story.handle(STOP);
     while story.life.state() != State::ShuttingDown {
-        story.on(heartbeat_answer(true, false));
-        story.next();
+        story.handle(heartbeat_answer(true, false));
+        story.advance_to_deadline();
     }
     assert_eq!(story.now.since(stopped), Duration::from_secs(30));
 }

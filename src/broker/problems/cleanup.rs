@@ -13,25 +13,25 @@ use ottla_storage::journal::LogKey;
 use ottla_telemetry::clock;
 use ottla_telemetry::problems::{Code, Problem};
 
-use self::verdict::{Cause, Facts, Stoppage};
+use self::verdict::{BlockedCleanup, Cause, PartitionFacts};
 use crate::Broker;
 
 /// The maximum number of blocked partitions that a node reports per `Cause`.
-const PARTITIONS_MAX: usize = 10;
+const PARTITIONS_PER_CAUSE_MAX: usize = 10;
 
 /// Returns the problems of logs whose retention or compaction is blocked.
 /// Each problem covers at most one partition, because its suggested fix names the partition, and ACLs may hide some topics from a user.
-pub(super) fn of_logs(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
-    let mut found: BTreeMap<Cause, Vec<(String, Stoppage)>> = BTreeMap::new();
-    for (facts, holdup) in holdups(broker, image) {
-        if let Some(stoppage) = facts.judge(&holdup) {
+pub(super) fn blocked_log_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+    let mut found: BTreeMap<Cause, Vec<(String, BlockedCleanup)>> = BTreeMap::new();
+    for (facts, holdup) in blocked_logs(broker, image) {
+        if let Some(stoppage) = facts.report_if_overdue(&holdup) {
             found
                 .entry(stoppage.cause)
                 .or_default()
                 .push((facts.name(), stoppage));
         }
     }
-    let mut problems = Vec::from_iter(of_disabled_cleaner(broker));
+    let mut problems = Vec::from_iter(disabled_cleaner_problem(broker));
     for (cause, stopped) in found {
         let code = if cause == Cause::Transaction {
             Code::TransactionHanging
@@ -41,12 +41,12 @@ pub(super) fn of_logs(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
         let count = stopped.len();
         for (
             name,
-            Stoppage {
+            BlockedCleanup {
                 mut message, cure, ..
             },
-        ) in stopped.into_iter().take(PARTITIONS_MAX)
+        ) in stopped.into_iter().take(PARTITIONS_PER_CAUSE_MAX)
         {
-            if count > PARTITIONS_MAX {
+            if count > PARTITIONS_PER_CAUSE_MAX {
                 message = format!("{message} (one of {count} such partitions)");
             }
             problems.push(
@@ -59,7 +59,7 @@ pub(super) fn of_logs(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     problems
 }
 
-fn of_disabled_cleaner(broker: &Broker) -> Option<Problem> {
+fn disabled_cleaner_problem(broker: &Broker) -> Option<Problem> {
     if broker.live.borrow().cleaner.is_some() {
         return None;
     }
@@ -79,15 +79,15 @@ impl Broker {
     pub fn oldest_transaction_age(&self) -> Duration {
         let image = self.metadata.image();
         let ages =
-            holdups(self, &image).filter_map(|(facts, holdup)| facts.transaction_age(&holdup));
+            blocked_logs(self, &image).filter_map(|(facts, holdup)| facts.transaction_age(&holdup));
         ages.max().unwrap_or(Duration::ZERO)
     }
 }
 
-fn holdups<'a>(
+fn blocked_logs<'a>(
     broker: &'a Broker,
     image: &'a MetadataImage,
-) -> impl Iterator<Item = (Facts<'a>, Holdup)> {
+) -> impl Iterator<Item = (PartitionFacts<'a>, Holdup)> {
     let online = broker
         .replicas
         .directories()
@@ -95,18 +95,22 @@ fn holdups<'a>(
         .filter(|dir| dir.failure().is_none());
     online
         .flat_map(|dir| dir.holdups())
-        .filter_map(move |(log, holdup)| Some((facts_of(broker, image, log)?, holdup)))
+        .filter_map(move |(log, holdup)| Some((partition_facts(broker, image, log)?, holdup)))
 }
 
 /// Collects the metadata and settings that are needed to assess a blocked log. Returns `None` if the partition no longer exists.
-fn facts_of<'a>(broker: &Broker, image: &'a MetadataImage, log: LogKey) -> Option<Facts<'a>> {
+fn partition_facts<'a>(
+    broker: &Broker,
+    image: &'a MetadataImage,
+    log: LogKey,
+) -> Option<PartitionFacts<'a>> {
     let id = TopicId::new(log.log.uuid());
     let partition = PartitionIndex::from_wire(log.partition.try_into().ok()?)?;
     let topic = image.topics().by_id(id)?;
     let state = topic.partition(partition)?;
     let mirrored = image.mirrors().topic(id);
     let out_of_sync = state.replicas.iter().filter(|it| !state.isr.contains(it));
-    Some(Facts {
+    Some(PartitionFacts {
         topic: topic.name(),
         partition,
         now: clock::mono(),

@@ -8,10 +8,10 @@ use ottla_raft::majority;
 use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
-use crate::members::{RUNNING_FOR, awaited_voters, node_id};
+use crate::members::{CONTROLLER_LIVENESS_TIMEOUT, awaited_voters, node_id};
 
 /// The problems of brokers and partitions that follow from the metadata. Only the controller reports them.
-pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
+pub(super) fn metadata_problems(image: &MetadataImage) -> Vec<Problem> {
     let fenced = image.brokers().iter().filter(|it| it.is_fenced);
     let fenced = fenced.map(|it| {
         Problem::new(
@@ -20,13 +20,13 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         )
         .affecting("broker", [it.id])
     });
-    let leaderless = of_partitions(
+    let leaderless = partitions_problem(
         image,
         Code::PartitionLeaderless,
         "partitions without a leader",
         &|it| it.leader.is_none(),
     );
-    let under_replicated = of_partitions(
+    let under_replicated = partitions_problem(
         image,
         Code::PartitionUnderReplicated,
         "under-replicated partitions",
@@ -40,7 +40,7 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         };
         let message = format!("broker {} is sidelined, because {reason}", it.id);
         let problem = Problem::new(Code::BrokerSidelined, message).affecting("broker", [it.id]);
-        Some(if still_leads(image, it.id) {
+        Some(if leads_replicated_partition(image, it.id) {
             problem.with_cure(
                 "check the sidelined broker's network, processor, memory and disk, and do not \
                  restart it yet: it still leads partitions, and may have the only copy of records \
@@ -50,19 +50,19 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
             problem
         })
     });
-    let differences = agreement::differences(image).map(|it| of_difference(&it));
+    let differences = agreement::differences(image).map(|it| differing_setting_problem(&it));
     fenced
         .chain(sidelined)
         .chain(leaderless)
         .chain(under_replicated)
         .chain(differences)
-        .chain(of_read_only(image))
+        .chain(read_only_problem(image))
         .collect()
 }
 
 /// Reports a cluster that was made read-only and is not a standby (a mirrored copy of another cluster).
 /// The usual cause is an interrupted switchover to another cluster.
-fn of_read_only(image: &MetadataImage) -> Option<Problem> {
+fn read_only_problem(image: &MetadataImage) -> Option<Problem> {
     if image.read_only() != Some(ReadOnly::Ordered) {
         return None;
     }
@@ -72,12 +72,12 @@ fn of_read_only(image: &MetadataImage) -> Option<Problem> {
 }
 
 /// Whether `broker` leads at least one partition that has more than one replica.
-fn still_leads(image: &MetadataImage, broker: BrokerId) -> bool {
+fn leads_replicated_partition(image: &MetadataImage, broker: BrokerId) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     partitions.any(|(_, it)| it.leader == Some(broker) && it.replicas.len() > 1)
 }
 
-fn of_difference(difference: &Difference<'_>) -> Problem {
+fn differing_setting_problem(difference: &Difference<'_>) -> Problem {
     let shown = |value: &str| {
         if value.is_empty() {
             "no value".to_owned()
@@ -116,7 +116,7 @@ fn of_difference(difference: &Difference<'_>) -> Problem {
 }
 
 /// Returns a single problem that counts and names the partitions for which `is_affected` holds, or `None` if there are none.
-pub(super) fn of_partitions(
+pub(super) fn partitions_problem(
     image: &MetadataImage,
     code: Code,
     label: &str,
@@ -134,7 +134,7 @@ pub(super) fn of_partitions(
         .then(|| Problem::new(code, format!("{label}: {count}")).affecting("partition", names))
 }
 
-pub(super) fn of_quorum(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+pub(super) fn quorum_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let quorum = broker.admin.quorum.metrics();
     let mut found = Vec::from_iter(broker.quorum_problem(image));
     if quorum.is_disk_full {
@@ -150,7 +150,10 @@ pub(super) fn of_quorum(broker: &Broker, image: &MetadataImage) -> Vec<Problem> 
     {
         let progress = quorum.replicas.get(&node_id(id));
         if quorum.voters.contains_key(&node_id(id))
-            && progress.is_some_and(|it| it.since_answer.is_none_or(|since| since >= RUNNING_FOR))
+            && progress.is_some_and(|it| {
+                it.since_answer
+                    .is_none_or(|since| since >= CONTROLLER_LIVENESS_TIMEOUT)
+            })
         {
             let message = format!("controller {id} does not answer the quorum's leader");
             found.push(Problem::new(Code::ControllerDown, message).affecting("node", [id]));

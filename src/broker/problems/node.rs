@@ -8,15 +8,15 @@ use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use rustix::process::{Resource, getrlimit};
 
-use super::cluster::of_partitions;
+use super::cluster::partitions_problem;
 use crate::Broker;
 use crate::repair::Troubled;
 
 /// The maximum number of replicas that are reported individually for a broken invariant. Further replicas are only reported as offline.
 /// The limit is needed because restoring the metadata from a backup can make every replica break an invariant.
-const BREACHES_MAX: usize = 20;
+const INVARIANT_PROBLEMS_MAX: usize = 20;
 
-pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
+pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
     let found = broker.replicas.directories().iter().filter_map(|dir| {
         let path = dir.path().display().to_string();
         let (code, state) = match dir.failure() {
@@ -53,13 +53,13 @@ pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
     found.chain(strays).collect()
 }
 
-pub(super) fn of_recovery(broker: &Broker) -> Option<Problem> {
+pub(super) fn log_recovery_problem(broker: &Broker) -> Option<Problem> {
     let count = broker.replicas.recovering_count();
     let message = format!("logs that are still being checked after a crash: {count}");
     (count > 0).then(|| Problem::new(Code::LogsRecovering, message))
 }
 
-pub(super) fn of_possible_losses(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+pub(super) fn possible_loss_problem(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let losses = broker.replicas.possible_losses(image);
     if losses.is_empty() {
         return None;
@@ -81,7 +81,7 @@ pub(super) fn of_possible_losses(broker: &Broker, image: &MetadataImage) -> Opti
     )
 }
 
-pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {
+pub(super) fn replica_problems(broker: &Broker) -> Vec<Problem> {
     let (troubled, mut found) = (broker.troubled_replicas(), Vec::new());
     for (code, label) in [
         (
@@ -97,7 +97,7 @@ pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {
             "damaged replicas that are being repaired",
         ),
     ] {
-        let affected = troubled.iter().filter(|it| code_of(it) == code);
+        let affected = troubled.iter().filter(|it| damage_problem_code(it) == code);
         let count = affected.clone().count();
         if count > 0 {
             let names = affected.map(|it| format!("{}-{}", it.topic, it.key.partition));
@@ -110,7 +110,7 @@ pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {
         .replicas
         .broken_invariants()
         .iter()
-        .take(BREACHES_MAX)
+        .take(INVARIANT_PROBLEMS_MAX)
     {
         let name = format!("{}-{}", replica.topic(), replica.key().partition);
         let message =
@@ -126,7 +126,7 @@ pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {
     found
 }
 
-fn code_of(replica: &Troubled) -> Code {
+fn damage_problem_code(replica: &Troubled) -> Code {
     match &replica.condition {
         Some(condition) if condition.conflict.is_some() => Code::ReplicaConflict,
         _ if replica.lost.is_empty() => Code::ReplicaDamaged,
@@ -135,9 +135,9 @@ fn code_of(replica: &Troubled) -> Code {
 }
 
 /// Reports this broker's replicas that the metadata show as offline. Damaged replicas are left out, as they are reported separately.
-pub(super) fn of_offline_replicas(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+pub(super) fn offline_replicas_problem(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let own = image.brokers().find(broker.id)?;
-    of_partitions(
+    partitions_problem(
         image,
         Code::ReplicaOffline,
         "offline replicas",
@@ -148,7 +148,7 @@ pub(super) fn of_offline_replicas(broker: &Broker, image: &MetadataImage) -> Opt
     )
 }
 
-pub(super) fn of_process(broker: &Broker) -> Vec<Problem> {
+pub(super) fn process_problems(broker: &Broker) -> Vec<Problem> {
     let (limit, now_ms) = (
         getrlimit(Resource::Nofile).current,
         clock::wall().as_millis(),

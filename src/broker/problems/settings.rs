@@ -11,10 +11,10 @@ use ottla_telemetry::problems::{Code, Problem};
 use crate::Broker;
 
 /// The maximum number of topic settings reported per category (unused or unsafe), because many topics may have the same mistake.
-const TOPIC_SETTINGS_MAX: usize = 20;
+const REPORTED_TOPIC_SETTINGS_MAX: usize = 20;
 const FLUSH_MESSAGES: &str = topic_keys::FLUSH_MESSAGES.key.name;
 
-pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+pub(crate) fn node_setting_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found = static_setting_problems(&broker.config);
     found.extend(overridden_setting_problems(&broker.config, image));
     let own = image.broker_overrides(broker.id);
@@ -37,7 +37,7 @@ pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
 }
 
 /// Checks the cluster-wide dynamic defaults, and the settings of the topics for which `is_visible` holds.
-pub(crate) fn of_cluster(
+pub(crate) fn cluster_setting_problems(
     broker: &Broker,
     image: &MetadataImage,
     is_visible: impl Fn(&str) -> bool,
@@ -49,7 +49,7 @@ pub(crate) fn of_cluster(
         unused.map(|key| (topic.name(), key))
     });
     let visible = topics.filter(|(topic, _)| is_visible(topic));
-    for (topic, key) in visible.take(TOPIC_SETTINGS_MAX) {
+    for (topic, key) in visible.take(REPORTED_TOPIC_SETTINGS_MAX) {
         let reason = if Tiering::is_limit(key) {
             "without remote.storage.enable=true"
         } else {
@@ -65,7 +65,7 @@ pub(crate) fn of_cluster(
             && TopicConfig::resolve(&broker.config_layers(image, own)).acknowledges_before_flush()
             && is_visible(topic.name())
     });
-    for topic in early.map(|it| it.name()).take(TOPIC_SETTINGS_MAX) {
+    for topic in early.map(|it| it.name()).take(REPORTED_TOPIC_SETTINGS_MAX) {
         let cure = format!(
             "run `ottla topic alter {topic} --set flush.on.ack=true`, or remove {FLUSH_MESSAGES} from the topic"
         );

@@ -18,14 +18,14 @@ use crate::context::Context;
 
 /// A cached schema id is checked again when it is used after this time. The id stays valid unless the registry rejects it,
 /// so producers that use cached ids keep working while the registry is unavailable.
-const FRESH_FOR: Duration = Duration::from_secs(30);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a produce request waits for the recheck of a cached schema id. After this timeout, the id is accepted.
-const RECHECK_WITHIN: Duration = Duration::from_millis(100);
+const RECHECK_TIMEOUT: Duration = Duration::from_millis(100);
 const CACHED_IDS_MAX: usize = 100_000;
 
 /// The cache of valid schema ids. The key is the registry URL that validated the id, and the value is the time of the last check.
 #[derive(Debug, Default)]
-pub(super) struct Admitted(Mutex<HashMap<String, MonoMillis>>);
+pub(super) struct ValidIdCache(Mutex<HashMap<String, MonoMillis>>);
 
 fn lock_valid_ids(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
     cx.broker.schemas.admitted.0.lock()
@@ -51,7 +51,7 @@ pub(crate) async fn check(
     };
     let now = clock::mono();
     let is_known = match lock_valid_ids(cx).get_mut(&target) {
-        Some(asked) if now.since(*asked) < FRESH_FOR => return Ok(()),
+        Some(asked) if now.since(*asked) < RECHECK_INTERVAL => return Ok(()),
         Some(asked) => {
             *asked = now;
             true
@@ -65,7 +65,7 @@ pub(crate) async fn check(
     if !is_known {
         return asking.await;
     }
-    match tokio::time::timeout(RECHECK_WITHIN, tokio::task::spawn_local(asking)).await {
+    match tokio::time::timeout(RECHECK_TIMEOUT, tokio::task::spawn_local(asking)).await {
         Ok(Ok(refused @ Err((ErrorCode::InvalidRecord, _)))) => refused,
         _ => Ok(()),
     }

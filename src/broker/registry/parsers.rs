@@ -12,13 +12,13 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use crate::workers::ThreadPool;
 
 /// The maximum size of the schema text that the small-schema pool handles in one step. This much text takes tens of milliseconds.
-const SMALL_BYTES_MAX: usize = 32 << 10;
-const THREAD_COUNT: usize = 2;
-const LARGE_NICENESS: i32 = 5;
-const SMALL_CALLS_MAX: usize = 1024;
+const SMALL_SCHEMA_BYTES_MAX: usize = 32 << 10;
+const THREADS_PER_POOL: usize = 2;
+const LARGE_POOL_NICENESS: i32 = 5;
+const SMALL_POOL_CALLS_MAX: usize = 1024;
 /// The maximum number of pending registry calls with large schemas. Each forwarded call of this kind occupies one of the forwarding
 /// broker's `ALONE_MAX` exclusive connections, so the limit leaves half of these connections for other calls.
-const LARGE_CALLS_MAX: usize = ALONE_MAX / 2;
+const LARGE_POOL_CALLS_MAX: usize = ALONE_MAX / 2;
 /// How long a registry call runs on a parser thread before the call goes to the back of the queue.
 const TIME_SLICE: Duration = Duration::from_millis(10);
 
@@ -47,13 +47,13 @@ impl Default for Parsers {
     fn default() -> Self {
         Self {
             small: Queue {
-                line: ThreadPool::new("small-schemas", THREAD_COUNT, 0),
-                places: Semaphore::new(SMALL_CALLS_MAX),
-                step_bytes_max: SMALL_BYTES_MAX,
+                line: ThreadPool::new("small-schemas", THREADS_PER_POOL, 0),
+                places: Semaphore::new(SMALL_POOL_CALLS_MAX),
+                step_bytes_max: SMALL_SCHEMA_BYTES_MAX,
             },
             large: Queue {
-                line: ThreadPool::new("large-schemas", THREAD_COUNT, LARGE_NICENESS),
-                places: Semaphore::new(LARGE_CALLS_MAX),
+                line: ThreadPool::new("large-schemas", THREADS_PER_POOL, LARGE_POOL_NICENESS),
+                places: Semaphore::new(LARGE_POOL_CALLS_MAX),
                 step_bytes_max: usize::MAX,
             },
         }
@@ -78,7 +78,7 @@ impl Queue {
     async fn run(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
         let _place = self.reserve_place()?;
         loop {
-            match self.take_turn(work).await {
+            match self.schedule_time_slice(work).await {
                 SliceOutcome::Done => return Ok(None),
                 SliceOutcome::TimeUp(rest) => work = rest,
                 SliceOutcome::TooLarge(rest) => return Ok(Some(rest)),
@@ -94,7 +94,7 @@ impl Queue {
         })
     }
 
-    async fn take_turn(&self, work: Work) -> SliceOutcome {
+    async fn schedule_time_slice(&self, work: Work) -> SliceOutcome {
         let (answer, answered) = oneshot::channel();
         let step_bytes_max = self.step_bytes_max;
         self.line.push(Box::new(move || {
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     /// The work of parsing a schema that is slightly larger than `bytes`.
-    fn work(bytes: usize) -> Work {
+    fn parsing_work(bytes: usize) -> Work {
         let body = format!(r#"{{"schema": "\"int\"{}"}}"#, " ".repeat(bytes));
         let call = Call::parse("POST", "/subjects/s/versions", body.as_bytes()).unwrap();
         let request = Request {
@@ -149,17 +149,17 @@ mod tests {
     async fn large_schemas_wait_in_a_bounded_queue_and_delay_no_small_one() {
         let parsers = Parsers::default();
         let mut releases = Vec::new();
-        for _ in 0..THREAD_COUNT {
+        for _ in 0..THREADS_PER_POOL {
             let (release, released) = sync_channel::<()>(0);
             releases.push(release);
             parsers.large.line.push(Box::new(move || {
                 let _ = released.recv();
             }));
         }
-        let _taken: Vec<_> = (1..LARGE_CALLS_MAX)
+        let _taken: Vec<_> = (1..LARGE_POOL_CALLS_MAX)
             .map(|_| parsers.large.reserve_place().unwrap())
             .collect();
-        let mut last = pin!(parsers.finish(work(SMALL_BYTES_MAX)));
+        let mut last = pin!(parsers.finish(parsing_work(SMALL_SCHEMA_BYTES_MAX)));
         let is_full = async {
             while parsers.large.places.available_permits() > 0 {
                 tokio::time::sleep(Duration::from_millis(1)).await;
@@ -169,9 +169,12 @@ mod tests {
             _ = &mut last => panic!("a large schema was parsed on a thread for small ones"),
             () = is_full => {}
         }
-        let refusal = parsers.finish(work(SMALL_BYTES_MAX)).await.unwrap_err();
+        let refusal = parsers
+            .finish(parsing_work(SMALL_SCHEMA_BYTES_MAX))
+            .await
+            .unwrap_err();
         assert_eq!(Reply::from(refusal).status, 503);
-        assert_eq!(parsers.finish(work(0)).await, Ok(()));
+        assert_eq!(parsers.finish(parsing_work(0)).await, Ok(()));
         drop(releases);
         assert_eq!(last.await, Ok(()));
     }

@@ -25,15 +25,15 @@ use crate::handler::create_topics::{create_needed, with_defaults};
 use crate::peers::Connection;
 
 /// How long a call is retried. An attempt that has already started may finish later.
-const RETRY_FOR: Duration = Duration::from_secs(8);
-const RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
+const RETRY_TIMEOUT: Duration = Duration::from_secs(8);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
 /// The time after which a registry call fails instead of parsing more schemas.
 /// Without this limit, a call might never finish while other clients keep changing the same subject.
-const PARSE_FOR: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
+const PARSE_TIMEOUT: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
 /// The `max.message.bytes` of `_schemas`. It fits the largest schema, including JSON escapes.
 const BATCH_BYTES_MAX: &str = "8388608";
-const UNCONFIRMED: u16 = 500;
-const UNAVAILABLE: u16 = 503;
+const STATUS_UNCONFIRMED: u16 = 500;
+const STATUS_UNAVAILABLE: u16 = 503;
 
 fn unavailable(reason: &str) -> Refusal {
     Code::Unavailable.because(format!("The schema registry is unavailable, because {reason}: try again, and see `ottla cluster health`."))
@@ -45,24 +45,24 @@ pub(super) async fn to_leader(
     call: &Arc<Call>,
     request: &RestRequest,
 ) -> Reply {
-    let (began, mut backoff, mut unconfirmed) = (clock::mono(), RETRY, None);
+    let (began, mut backoff, mut unconfirmed) = (clock::mono(), RETRY_BACKOFF, None);
     loop {
         let reply = try_call(cx, origin, call, request)
             .await
             .unwrap_or_else(Reply::from);
         match reply.status {
-            UNCONFIRMED if call.is_repeatable() => unconfirmed = Some(reply.clone()),
-            UNAVAILABLE => {}
+            STATUS_UNCONFIRMED if call.is_repeatable() => unconfirmed = Some(reply.clone()),
+            STATUS_UNAVAILABLE => {}
             _ => return reply,
         }
-        if clock::mono().since(began) >= RETRY_FOR {
+        if clock::mono().since(began) >= RETRY_TIMEOUT {
             return unconfirmed.unwrap_or(reply);
         }
         tokio::time::sleep(backoff.fail()).await;
     }
 }
 
-fn leader(broker: &Broker, image: &MetadataImage) -> Option<BrokerId> {
+fn registry_leader(broker: &Broker, image: &MetadataImage) -> Option<BrokerId> {
     broker.schemas.machine.locate(image, "")?.1
 }
 
@@ -78,7 +78,7 @@ async fn try_call(
         return Ok(reply);
     }
     let Some(topic) = image.topics().by_name(TOPIC) else {
-        check_current(broker)?;
+        check_contact_and_metadata(broker)?;
         return match reply_without_topic(broker, &image, origin, call).await? {
             Some(reply) => Ok(reply),
             None => Err(match image.read_only() {
@@ -93,9 +93,9 @@ async fn try_call(
              delete it if no other program needs it.",
         ));
     }
-    match leader(broker, &image) {
+    match registry_leader(broker, &image) {
         None => Err(unavailable("the topic _schemas has no leader")),
-        Some(to) if to == broker.id => here(broker, origin, call).await,
+        Some(to) if to == broker.id => answer_locally(broker, origin, call).await,
         Some(to) => forward(broker, to, origin, call, request)
             .await
             .map_err(|reason| {
@@ -122,10 +122,10 @@ async fn run_requested_parsing(
     let Some(work) = call.take_work() else {
         return Ok(false);
     };
-    if clock::mono().since(began) >= PARSE_FOR {
+    if clock::mono().since(began) >= PARSE_TIMEOUT {
         return Err(Code::Unavailable.because(format!(
             "The registry has not finished parsing and comparing the schemas of this call within {} s: try again.",
-            PARSE_FOR.as_secs()
+            PARSE_TIMEOUT.as_secs()
         )));
     }
     broker.schemas.parsers.finish(work).await?;
@@ -171,14 +171,14 @@ async fn forward(
     } else {
         Connection::Shared
     };
-    let is_right = |image: &MetadataImage| leader(broker, image) == Some(to);
+    let is_right = |image: &MetadataImage| registry_leader(broker, image) == Some(to);
     broker
         .ask_peer_over(connection, to, request, is_right, read)
         .await
 }
 
 /// Answers a call from this broker's own registry, without forwarding it.
-pub(super) async fn here(
+pub(super) async fn answer_locally(
     broker: &Broker,
     origin: &Origin,
     call: &Arc<Call>,
@@ -206,11 +206,11 @@ async fn ask_local_registry(
         .ok_or_else(|| unavailable(MOVED))?;
     broker.contact.wait_after_pause().await;
     if !call.is_timeless() {
-        check_metadata(broker)?;
+        check_metadata_is_current(broker)?;
     }
     // A broker that may have lost the leadership of `_schemas` must not claim that a schema does not exist.
     // If this check fails, its error replaces a rejection by the registry below.
-    let currency = check_current(broker);
+    let currency = check_contact_and_metadata(broker);
     schemas.start()?;
     let reply = schemas
         .machine
@@ -226,13 +226,13 @@ async fn ask_local_registry(
                 Unserved::NotAvailable => "its leader cannot read or write _schemas",
             })
         })?;
-    if !reply.is_success() && reply.status != UNCONFIRMED {
+    if !reply.is_success() && reply.status != STATUS_UNCONFIRMED {
         currency?;
     }
     Ok(reply)
 }
 
-fn check_metadata(broker: &Broker) -> Result<(), Refusal> {
+fn check_metadata_is_current(broker: &Broker) -> Result<(), Refusal> {
     if broker.contact.is_outdated() {
         let reason = format!("the metadata of broker {} are out of date", broker.id);
         return Err(unavailable(&reason));
@@ -240,12 +240,12 @@ fn check_metadata(broker: &Broker) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_current(broker: &Broker) -> Result<(), Refusal> {
+fn check_contact_and_metadata(broker: &Broker) -> Result<(), Refusal> {
     if !broker.has_controller() {
         let reason = format!("broker {} has lost contact with the controller", broker.id);
         return Err(unavailable(&reason));
     }
-    check_metadata(broker)
+    check_metadata_is_current(broker)
 }
 
 fn request_with_visibility(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {

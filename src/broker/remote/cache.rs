@@ -22,21 +22,21 @@ use ottla_storage::{LogView, Offset};
 /// The maximum number of cached chunks. The number is limited because each chunk holds a file descriptor.
 const CHUNKS_MAX: usize = 512;
 const CHUNK_REQUESTS_MAX: usize = 4096;
-const EVICTED_MAX: usize = 4096;
+const REMEMBERED_EVICTIONS_MAX: usize = 4096;
 
 /// How long a cached chunk may be served after its file was verified. A chunk in use is verified again after half of this time.
-const TRUSTED_FOR: Duration = Duration::from_secs(10);
+const VERIFICATION_VALID_FOR: Duration = Duration::from_secs(10);
 
 /// The minimum time for which a requested chunk is protected from eviction while it waits for its first fetch.
-const FIRST_READ_WITHIN: Duration = Duration::from_secs(20);
+const FIRST_READ_PROTECTION: Duration = Duration::from_secs(20);
 /// The minimum time for which a partly read chunk is protected from eviction after each fetch.
-const NEXT_READ_WITHIN: Duration = Duration::from_secs(2);
+const NEXT_READ_PROTECTION: Duration = Duration::from_secs(2);
 
 /// The upper limit of `Cache::patience`, which is how long a slow reader's chunk is protected from eviction between two fetches.
 const PROTECTION_MAX: Duration = Duration::from_mins(2);
 
 /// A chunk that has not been read for this long is removed, to free its disk space.
-const IDLE_MAX: Duration = Duration::from_mins(5);
+const CHUNK_IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// How many chunks are read ahead while a reader is in its first chunk.
 const READ_AHEAD_FIRST: usize = 2;
@@ -56,7 +56,7 @@ pub struct Stored {
 
 /// How a cached chunk is being used. Chunks in an earlier variant are evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum ChunkUsage {
     /// A reader has read the chunk to its end.
     Passed,
     /// The chunk was read ahead, and no reader has requested it yet.
@@ -75,7 +75,7 @@ struct Entry {
     verified_at: MonoMillis,
     /// Whether the chunk is being downloaded or verified.
     is_busy: bool,
-    usage: Use,
+    usage: ChunkUsage,
     used_at: MonoMillis,
     /// The offset of the last fetch, if its reader is expected to come back for more of this chunk.
     unfinished_at: Option<Offset>,
@@ -109,19 +109,21 @@ pub struct Cache {
 
 impl Entry {
     fn is_fresh(&self, now: MonoMillis) -> bool {
-        self.is_busy || now.since(self.verified_at) < TRUSTED_FOR / 2
+        self.is_busy || now.since(self.verified_at) < VERIFICATION_VALID_FOR / 2
     }
 
     fn is_evictable(&self, now: MonoMillis, is_awaited: bool, learned: Duration) -> bool {
         let patience = match self.usage {
-            Use::Passed => Duration::ZERO,
-            Use::Ahead if is_awaited => Duration::ZERO,
-            Use::Read if is_awaited && self.unfinished_at.is_none() => NEXT_READ_WITHIN,
+            ChunkUsage::Passed => Duration::ZERO,
+            ChunkUsage::Ahead if is_awaited => Duration::ZERO,
+            ChunkUsage::Read if is_awaited && self.unfinished_at.is_none() => NEXT_READ_PROTECTION,
             // A larger chunk costs more to download again, so it is protected for one second per MiB.
-            Use::Read if is_awaited => NEXT_READ_WITHIN
+            ChunkUsage::Read if is_awaited => NEXT_READ_PROTECTION
                 .max(Duration::from_secs(self.bytes >> 20))
                 .max(learned),
-            Use::Ahead | Use::Read | Use::Awaited => FIRST_READ_WITHIN.max(learned),
+            ChunkUsage::Ahead | ChunkUsage::Read | ChunkUsage::Awaited => {
+                FIRST_READ_PROTECTION.max(learned)
+            }
         };
         !self.is_busy && now.since(self.used_at) >= patience
     }
@@ -139,10 +141,10 @@ impl Cache {
         let before = self
             .entries
             .get_mut(&place)
-            .filter(|it| reads_on && matches!(it.usage, Use::Read | Use::Passed));
+            .filter(|it| reads_on && matches!(it.usage, ChunkUsage::Read | ChunkUsage::Passed));
         let ahead = match before {
             Some(before) => {
-                before.usage = Use::Passed;
+                before.usage = ChunkUsage::Passed;
                 READ_AHEAD_LATER
             }
             None if reads_on => READ_AHEAD_FIRST,
@@ -156,7 +158,7 @@ impl Cache {
             view = entry
                 .stored
                 .as_ref()
-                .filter(|_| now.since(entry.verified_at) < TRUSTED_FOR)
+                .filter(|_| now.since(entry.verified_at) < VERIFICATION_VALID_FOR)
                 .map(|it| it.view.clone());
             let usage = if view.is_some() {
                 let stride = entry
@@ -165,9 +167,9 @@ impl Cache {
                     .unwrap_or(0);
                 entry.unfinished_at =
                     (reads_on && offset.saturating_add(stride) < *end).then_some(offset);
-                Use::Read
+                ChunkUsage::Read
             } else {
-                Use::Awaited
+                ChunkUsage::Awaited
             };
             is_news = std::mem::replace(&mut entry.usage, usage) != usage || !entry.is_fresh(now);
             entry.used_at = now;
@@ -201,13 +203,13 @@ impl Cache {
     fn evict(&mut self, place: Place) -> Option<Stored> {
         let mut entry = self.entries.remove(&place)?;
         let stored = entry.stored.take();
-        if entry.usage != Use::Passed && self.evicted.len() < EVICTED_MAX {
+        if entry.usage != ChunkUsage::Passed && self.evicted.len() < REMEMBERED_EVICTIONS_MAX {
             self.evicted.insert(place, entry);
         }
         stored
     }
 
-    pub(super) fn has_wishes(&self) -> bool {
+    pub(super) fn has_chunk_requests(&self) -> bool {
         !self.wishes.is_empty()
     }
 
@@ -235,7 +237,7 @@ impl Cache {
         // Do not read ahead if the cache was full a moment ago, because the chunk would be evicted unread.
         let is_crowded = self
             .crowded_at
-            .is_some_and(|it| now.since(it) < NEXT_READ_WITHIN);
+            .is_some_and(|it| now.since(it) < NEXT_READ_PROTECTION);
         if !is_awaited && (is_crowded || self.evicted.contains_key(&place)) {
             return Need::Room;
         }
@@ -263,7 +265,11 @@ impl Cache {
             .filter_map(|(_, _, place, _)| self.evict(*place))
             .collect();
         self.evicted.remove(&place);
-        let usage = if is_awaited { Use::Awaited } else { Use::Ahead };
+        let usage = if is_awaited {
+            ChunkUsage::Awaited
+        } else {
+            ChunkUsage::Ahead
+        };
         self.entries.insert(
             place,
             Entry {
@@ -305,13 +311,13 @@ impl Cache {
     /// Removes the chunks that nobody has read for a long time.
     pub fn take_idle(&mut self, now: MonoMillis) -> Vec<Stored> {
         self.evicted
-            .retain(|_, it| now.since(it.used_at) < IDLE_MAX);
+            .retain(|_, it| now.since(it.used_at) < CHUNK_IDLE_TIMEOUT);
         let crowded_at = self.crowded_at;
         self.patience
-            .take_if(|(_, at)| now.since(crowded_at.unwrap_or(*at).max(*at)) >= IDLE_MAX);
-        let idle = self
-            .entries
-            .extract_if(.., |_, it| !it.is_busy && now.since(it.used_at) >= IDLE_MAX);
+            .take_if(|(_, at)| now.since(crowded_at.unwrap_or(*at).max(*at)) >= CHUNK_IDLE_TIMEOUT);
+        let idle = self.entries.extract_if(.., |_, it| {
+            !it.is_busy && now.since(it.used_at) >= CHUNK_IDLE_TIMEOUT
+        });
         idle.filter_map(|(_, it)| it.stored).collect()
     }
 
@@ -372,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_stays_until_its_reader_has_passed_it_or_has_gone() {
+    fn a_requested_chunk_is_evicted_only_when_fully_read_or_abandoned() {
         let mut cache = Cache::default();
         assert!(load_chunk(&mut cache, at(0), 0, true) && load_chunk(&mut cache, at(0), 10, false));
         assert!(
@@ -428,7 +434,7 @@ mod tests {
     fn s9_a_chunk_is_verified_again_before_it_is_served_after_a_pause() {
         let mut cache = Cache::default();
         load_chunk(&mut cache, at(0), 0, true);
-        assert!(cache.read(at(10), place(5), true).is_none() && cache.has_wishes());
+        assert!(cache.read(at(10), place(5), true).is_none() && cache.has_chunk_requests());
         load_chunk(&mut cache, at(10), 0, true);
         assert!(cache.read(at(10), place(5), true).is_some());
     }

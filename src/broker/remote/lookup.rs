@@ -11,20 +11,20 @@ use super::Call;
 use crate::workers::CORE_WORK;
 use crate::{Broker, ToErrorCode as _};
 
-type Found = Result<Option<TimestampHit>, ErrorCode>;
+type LookupResult = Result<Option<TimestampHit>, ErrorCode>;
 
 impl Broker {
     /// Finds the first record at or after `timestamp`, or the first record with the highest timestamp if `timestamp` is `None`.
     /// `deadline` limits only the search in the object store.
-    pub(crate) async fn find_time(
+    pub(crate) async fn find_by_timestamp(
         &self,
         key: ReplicaKey,
         local: &LogView,
         timestamp: Option<WallMillis>,
         deadline: MonoMillis,
-    ) -> Found {
+    ) -> LookupResult {
         let start = self.remote.log_start(key, local);
-        let nearby = self.search(local.starting_at(start), timestamp).await;
+        let nearby = self.search_log(local.starting_at(start), timestamp).await;
         let Some(log) = self.remote.log(key).filter(|_| start < local.log_start()) else {
             return nearby;
         };
@@ -57,7 +57,7 @@ impl Broker {
         key: ReplicaKey,
         mut offsets: std::ops::Range<Offset>,
         timestamp: i64,
-    ) -> Found {
+    ) -> LookupResult {
         loop {
             let located = self
                 .remote
@@ -74,7 +74,7 @@ impl Broker {
                 continue;
             };
             if let Some(hit) = self
-                .search(
+                .search_log(
                     chunk.starting_at(from),
                     Some(WallMillis::from_millis(timestamp)),
                 )
@@ -86,7 +86,7 @@ impl Broker {
         }
     }
 
-    async fn search(&self, log: LogView, timestamp: Option<WallMillis>) -> Found {
+    async fn search_log(&self, log: LogView, timestamp: Option<WallMillis>) -> LookupResult {
         let log = Arc::new(log);
         let search = move |work_max| {
             let found = match timestamp {

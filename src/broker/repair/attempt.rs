@@ -9,14 +9,14 @@ use ottla_replica::Replica;
 use ottla_replica::repair::{Lent, Need, lend_from};
 use ottla_storage::Offset;
 
-use super::lending::{self, PIECE_BYTES_MAX};
+use super::lending::{self, RANGE_RESPONSE_BYTES_MAX};
 use super::search::{Answer, Search, Step};
 use super::{donors, ranges};
 use crate::Broker;
 
 /// The maximum number of times that the requested response size is halved.
 /// Each failed repair attempt halves the size, so that a response can cross a slow link before the timeout.
-const HALVINGS_MAX: u32 = 5;
+const RESPONSE_SIZE_HALVINGS_MAX: u32 = 5;
 /// After this many consecutive failed repair attempts (several seconds), a warning is logged with the reason why the repair is stuck.
 const FAILURES_BEFORE_WARNING: u32 = 6;
 
@@ -32,7 +32,7 @@ pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bo
     let mut attempt = Attempt {
         broker,
         replica,
-        piece_bytes: PIECE_BYTES_MAX >> failures.min(HALVINGS_MAX),
+        piece_bytes: RANGE_RESPONSE_BYTES_MAX >> failures.min(RESPONSE_SIZE_HALVINGS_MAX),
         has_repaired: false,
         lost: Vec::new(),
         obstacles: BTreeMap::new(),
@@ -43,7 +43,7 @@ pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bo
     }
     attempt.report_losses();
     if failures == FAILURES_BEFORE_WARNING && !attempt.has_repaired {
-        attempt.report_obstacles();
+        attempt.warn_of_stuck_repair();
     }
     attempt.has_repaired
 }
@@ -71,30 +71,32 @@ impl Attempt<'_> {
         while let Some(step) = search.step() {
             match step {
                 Step::Ask(donor, offsets) => {
-                    let answer = self.take_from_replica(donor, need(offsets)).await;
-                    search.answered(answer.unwrap_or_else(|reason| {
+                    let answer = self.repair_from_replica(donor, need(offsets)).await;
+                    search.record_answer(answer.unwrap_or_else(|reason| {
                         self.obstacles.insert(donor, reason);
                         Answer::None
                     }));
                 }
-                Step::Deleted(donor, offsets) => self.drop_deleted(donor, need(offsets)).await,
+                Step::Deleted(donor, offsets) => {
+                    self.drop_deleted_range(donor, need(offsets)).await
+                }
                 Step::Lost(offsets) => {
-                    let rest = self.take_from_remote_log(need(offsets)).await;
-                    let rest = self.take_from_backups(need(rest)).await;
-                    let lost = self.take_from_source(need(rest)).await;
+                    let rest = self.repair_from_remote_log(need(offsets)).await;
+                    let rest = self.repair_from_backups(need(rest)).await;
+                    let lost = self.repair_from_mirror_source(need(rest)).await;
                     self.lost.extend(lost.filter(|it| !it.is_empty()));
                 }
                 Step::Unanswered(_, offsets) => {
-                    let rest = self.take_from_remote_log(need(offsets)).await;
-                    let rest = self.take_from_backups(need(rest)).await;
-                    self.take_from_source(need(rest)).await;
+                    let rest = self.repair_from_remote_log(need(offsets)).await;
+                    let rest = self.repair_from_backups(need(rest)).await;
+                    self.repair_from_mirror_source(need(rest)).await;
                 }
             }
         }
     }
 
     /// Asks the replica on broker `donor` for the missing offsets, and writes the batches that it sends into the log.
-    async fn take_from_replica(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
+    async fn repair_from_replica(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
         let key = self.replica.key();
         let lent = lending::ask(self.broker, donor, key, &need, self.piece_bytes).await?;
         let (bytes, end) = match &lent {
@@ -119,7 +121,7 @@ impl Attempt<'_> {
     }
 
     /// Restores as much of `need` as possible from tiered storage. Returns the part of `need` that lies beyond the uploaded offsets.
-    async fn take_from_remote_log(&mut self, mut need: Need) -> Range<Offset> {
+    async fn repair_from_remote_log(&mut self, mut need: Need) -> Range<Offset> {
         let (key, remote) = (self.replica.key(), &self.broker.remote);
         let uploaded = remote
             .log(key)
@@ -151,11 +153,11 @@ impl Attempt<'_> {
 
     /// Restores as much of `need` as possible from the backups. Returns the part of `need` after the last restored record.
     /// Gaps before that record are left to the next repair attempt.
-    async fn take_from_backups(&mut self, mut need: Need) -> Range<Offset> {
+    async fn repair_from_backups(&mut self, mut need: Need) -> Range<Offset> {
         let key = self.replica.key();
         while let Ok(Some((start, lent @ Lent::Records { end, .. }))) = self
             .broker
-            .lent_by_backup(key, need.offsets.clone(), false)
+            .find_records_in_backups(key, need.offsets.clone(), false)
             .await
             && let part = (Need {
                 offsets: start..need.offsets.end,
@@ -178,10 +180,14 @@ impl Attempt<'_> {
 
     /// Restores as much of `need` as possible from the source cluster of a mirrored topic. Returns the offsets that are still missing.
     /// Returns `None` after a failure: the source may still have the records, so they must not be reported as lost.
-    async fn take_from_source(&mut self, mut need: Need) -> Option<Range<Offset>> {
+    async fn repair_from_mirror_source(&mut self, mut need: Need) -> Option<Range<Offset>> {
         let key = self.replica.key();
         let obstacle = loop {
-            let (lent, end) = match self.broker.lent_by_source(key, need.offsets.clone()).await {
+            let (lent, end) = match self
+                .broker
+                .fetch_from_mirror_source(key, need.offsets.clone())
+                .await
+            {
                 Ok(Some(lent @ Lent::Records { end, .. })) => (lent, end),
                 Ok(_) => return Some(need.offsets),
                 Err(reason) => break reason,
@@ -203,7 +209,7 @@ impl Attempt<'_> {
         None
     }
 
-    async fn drop_deleted(&mut self, donor: BrokerId, need: Need) {
+    async fn drop_deleted_range(&mut self, donor: BrokerId, need: Need) {
         let (offsets, log_start) = (ranges::format_inclusive(&need.offsets), need.offsets.end);
         if self.replica.patch(need, Lent::Deleted { log_start }).await == Ok(true) {
             self.has_repaired = true;
@@ -223,7 +229,11 @@ impl Attempt<'_> {
         };
         let (topic, key) = (&**self.replica.topic(), self.replica.key());
         let partition = key.partition.get();
-        for lost in self.broker.losses.note(key, &self.lost, &condition.holes) {
+        for lost in self
+            .broker
+            .losses
+            .record_lost(key, &self.lost, &condition.holes)
+        {
             tracing::error!(
                 topic,
                 partition,
@@ -234,7 +244,7 @@ impl Attempt<'_> {
         }
     }
 
-    fn report_obstacles(&self) {
+    fn warn_of_stuck_repair(&self) {
         if let Some(reason) = &self.source_obstacle {
             tracing::warn!(
                 topic = &**self.replica.topic(),

@@ -11,18 +11,18 @@ use ottla_wire::records::Records;
 use crate::Broker;
 
 /// The maximum size of the batches in one `ReadLogRange` response. The first batch is returned even if it is larger.
-pub(crate) const PIECE_BYTES_MAX: i32 = 32 << 20;
+pub(crate) const RANGE_RESPONSE_BYTES_MAX: i32 = 32 << 20;
 
 /// This constant and the next two are the values of the `outcome` field of a `ReadLogRange` response.
-const RECORDS: i8 = 0;
-const DELETED: i8 = 1;
-const LACKS: i8 = 2;
+const OUTCOME_RECORDS: i8 = 0;
+const OUTCOME_DELETED: i8 = 1;
+const OUTCOME_LACKS: i8 = 2;
 
 pub(crate) fn response(lent: Lent) -> ReadLogRangeResponse<'static> {
     let (outcome, offset, records) = match lent {
-        Lent::Records { records, end } => (RECORDS, end, Some(Records::Shared(records))),
-        Lent::Deleted { log_start } => (DELETED, log_start, None),
-        Lent::Lacks { until } => (LACKS, until, None),
+        Lent::Records { records, end } => (OUTCOME_RECORDS, end, Some(Records::Shared(records))),
+        Lent::Deleted { log_start } => (OUTCOME_DELETED, log_start, None),
+        Lent::Lacks { until } => (OUTCOME_LACKS, until, None),
     };
     ReadLogRangeResponse {
         outcome,
@@ -42,12 +42,12 @@ fn parse_response(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
         Offset::from_wire(response.offset),
         records,
     ) {
-        (RECORDS, Some(end), Some(records)) => Ok(Lent::Records {
+        (OUTCOME_RECORDS, Some(end), Some(records)) => Ok(Lent::Records {
             records: Bytes::copy_from_slice(records),
             end,
         }),
-        (DELETED, Some(log_start), _) => Ok(Lent::Deleted { log_start }),
-        (LACKS, Some(until), _) => Ok(Lent::Lacks { until }),
+        (OUTCOME_DELETED, Some(log_start), _) => Ok(Lent::Deleted { log_start }),
+        (OUTCOME_LACKS, Some(until), _) => Ok(Lent::Lacks { until }),
         _ => Err("its response is malformed".to_owned()),
     }
 }

@@ -80,7 +80,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn each_offset_ends_up_on_the_right_side(one in any_ranges(), two in any_ranges()) {
+        fn intersection_and_difference_agree_with_set_membership(one in any_ranges(), two in any_ranges()) {
             let (set, other) = (merged(one.iter().cloned()), merged(two.iter().cloned()));
             let (inside, outside) = (intersection(&set, &other), difference(&set, &other));
             for offset in (0..50).map(Offset::from) {

@@ -83,7 +83,7 @@ impl Search {
     }
 
     /// Records the answer to the last [`Step::Ask`].
-    pub(super) fn answered(&mut self, answer: Answer) {
+    pub(super) fn record_answer(&mut self, answer: Answer) {
         match answer {
             // Treat an answer that does not advance the search as no answer. Otherwise the search would loop forever.
             Answer::Supplied { end: next }
@@ -125,14 +125,14 @@ mod tests {
 
     /// Runs a search for the offsets 10..20 on brokers 1 and 2, and returns every step other than `Step::Ask`.
     /// `script` lists the expected requests as `(broker, first offset, answer to give)`.
-    fn verdicts(script: &[(i32, u32, Answer)]) -> Vec<Step> {
+    fn run_scripted_search(script: &[(i32, u32, Answer)]) -> Vec<Step> {
         let mut search = Search::new(range(10, 20), vec![id(1), id(2)]);
         let (mut script, mut verdicts) = (script.iter(), Vec::new());
         while let Some(step) = search.step() {
             if matches!(step, Step::Ask(..)) {
                 let (donor, start, answer) = script.next().expect("one question too many");
                 assert_eq!(step, Step::Ask(id(*donor), range(*start, 20)));
-                search.answered(*answer);
+                search.record_answer(*answer);
             } else {
                 verdicts.push(step);
             }
@@ -142,15 +142,15 @@ mod tests {
     }
 
     #[test]
-    fn the_first_donor_supplies_a_hole_piece_by_piece() {
+    fn one_replica_can_supply_a_range_in_several_responses() {
         assert_eq!(
-            verdicts(&[(1, 10, supplied(15)), (1, 15, supplied(20))]),
+            run_scripted_search(&[(1, 10, supplied(15)), (1, 15, supplied(20))]),
             []
         );
     }
 
     #[test]
-    fn only_what_all_donors_lack_is_lost() {
+    fn only_offsets_that_every_replica_lacks_are_lost() {
         let script = [
             (1, 10, lacks(16)),
             (2, 10, supplied(13)),
@@ -158,11 +158,11 @@ mod tests {
             (2, 13, lacks(30)),
             (1, 16, supplied(20)),
         ];
-        assert_eq!(verdicts(&script), [Step::Lost(range(13, 16))]);
+        assert_eq!(run_scripted_search(&script), [Step::Lost(range(13, 16))]);
     }
 
     #[test]
-    fn nothing_is_lost_while_a_donor_is_silent_and_the_rest_is_still_repaired() {
+    fn an_unresponsive_replica_prevents_declaring_a_loss_but_not_repairs() {
         let script = [
             (1, 10, Answer::None),
             (2, 10, lacks(12)),
@@ -170,7 +170,7 @@ mod tests {
             (2, 12, supplied(20)),
         ];
         assert_eq!(
-            verdicts(&script),
+            run_scripted_search(&script),
             [Step::Unanswered(vec![id(1)], range(10, 12))]
         );
     }
@@ -185,20 +185,23 @@ mod tests {
             (1, 14, deleted),
             (2, 14, supplied(20)),
         ];
-        assert_eq!(verdicts(&script), [Step::Deleted(id(1), range(10, 14))]);
+        assert_eq!(
+            run_scripted_search(&script),
+            [Step::Deleted(id(1), range(10, 14))]
+        );
     }
 
     #[test]
     fn an_answer_that_does_not_advance_counts_as_none() {
         let script = [(1, 10, supplied(10)), (2, 10, lacks(3))];
         assert_eq!(
-            verdicts(&script),
+            run_scripted_search(&script),
             [Step::Unanswered(vec![id(1), id(2)], range(10, 20))]
         );
     }
 
     #[test]
-    fn without_donors_the_whole_hole_is_lost() {
+    fn without_other_replicas_the_whole_range_is_lost() {
         let mut search = Search::new(range(10, 20), Vec::new());
         assert_eq!(search.step(), Some(Step::Lost(range(10, 20))));
         assert_eq!(search.step(), None);

@@ -55,7 +55,7 @@ impl SkipError {
 
 /// Skips all offset ranges that the replica lacks, after checking that they cannot be restored. Returns the skipped ranges.
 /// With `force`, replicas that do not answer are ignored, and neither the backups nor a mirror's source are checked.
-pub(crate) async fn lost(
+pub(crate) async fn skip_lost_ranges(
     broker: &Broker,
     replica: &Replica,
     force: bool,
@@ -72,12 +72,14 @@ pub(crate) async fn lost(
         };
         confirm_lost(broker, replica, hole, force).await?;
         if !force {
-            let lent = broker.lent_by_source(replica.key(), offsets.clone()).await;
+            let lent = broker
+                .fetch_from_mirror_source(replica.key(), offsets.clone())
+                .await;
             if lent.map_err(SkipError::SourceUnread)?.is_some() {
                 return Err(SkipError::AtSource(offsets.start));
             }
             let lent = broker
-                .lent_by_backup(replica.key(), offsets.clone(), true)
+                .find_records_in_backups(replica.key(), offsets.clone(), true)
                 .await;
             if let Some((start, _)) = lent.map_err(SkipError::BackupsUnread)? {
                 return Err(SkipError::InBackup(start));
@@ -120,7 +122,7 @@ async fn confirm_lost(
                     leader_epoch,
                     offsets,
                 };
-                search.answered(match lending::ask(broker, donor, key, &need, 1).await {
+                search.record_answer(match lending::ask(broker, donor, key, &need, 1).await {
                     Ok(Lent::Records { .. }) => {
                         return Err(SkipError::Repairable { donor, offset });
                     }

@@ -23,24 +23,24 @@ pub struct Loan {
 impl Broker {
     /// Returns the channel on which the mirror task receives `Loan` requests for lost records. Later calls return a closed channel.
     pub fn loans(&self) -> mpsc::Receiver<Loan> {
-        let (sender, loans) = mpsc::channel(super::ATTEMPTS_MAX);
+        let (sender, loans) = mpsc::channel(super::CONCURRENT_REPAIRS_MAX);
         self.loans.get_or_init(|| sender);
         loans
     }
 
-    pub(super) fn has_source(&self, key: ReplicaKey) -> bool {
+    pub(super) fn has_mirror_source(&self, key: ReplicaKey) -> bool {
         let image = self.metadata.load();
         let state = image.mirrors().topic(key.topic);
         state.is_some_and(|it| it.mirror != NO_MIRROR && it.promotion().is_none())
     }
 
     /// Asks the source cluster of a mirrored topic for the first records of the missing range `hole`. See [`Loan`] for the result.
-    pub(super) async fn lent_by_source(
+    pub(super) async fn fetch_from_mirror_source(
         &self,
         key: ReplicaKey,
         hole: Range<Offset>,
     ) -> Result<Option<Lent>, String> {
-        if hole.is_empty() || !self.has_source(key) {
+        if hole.is_empty() || !self.has_mirror_source(key) {
             return Ok(None);
         }
         let answered = async {

@@ -16,14 +16,14 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 
 #[derive(Debug, Default)]
 pub(super) struct RepairSchedule {
-    damaged: BTreeMap<ReplicaKey, Turn>,
+    damaged: BTreeMap<ReplicaKey, ScheduledRepair>,
     /// The damaged replicas with no repair attempt running, ordered by the time at which their next attempt is due.
     waiting: BTreeSet<(MonoMillis, ReplicaKey)>,
     running: BTreeSet<ReplicaKey>,
 }
 
 #[derive(Debug)]
-struct Turn {
+struct ScheduledRepair {
     holes: Vec<Range<Offset>>,
     /// Counts the consecutive attempts that repaired nothing.
     backoff: Backoff,
@@ -38,7 +38,7 @@ impl RepairSchedule {
         self.waiting.clear();
         for (key, holes) in damaged {
             let unchanged = before.remove(&key).filter(|turn| turn.holes == holes);
-            let turn = unchanged.unwrap_or(Turn {
+            let turn = unchanged.unwrap_or(ScheduledRepair {
                 holes,
                 backoff: BACKOFF,
                 due: MonoMillis::ZERO,
@@ -95,7 +95,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_pause_grows_until_the_holes_change() {
+    fn the_retry_pause_grows_until_the_missing_ranges_change() {
         let (mut turns, mut now, mut pauses) =
             (RepairSchedule::default(), MonoMillis::ZERO, Vec::new());
         for failures in 0..8 {
@@ -113,7 +113,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_replica_has_one_attempt_at_a_time_and_none_once_it_is_whole() {
+    fn repair_attempts_never_overlap_and_stop_once_the_replica_is_repaired() {
         let mut turns = RepairSchedule::default();
         turns.set_damaged(with_hole(10));
         assert!(turns.take_due(MonoMillis::ZERO).is_some());

@@ -146,7 +146,7 @@ async fn write_one_batch(
             &config.topic,
         )?;
         let unreadable = |code| format!("their records cannot be read ({code})");
-        let led = partitions::open_view(cx, replica, LeaderEpoch::ZERO)
+        let led = partitions::await_leader_view(cx, replica, LeaderEpoch::ZERO)
             .await
             .map_err(unreadable)?;
         let (from, end) = (

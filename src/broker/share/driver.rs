@@ -116,7 +116,7 @@ impl Driver {
     async fn load(&mut self) -> Result<LeaderEpoch, ErrorCode> {
         let (cx, replica) = (&self.cx, &self.lender.replica);
         let epoch = self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let first = partitions::open_view(cx, replica, epoch).await?;
+        let first = partitions::await_leader_view(cx, replica, epoch).await?;
         let epoch = first.state.leader_epoch;
         // A new leader's high watermark may still be behind that of its predecessor.
         let end = first.high_watermark().max(first.state.epoch_start);
@@ -148,7 +148,7 @@ impl Driver {
                 )
             };
         // The progress may name offsets that were appended while it was being loaded.
-        let led = partitions::open_view(cx, replica, epoch).await?;
+        let led = partitions::await_leader_view(cx, replica, epoch).await?;
         let mut window = Window::new(
             claim,
             &progress,

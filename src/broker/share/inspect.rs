@@ -124,7 +124,7 @@ async fn inspect(
     was_reset: bool,
 ) -> Result<InspectedPartition<'static>, ErrorCode> {
     let replica =
-        partitions::find_leader_now(&cx.broker, Named::Id(wanted.topic_id), wanted.partition)
+        partitions::await_local_leader(&cx.broker, Named::Id(wanted.topic_id), wanted.partition)
             .await?;
     let mut answer = InspectedPartition::default();
     if let Some(lender) = cx.broker.shares.lender(group, replica.key()) {
@@ -149,7 +149,7 @@ async fn inspect(
     } else if wanted.has_work && !is_progress_frozen(cx, wanted) {
         Lender::attach(cx, group, &replica).detach();
     }
-    let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
+    let led = partitions::await_leader_view(cx, &replica, LeaderEpoch::ZERO).await?;
     answer.log_start_offset = log::start(&cx.broker, &replica, &led);
     answer.high_watermark = led.high_watermark().get();
     if was_reset {

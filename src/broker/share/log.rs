@@ -170,7 +170,7 @@ pub(super) async fn initial_offset(
     let deadline = clock::mono().saturating_add(SEARCH_TIMEOUT);
     let hit = cx
         .broker
-        .find_time(
+        .find_by_timestamp(
             replica.key(),
             &led.log,
             Some(time.max(WallMillis::ZERO)),

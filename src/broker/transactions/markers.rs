@@ -21,7 +21,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use crate::Broker;
 use crate::ToErrorCode as _;
-use crate::partitions::{Named, find_leader_now};
+use crate::partitions::{Named, await_local_leader};
 use crate::wait::{Wait, outcome_or_timeout};
 
 /// How long a marker may take to be committed. After a timeout, the transaction's coordinator sends it again.
@@ -49,7 +49,7 @@ pub(crate) async fn write_markers(
     for (part, of) in partitions.iter().enumerate() {
         // A transaction may have thousands of partitions, and other transactions or connections share this thread.
         tokio::task::coop::consume_budget().await;
-        let leader = find_leader_now(broker, Named::Name(&of.topic), of.partition).await;
+        let leader = await_local_leader(broker, Named::Name(&of.topic), of.partition).await;
         let of_groups =
             PartitionIndex::from_wire(of.partition).filter(|_| *of.topic == *GROUP_TOPIC);
         begun.push(match (leader, of_groups) {

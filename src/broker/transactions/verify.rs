@@ -24,7 +24,7 @@ use super::{are_enabled, ask};
 use crate::Broker;
 use crate::ToErrorCode as _;
 use crate::context::Context;
-use crate::partitions::open_view;
+use crate::partitions::await_leader_view;
 
 /// How many times to ask a coordinator that is still writing the previous transaction's markers. Each attempt waits there for up to
 /// 100 ms. Retrying here is faster than returning an error, after which franz-go sleeps for five seconds.
@@ -89,7 +89,7 @@ pub(crate) async fn begin_verification(
     if !are_enabled(&cx.broker.metadata.load()) {
         return Err(ErrorCode::InvalidTxnState);
     }
-    let led = open_view(cx, replica, LeaderEpoch::ZERO).await?;
+    let led = await_leader_view(cx, replica, LeaderEpoch::ZERO).await?;
     let is_trusted = claim.version == TxnVersion::V1 && !cx.broker.config.transaction.is_verifying;
     let needs_coordinator =
         !is_trusted && !led.log.has_open_transaction(claim.producer, claim.epoch);

@@ -22,7 +22,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 static PROBE_PERMIT: Semaphore = Semaphore::const_new(1);
 
-pub(super) async fn time(directory: &Path) -> Result<Duration, String> {
+pub(super) async fn measure_sync_time(directory: &Path) -> Result<Duration, String> {
     let Ok(Ok(turn)) = timeout(PROBE_TIMEOUT, PROBE_PERMIT.acquire()).await else {
         return Err("an earlier measurement has not finished".to_owned());
     };

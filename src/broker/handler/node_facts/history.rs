@@ -7,7 +7,7 @@ use ottla_telemetry::history::{Entry, Query, Scope};
 use ottla_telemetry::problems::Problem;
 use ottla_wire::error_code::ErrorCode;
 
-use super::problems::{affected_resources, may_see};
+use super::problems::{affected_resources, may_see_problem};
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::handler::access_status::entry;
@@ -21,7 +21,8 @@ pub(super) fn entries(cx: &Context, query: &str) -> Result<Vec<ConfigEntry>, Err
         permits(cx, Operation::Describe, Resource::Group(group))
             && permits(cx, Operation::Describe, Resource::Topic(topic))
     };
-    let is_shown = |problem: &Problem| may_see(cx, problem) && is_in_scope(problem, &query.scope);
+    let is_shown =
+        |problem: &Problem| may_see_problem(cx, problem) && is_in_scope(problem, &query.scope);
     let mut entries = activity.history(&query, &sees_lag);
     entries.retain(|it| match it {
         Entry::Event(event) => event.problem.as_ref().is_none_or(is_shown),

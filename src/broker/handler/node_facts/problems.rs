@@ -49,7 +49,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
     let (mut entries, mut shown, mut left_out) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     for problem in &listing.problems {
         let count = shown.entry((problem.node, &problem.code)).or_insert(0);
-        let reason = if !may_see(cx, problem) {
+        let reason = if !may_see_problem(cx, problem) {
             "you may not describe the topics, groups or settings that they affect"
         } else if *count == PROBLEMS_PER_CODE_MAX {
             "too many have the same code"
@@ -75,7 +75,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
     Ok(entries)
 }
 
-pub(super) fn may_see(cx: &Context, problem: &Problem) -> bool {
+pub(super) fn may_see_problem(cx: &Context, problem: &Problem) -> bool {
     let operation = match problem.known_code() {
         // Require `DescribeConfigs`, because these problems quote config values. An unknown problem from a newer controller may do so too.
         None

@@ -12,7 +12,7 @@ use crate::workers::{CORE_WORK, Workers};
 /// The batches of a request in their original order, and the progress of their validation.
 #[derive(Debug)]
 pub(super) struct Checks {
-    batches: Vec<ToCheck>,
+    batches: Vec<BatchCheck>,
     checked_count: usize,
     /// Keeps the batches charged to the memory budget, even if the request is abandoned while a worker still holds them.
     _holding: Option<Holding>,
@@ -20,7 +20,7 @@ pub(super) struct Checks {
 
 /// A batch and the result of its validation.
 #[derive(Debug)]
-pub(super) struct ToCheck {
+pub(super) struct BatchCheck {
     /// The index of the batch in `Plan::parts`.
     pub(super) part: usize,
     pub(super) bytes: BytesMut,
@@ -38,12 +38,12 @@ impl Checks {
         }
     }
 
-    pub(super) fn add(&mut self, batch: ToCheck) {
+    pub(super) fn add(&mut self, batch: BatchCheck) {
         self.batches.push(batch);
     }
 
     /// Validates batches on the calling thread, up to the work limit `CORE_WORK`. Returns whether every batch now has a result.
-    pub(super) fn begin(&mut self) -> bool {
+    pub(super) fn validate_inline(&mut self) -> bool {
         self.validate_more(CORE_WORK)
     }
 
@@ -63,14 +63,14 @@ impl Checks {
     }
 
     /// The batches that have passed validation.
-    pub(super) fn passed(&mut self) -> impl Iterator<Item = &mut ToCheck> {
+    pub(super) fn valid_batches(&mut self) -> impl Iterator<Item = &mut BatchCheck> {
         self.batches
             .iter_mut()
             .filter(|it| matches!(it.result, Some(Ok(_))))
     }
 
     /// Returns the batches. Each has a result once validation has finished.
-    pub(super) fn into_batches(self) -> Vec<ToCheck> {
+    pub(super) fn into_batches(self) -> Vec<BatchCheck> {
         self.batches
     }
 

@@ -21,11 +21,11 @@ use crate::registry::admission;
 use crate::workers::CORE_WORK;
 
 const RECORD_PARTS: [&str; 2] = ["key", "value"];
-const RECORDS_BYTES_MAX: usize = 64 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 const IDS_PER_BATCH_MAX: usize = 1000;
 
 /// The subject name strategies for a topic's keys and values, in that order. `None` means that no schema id is required.
-pub(super) type Required = [Option<Strategy>; 2];
+pub(super) type RequiredStrategies = [Option<Strategy>; 2];
 /// The responses for the rejected batches, keyed by their index in `Plan::parts`.
 pub(super) type Refusals = BTreeMap<usize, PartitionProduceResponse<'static>>;
 
@@ -43,7 +43,7 @@ struct Rejection {
     reason: String,
 }
 
-fn invalid(record: Option<i32>, reason: String) -> Rejection {
+fn invalid_record(record: Option<i32>, reason: String) -> Rejection {
     Rejection {
         code: ErrorCode::InvalidRecord,
         record,
@@ -51,7 +51,7 @@ fn invalid(record: Option<i32>, reason: String) -> Rejection {
     }
 }
 
-fn unavailable(reason: &str) -> Rejection {
+fn registry_unavailable(reason: &str) -> Rejection {
     Rejection {
         code: ErrorCode::NotEnoughReplicas,
         record: None,
@@ -87,7 +87,7 @@ fn batch_order(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Optio
 pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
     let first_unchecked = &cx.connection.learned.first_unchecked;
     let mut outage: Option<String> = None;
-    for batch in checks.passed() {
+    for batch in checks.valid_batches() {
         let Some(part) = plan.parts.get_mut(batch.part) else {
             continue;
         };
@@ -103,14 +103,14 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
             .remove(&key)
             .filter(|first| place.as_ref().is_some_and(|it| first.precedes(it)));
         let checked = if earlier.is_some() {
-            Err(unavailable(
+            Err(registry_unavailable(
                 "An earlier batch must be sent again first, because the schema registry was unavailable.",
             ))
         } else if topic.schemas == [None, None] {
             continue;
         } else if let Some(reason) = &outage {
             // The schema registry was unavailable for an earlier batch of this request. Fail at once instead of waiting again.
-            Err(unavailable(reason))
+            Err(registry_unavailable(reason))
         } else {
             check_schema_ids(cx, &topic.name, topic.schemas, &mut batch.bytes).await
         };
@@ -154,7 +154,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
 async fn check_schema_ids(
     cx: &Context,
     topic: &str,
-    required: Required,
+    required: RequiredStrategies,
     bytes: &mut BytesMut,
 ) -> Result<(), Rejection> {
     let found = if let Some(found) = find_schema_uses(bytes, required, CORE_WORK) {
@@ -196,7 +196,7 @@ async fn check_schema_ids(
 /// The caller then retries with a higher limit.
 fn find_schema_uses(
     bytes: &[u8],
-    required: Required,
+    required: RequiredStrategies,
     work_max: usize,
 ) -> Option<Result<Vec<SchemaUse>, Rejection>> {
     let batch = BatchView::parse(bytes)
@@ -204,18 +204,18 @@ fn find_schema_uses(
         .filter(|_| bytes.len() <= work_max);
     let Some(records) = batch
         .as_ref()
-        .and_then(|it| it.records(work_max.min(RECORDS_BYTES_MAX)).ok())
+        .and_then(|it| it.records(work_max.min(DECOMPRESSED_BYTES_MAX)).ok())
     else {
         return (work_max == usize::MAX).then(|| {
-            Err(invalid(
+            Err(invalid_record(
                 None,
-                format!("The batch does not decompress to at most {RECORDS_BYTES_MAX} bytes."),
+                format!("The batch does not decompress to at most {DECOMPRESSED_BYTES_MAX} bytes."),
             ))
         });
     };
     let mut found = Vec::new();
     let walked = records.iter().zip(0..).try_for_each(|(record, index)| {
-        let record = record.map_err(|error| invalid(Some(index), error.to_string()))?;
+        let record = record.map_err(|error| invalid_record(Some(index), error.to_string()))?;
         add_schema_uses(&mut found, required, &record, index)
     });
     Some(walked.map(|()| found))
@@ -223,7 +223,7 @@ fn find_schema_uses(
 
 fn add_schema_uses(
     found: &mut Vec<SchemaUse>,
-    required: Required,
+    required: RequiredStrategies,
     record: &Record<'_>,
     index: i32,
 ) -> Result<(), Rejection> {
@@ -239,7 +239,7 @@ fn add_schema_uses(
             .filter(|it| it.key == header.as_bytes())
             .last();
         let (id, _) = split(header.and_then(|it| it.value).unwrap_or(bytes)).ok_or_else(|| {
-            invalid(
+            invalid_record(
                 Some(index),
                 format!(
                     "The {part} has no schema id: write it with a schema registry's serializer."
@@ -256,7 +256,7 @@ fn add_schema_uses(
         }
     }
     if found.len() > IDS_PER_BATCH_MAX {
-        return Err(invalid(
+        return Err(invalid_record(
             None,
             format!(
                 "The batch has more than {IDS_PER_BATCH_MAX} different ids: send smaller batches."

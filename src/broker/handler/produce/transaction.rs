@@ -78,7 +78,7 @@ fn transactional_target(part: &Part) -> Option<(&Arc<Replica>, Sequence)> {
 }
 
 /// Whether every transactional batch continues a transaction that is open in its partition.
-pub(super) fn is_verified(plan: &Plan) -> bool {
+pub(super) fn continues_open_transactions(plan: &Plan) -> bool {
     let Some(claim) = &plan.claim else {
         return true;
     };

@@ -13,7 +13,7 @@ use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequ
 
 use super::*;
 
-fn resource(kind: i8, name: &str) -> DescribeConfigsResource<'_> {
+fn config_resource(kind: i8, name: &str) -> DescribeConfigsResource<'_> {
     DescribeConfigsResource {
         resource_type: kind,
         resource_name: name.into(),
@@ -79,8 +79,11 @@ fn values_are_described_with_their_source() {
                 .all(|r| r.error_code == ErrorCode::None)
         );
         for version in 1..=4 {
-            let request =
-                describe_request(vec![resource(2, "t"), resource(4, "1"), resource(4, "")]);
+            let request = describe_request(vec![
+                config_resource(2, "t"),
+                config_resource(4, "1"),
+                config_resource(4, ""),
+            ]);
             let response = answered!(
                 world,
                 DescribeConfigs,
@@ -123,12 +126,12 @@ fn values_are_described_with_their_source() {
 }
 
 #[test]
-fn only_the_wanted_keys_and_parts_are_shown() {
+fn keys_synonyms_and_documentation_are_described_only_if_requested() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let wanted = DescribeConfigsResource {
             configuration_keys: Some(vec!["retention.ms".into(), "no.such.key".into()]),
-            ..resource(2, "t")
+            ..config_resource(2, "t")
         };
         let request = DescribeConfigsRequest {
             resources: vec![wanted],
@@ -153,12 +156,12 @@ fn only_the_wanted_keys_and_parts_are_shown() {
 fn each_invalid_resource_gets_its_own_error_code() {
     with_world(&[], |world| async move {
         let table = [
-            (resource(2, "x"), ErrorCode::UnknownTopicOrPartition),
-            (resource(2, ".."), ErrorCode::InvalidTopicException),
-            (resource(4, "2"), ErrorCode::InvalidRequest),
-            (resource(4, "x"), ErrorCode::InvalidRequest),
-            (resource(8, "2"), ErrorCode::InvalidRequest),
-            (resource(99, "1"), ErrorCode::InvalidRequest),
+            (config_resource(2, "x"), ErrorCode::UnknownTopicOrPartition),
+            (config_resource(2, ".."), ErrorCode::InvalidTopicException),
+            (config_resource(4, "2"), ErrorCode::InvalidRequest),
+            (config_resource(4, "x"), ErrorCode::InvalidRequest),
+            (config_resource(8, "2"), ErrorCode::InvalidRequest),
+            (config_resource(99, "1"), ErrorCode::InvalidRequest),
         ];
         let (resources, codes): (Vec<_>, Vec<_>) = table.into_iter().unzip();
         let response = answered!(
@@ -291,8 +294,11 @@ fn a_group_with_config_overrides_is_described_and_listed() {
             request
         );
         assert_eq!(altered.responses[0].error_code, ErrorCode::None);
-        let request =
-            describe_request(vec![resource(32, "g"), resource(32, "h"), resource(32, "")]);
+        let request = describe_request(vec![
+            config_resource(32, "g"),
+            config_resource(32, "h"),
+            config_resource(32, ""),
+        ]);
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [own, other, nameless] = response.results.as_slice() else {
             panic!()
@@ -328,7 +334,7 @@ fn a_group_with_config_overrides_is_described_and_listed() {
 #[test]
 fn a_broker_serves_only_its_own_loggers_and_validates_changes() {
     with_world(&[], |world| async move {
-        let request = describe_request(vec![resource(8, "1"), resource(8, "2")]);
+        let request = describe_request(vec![config_resource(8, "1"), config_resource(8, "2")]);
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [own, other] = response.results.as_slice() else {
             panic!()
@@ -394,7 +400,7 @@ fn a_change_without_effect_is_rejected_with_the_reason() {
                 "{key}: {refusal:?}"
             );
         }
-        let request = describe_request(vec![resource(4, "1")]);
+        let request = describe_request(vec![config_resource(4, "1")]);
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let read_only = |name: &str| {
             let mut all = response.results[0].configs.iter();
@@ -494,7 +500,7 @@ fn the_feature_level_is_reported_and_changed() {
 
 /// Regression: a request that changed `log.retention.ms` failed if it also changed a key that ottla ignores, such as `num.io.threads`.
 #[test]
-fn a_dynamic_key_without_use_is_stored_and_described_as_unused() {
+fn an_ignored_dynamic_key_is_stored_and_described_as_unused() {
     with_world(&[], |world| async move {
         let unused = ["num.io.threads", "num.replica.fetchers"];
         let mut both = change(4, "1", "log.retention.ms", 0, "1000");
@@ -517,7 +523,7 @@ fn a_dynamic_key_without_use_is_stored_and_described_as_unused() {
         assert_eq!(altered.responses[0].error_code, ErrorCode::None);
         let request = DescribeConfigsRequest {
             include_documentation: true,
-            ..describe_request(vec![resource(4, "1")])
+            ..describe_request(vec![config_resource(4, "1")])
         };
         let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let broker = &response.results[0];

@@ -23,8 +23,8 @@ use crate::dispatch::Dispatcher;
 use crate::lifecycle::{Lifecycle, Registration, State};
 use crate::reply::{CloseReason, Reply, Service as _};
 
-const CLUSTER: Uuid = Uuid::from_u128(7);
-const VERSION: i16 = 1;
+const CLUSTER_UUID: Uuid = Uuid::from_u128(7);
+const CALL_API_VERSION: i16 = 1;
 
 /// A transport that counts its calls, and answers each with the same bytes.
 #[derive(Debug, Default)]
@@ -109,10 +109,10 @@ impl QuorumView for QuorumLedBy {
     }
 }
 
-fn service(world: &World, quorum: impl QuorumView + 'static) -> ControllerService {
+fn new_controller_service(world: &World, quorum: impl QuorumView + 'static) -> ControllerService {
     ControllerService::new(
         id(1),
-        (CLUSTER, CLUSTER_ID.into()),
+        (CLUSTER_UUID, CLUSTER_ID.into()),
         world.broker.admin.controller.clone(),
         Arc::new(quorum),
         world.broker.metadata.clone(),
@@ -124,10 +124,10 @@ fn broker_epoch(world: &World) -> BrokerEpoch {
     image.brokers().find(id(1)).unwrap().epoch
 }
 
-fn envelope(world: &World) -> Envelope {
+fn valid_envelope(world: &World) -> Envelope {
     let image = world.broker.metadata.image();
     Envelope {
-        cluster: CLUSTER,
+        cluster: CLUSTER_UUID,
         sender: 1,
         sender_epoch: broker_epoch(world).get(),
         addressee: 1,
@@ -136,7 +136,7 @@ fn envelope(world: &World) -> Envelope {
     }
 }
 
-fn heartbeat(world: &World, epoch: i64) -> BrokerHeartbeatRequest {
+fn heartbeat_request(world: &World, epoch: i64) -> BrokerHeartbeatRequest {
     let version = world.broker.metadata.image().version();
     BrokerHeartbeatRequest {
         broker_id: 1,
@@ -155,7 +155,7 @@ async fn call_service(
     let call = BrokerCall {
         envelope,
         api_key,
-        api_version: VERSION,
+        api_version: CALL_API_VERSION,
         message: body,
     };
     service.answer(&call.encode().unwrap()).await
@@ -163,25 +163,26 @@ async fn call_service(
 
 fn encode_heartbeat(request: &BrokerHeartbeatRequest) -> Vec<u8> {
     let mut writer = Writer::new();
-    request.encode(&mut writer, VERSION);
+    request.encode(&mut writer, CALL_API_VERSION);
     writer.finish().unwrap().into_bytes().unwrap().into()
 }
 
 #[test]
 fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     with_world(&[], |world| async move {
-        let service = service(&world, FixedQuorum);
+        let service = new_controller_service(&world, FixedQuorum);
         for (given, code) in [
             (broker_epoch(&world).get(), ErrorCode::None),
             (broker_epoch(&world).get() + 1, ErrorCode::StaleBrokerEpoch),
             (-1, ErrorCode::StaleBrokerEpoch),
         ] {
-            let body = encode_heartbeat(&heartbeat(&world, given));
-            let served = call_service(&service, envelope(&world), 63, &body).await;
+            let body = encode_heartbeat(&heartbeat_request(&world, given));
+            let served = call_service(&service, valid_envelope(&world), 63, &body).await;
             let Ok(Answer::Ok { body, .. }) = Answer::decode(&served.bytes) else {
                 panic!("no answer: {served:?}");
             };
-            let response = BrokerHeartbeatResponse::decode(&mut Reader::new(body), VERSION);
+            let response =
+                BrokerHeartbeatResponse::decode(&mut Reader::new(body), CALL_API_VERSION);
             let response = response.unwrap();
             let is_known = code == ErrorCode::None;
             assert_eq!(response.error_code, code);
@@ -195,7 +196,7 @@ fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
 #[test]
 fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_world(&[], |world| async move {
-        let right = envelope(&world);
+        let right = valid_envelope(&world);
         let cluster = Uuid::from_u128(8);
         let behind = Envelope {
             image_version: right.image_version - 1,
@@ -206,8 +207,8 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
             image_digest: !right.image_digest,
             ..right
         };
-        let body = encode_heartbeat(&heartbeat(&world, broker_epoch(&world).get()));
-        let leading = service(&world, FixedQuorum);
+        let body = encode_heartbeat(&heartbeat_request(&world, broker_epoch(&world).get()));
+        let leading = new_controller_service(&world, FixedQuorum);
         for (given, expected) in [
             (Envelope { cluster, ..right }, Answer::Stranger),
             (
@@ -228,7 +229,7 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
             Answer::decode(&served.bytes),
             Ok(Answer::Ok { .. })
         ));
-        let following = service(&world, QuorumLedBy(Some(NodeId(2))));
+        let following = new_controller_service(&world, QuorumLedBy(Some(NodeId(2))));
         let served = call_service(&following, right, 63, &body).await;
         let expected = Answer::NotController { leader: Some(2) };
         assert_eq!(Answer::decode(&served.bytes), Ok(expected));
@@ -241,14 +242,14 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
 #[test]
 fn a_malformed_call_is_rejected_explicitly() {
     with_world(&[], |world| async move {
-        let service = service(&world, FixedQuorum);
+        let service = new_controller_service(&world, FixedQuorum);
         let told = |served: Served| {
             assert_eq!(served.broker, None);
             Answer::decode(&served.bytes) == Ok(Answer::Unanswerable)
         };
         assert!(told(service.answer(b"").await));
         for (key, body) in [(63, &b"\xff"[..]), (3, b""), (-1, b"")] {
-            let served = call_service(&service, envelope(&world), key, body).await;
+            let served = call_service(&service, valid_envelope(&world), key, body).await;
             assert!(told(served), "key {key}");
         }
     });
@@ -259,7 +260,12 @@ fn channel_to_leader(world: &World, carry: impl Carry + 'static) -> ControllerCh
     let led_by = || QuorumLedBy(Some(NodeId(2)));
     let runtime = tokio::runtime::Handle::current();
     let quorum = Arc::new(led_by());
-    ControllerChannel::new(service(world, led_by()), quorum, Box::new(carry), runtime)
+    ControllerChannel::new(
+        new_controller_service(world, led_by()),
+        quorum,
+        Box::new(carry),
+        runtime,
+    )
 }
 
 /// Regression: a node was decommissioned during a network partition. Afterwards the node knew no quorum leader to contact, so it never
@@ -270,9 +276,13 @@ fn a_node_that_knows_no_leader_asks_any_member() {
         let quorum = Arc::new(QuorumLedBy(None));
         let clerk = Box::new(RecordingController::default());
         let runtime = tokio::runtime::Handle::current();
-        let channel =
-            ControllerChannel::new(service(&world, QuorumLedBy(None)), quorum, clerk, runtime);
-        let request = heartbeat(&world, broker_epoch(&world).get());
+        let channel = ControllerChannel::new(
+            new_controller_service(&world, QuorumLedBy(None)),
+            quorum,
+            clerk,
+            runtime,
+        );
+        let request = heartbeat_request(&world, broker_epoch(&world).get());
         let answered = channel.ask(&request, Duration::from_secs(20)).await;
         assert!(answered.is_ok(), "{answered:?}");
     });
@@ -397,7 +407,7 @@ fn a_call_with_an_undecodable_answer_is_not_retried() {
                 ..FixedAnswerTransport::default()
             };
             let calls = parrot.calls.clone();
-            let request = heartbeat(&world, broker_epoch(&world).get());
+            let request = heartbeat_request(&world, broker_epoch(&world).get());
             let channel = channel_to_leader(&world, parrot);
             let answered = channel.ask(&request, Duration::from_secs(5)).await;
             assert_eq!(answered, Err(Unanswered::OutcomeUnknown), "{says:?}");
@@ -406,7 +416,7 @@ fn a_call_with_an_undecodable_answer_is_not_retried() {
         // An empty answer means that the node is still starting, so the call is retried.
         let parrot = FixedAnswerTransport::default();
         let calls = parrot.calls.clone();
-        let request = heartbeat(&world, broker_epoch(&world).get());
+        let request = heartbeat_request(&world, broker_epoch(&world).get());
         let channel = channel_to_leader(&world, parrot);
         let stopping = async {
             while calls.load(Ordering::Relaxed) < 2 {
@@ -476,12 +486,12 @@ fn a_local_controller_needs_no_network_and_an_unreachable_one_times_out() {
         let runtime = tokio::runtime::Handle::current();
         let way = |led_by: Option<NodeId>, within| {
             let channel = ControllerChannel::new(
-                service(&world, QuorumLedBy(led_by)),
+                new_controller_service(&world, QuorumLedBy(led_by)),
                 Arc::new(QuorumLedBy(led_by)),
                 Box::new(FailingTransport),
                 runtime.clone(),
             );
-            let request = heartbeat(&world, broker_epoch(&world).get());
+            let request = heartbeat_request(&world, broker_epoch(&world).get());
             async move { channel.ask(&request, within).await }
         };
         let answered = way(Some(NodeId(1)), Duration::from_mins(1)).await.unwrap();
@@ -497,10 +507,10 @@ fn a_local_controller_needs_no_network_and_an_unreachable_one_times_out() {
 
 /// Regression: when all nodes stopped at once, the last node waited half a minute for a controller to answer a client's request.
 #[test]
-fn a_node_that_stops_waits_for_no_controller() {
+fn stopping_the_channel_fails_pending_controller_calls() {
     with_world(&[], |world| async move {
         let channel = channel_to_leader(&world, FailingTransport);
-        let request = heartbeat(&world, broker_epoch(&world).get());
+        let request = heartbeat_request(&world, broker_epoch(&world).get());
         let asking = channel.ask(&request, Duration::from_hours(1));
         let stopping = async {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -10,7 +10,7 @@ use ottla_wire::messages::describe_topic_partitions::{
 
 use super::*;
 
-fn topics(names: &[&'static str]) -> Vec<TopicRequest<'static>> {
+fn topic_requests(names: &[&'static str]) -> Vec<TopicRequest<'static>> {
     names
         .iter()
         .map(|name| TopicRequest {
@@ -25,7 +25,7 @@ fn pages_of_any_size_show_every_partition_once() {
         for (name, partitions) in [("c", 3), ("a", 1), ("b", 4)] {
             world.create(name, partitions).await;
         }
-        for asked in [topics(&[]), topics(&["c", "a", "b", "x"])] {
+        for asked in [topic_requests(&[]), topic_requests(&["c", "a", "b", "x"])] {
             for limit in 1..=9 {
                 let mut cursor: Option<RequestedCursor<'static>> = None;
                 let mut seen = Vec::new();
@@ -74,7 +74,7 @@ fn pages_of_any_size_show_every_partition_once() {
 }
 
 #[test]
-fn a_cursor_must_name_something_that_was_asked_for() {
+fn a_cursor_outside_the_requested_partitions_is_rejected() {
     with_world(&[], |world| async move {
         world.create("a", 1).await;
         for (name, partition_index) in [("b", 0), ("a", -1)] {
@@ -83,7 +83,7 @@ fn a_cursor_must_name_something_that_was_asked_for() {
                 partition_index,
             });
             let request = DescribeTopicPartitionsRequest {
-                topics: topics(&["a"]),
+                topics: topic_requests(&["a"]),
                 cursor,
                 ..DescribeTopicPartitionsRequest::default()
             };
@@ -123,7 +123,7 @@ fn eligible_leaders_are_shown() {
 }
 
 #[test]
-fn the_cluster_is_described_by_its_brokers() {
+fn describe_cluster_lists_brokers_and_rejects_other_endpoint_types() {
     with_world(&[], |world| async move {
         for version in 0..=2 {
             let request = DescribeClusterRequest::default();

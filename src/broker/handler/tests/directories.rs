@@ -58,7 +58,7 @@ impl World {
 }
 
 #[test]
-fn the_metadata_show_replica_directories_and_the_loss_of_a_hanging_one() {
+fn replicas_are_marked_lost_while_their_directory_hangs() {
     with_world(TWO_LOG_DIRS, |world| async move {
         let [first, second] = [0, 1].map(|at| world.broker.replicas.directories()[at].id());
         world.create("t", 6).await;
@@ -99,7 +99,7 @@ fn the_metadata_show_replica_directories_and_the_loss_of_a_hanging_one() {
 
 /// Clients see the same offline replicas that the broker reports to the controller.
 #[test]
-fn a_directory_that_is_gone_is_shown_with_its_replicas_offline() {
+fn replicas_in_an_unusable_directory_are_shown_as_offline() {
     with_world(TWO_LOG_DIRS, |world| async move {
         let first = world.broker.replicas.directories()[0].clone();
         world.create("t", 6).await;
@@ -141,7 +141,7 @@ fn a_directory_that_is_gone_is_shown_with_its_replicas_offline() {
 }
 
 #[test]
-fn a_replica_that_is_to_move_is_shown_in_both_directories() {
+fn a_moving_replica_is_shown_in_both_directories() {
     with_world(TWO_LOG_DIRS, |world| async move {
         world.create("t", 2).await;
         world.broker.wait_until_applied().await;
@@ -199,7 +199,7 @@ fn a_replica_that_is_to_move_is_shown_in_both_directories() {
 
 /// A topic is deleted before the broker reports its replicas' directories. The broker must still report those of the remaining topic.
 #[test]
-fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
+fn a_deleted_topic_does_not_block_directory_reports() {
     with_world(TWO_LOG_DIRS, |world| async move {
         world.create("gone", 3).await;
         world.create("t", 3).await;

@@ -123,7 +123,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
 }
 
 #[test]
-fn a_topic_that_cannot_be_created_says_why() {
+fn a_failed_auto_creation_returns_its_error_code() {
     with_world(&[("default.replication.factor", "3")], |world| async move {
         let response = answered!(
             world,
@@ -177,7 +177,7 @@ fn topics_are_asked_for_by_id_from_version_12() {
 }
 
 #[test]
-fn operations_are_shown_on_request() {
+fn authorized_operations_are_included_on_request() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let request = MetadataRequest {
@@ -214,7 +214,7 @@ fn a_broker_lists_itself_when_all_brokers_are_fenced() {
 
 /// KAFKA-15220 and KAFKA-15390: a fenced broker must not appear as a broker, a leader or the controller, or in a leader hint.
 #[test]
-fn fenced_brokers_are_not_handed_to_clients() {
+fn fenced_brokers_are_not_advertised_to_clients() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         testing::join(&world.broker.admin.controller, registration(2)).await;

@@ -12,7 +12,7 @@ use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 
 use super::*;
 
-fn creatable(name: &str, partitions: i32) -> CreatableTopic<'_> {
+fn creatable_topic(name: &str, partitions: i32) -> CreatableTopic<'_> {
     CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -29,16 +29,16 @@ fn create_request(topics: Vec<CreatableTopic<'_>>) -> CreateTopicsRequest<'_> {
 }
 
 #[test]
-fn a_created_topic_is_described_by_its_answer() {
+fn create_topics_returns_the_id_and_settings_of_the_new_topic() {
     with_world(&[], |world| async move {
         for version in 2..=7 {
             let name = format!("t{version}");
-            let mut topic = creatable(&name, 3);
+            let mut topic = creatable_topic(&name, 3);
             topic.configs = vec![CreatableTopicConfig {
                 name: "retention.ms".into(),
                 value: Some("1h".into()),
             }];
-            let request = create_request(vec![topic, creatable("bad name", 1)]);
+            let request = create_request(vec![topic, creatable_topic("bad name", 1)]);
             let response = answered!(world, CreateTopics, version, create_topics::handle, request);
             let [good, bad] = response.topics.as_slice() else {
                 panic!("{response:?}")
@@ -68,12 +68,12 @@ fn a_created_topic_is_described_by_its_answer() {
 }
 
 #[test]
-fn a_name_given_twice_is_answered_once() {
+fn a_duplicate_topic_name_gets_a_single_error() {
     with_world(&[], |world| async move {
         let request = create_request(vec![
-            creatable("a", 1),
-            creatable("b", 1),
-            creatable("a", 2),
+            creatable_topic("a", 1),
+            creatable_topic("b", 1),
+            creatable_topic("a", 2),
         ]);
         let response = answered!(world, CreateTopics, 7, create_topics::handle, request);
         let codes: Vec<_> = response
@@ -156,7 +156,7 @@ fn deletion_can_be_switched_off() {
 }
 
 #[test]
-fn partitions_are_added() {
+fn create_partitions_grows_a_topic_and_rejects_invalid_requests() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         for (version, count) in (0..=3).zip(2..) {
@@ -216,7 +216,7 @@ fn partitions_are_added() {
 }
 
 #[test]
-fn leaders_are_elected_in_every_version() {
+fn elect_leaders_rejects_unneeded_and_invalid_elections() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         for version in 0..=2 {
@@ -261,7 +261,7 @@ fn without_a_controller_the_answer_is_retriable() {
                 term: 2,
                 node: None,
             });
-        let request = create_request(vec![creatable("a", 1)]);
+        let request = create_request(vec![creatable_topic("a", 1)]);
         let response = answered!(world, CreateTopics, 7, create_topics::handle, request);
         assert_eq!(response.topics[0].error_code, ErrorCode::NotController);
         assert!(response.topics[0].error_code.is_retriable());

@@ -9,17 +9,17 @@ use ottla_storage::holdup::{Holdup, Postdated};
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 /// The extra time after the maximum transaction timeout in which a coordinator must abort a transaction. It allows for a failover.
-const ABORT_TIME: Duration = Duration::from_secs(20);
+const ABORT_GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// Compaction counts as stalled after this many `log.cleaner.backoff.ms` periods without progress, but not before `STALL_TIMEOUT_MIN`.
-const PATIENCE_BACKOFFS: u32 = 20;
-const PATIENCE_MIN: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT_BACKOFFS: u32 = 20;
+const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// The minimum number of consecutive failed compaction passes for a problem to be reported.
 /// A single failure is normal after a log truncation or a config change.
-const FAILURES_MIN: u32 = 3;
+const CONSECUTIVE_FAILURES_MIN: u32 = 3;
 
 /// The partition's state and the settings that decide whether its retention or compaction has been blocked for too long.
 #[derive(Clone, Debug)]
-pub(super) struct Facts<'a> {
+pub(super) struct PartitionFacts<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: PartitionIndex,
     pub(super) now: MonoMillis,
@@ -48,13 +48,13 @@ pub(super) enum Cause {
 
 /// The report for a log whose retention or compaction has stopped, with advice for the operator.
 #[derive(Debug)]
-pub(super) struct Stoppage {
+pub(super) struct BlockedCleanup {
     pub(super) cause: Cause,
     pub(super) message: String,
     pub(super) cure: String,
 }
 
-impl Facts<'_> {
+impl PartitionFacts<'_> {
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
@@ -68,7 +68,7 @@ impl Facts<'_> {
         (self.is_leader && !self.is_mirrored).then(|| self.now.since(*since))
     }
 
-    pub(super) fn judge(&self, holdup: &Holdup) -> Option<Stoppage> {
+    pub(super) fn report_if_overdue(&self, holdup: &Holdup) -> Option<BlockedCleanup> {
         let Self {
             topic, partition, ..
         } = self;
@@ -76,7 +76,7 @@ impl Facts<'_> {
         match holdup {
             Holdup::Transaction { producer, first_offset, .. } => {
                 let age = self.transaction_age(holdup)?;
-                (age > self.transaction_timeout_max.saturating_add(ABORT_TIME)).then(|| Stoppage {
+                (age > self.transaction_timeout_max.saturating_add(ABORT_GRACE_PERIOD)).then(|| BlockedCleanup {
                     cause: Cause::Transaction,
                     message: format!(
                         "compaction and read_committed consumers of {} stop at offset {first_offset}, because a transaction of \
@@ -91,7 +91,7 @@ impl Facts<'_> {
                 })
             }
             Holdup::RetentionTimestamp(segment) => {
-                (self.is_leader && segment.is_far_ahead(self.wall)).then(|| Stoppage {
+                (self.is_leader && segment.is_far_ahead(self.wall)).then(|| BlockedCleanup {
                     cause: Cause::RetentionTimestamp,
                     message: format!("retention.ms deletes nothing in {}, because {}", name(), describe_future_timestamp(segment)),
                     cure: format!(
@@ -102,7 +102,7 @@ impl Facts<'_> {
                 })
             }
             Holdup::CompactionTimestamp(segment) => {
-                (self.backoff.is_some() && segment.is_far_ahead(self.wall)).then(|| Stoppage {
+                (self.backoff.is_some() && segment.is_far_ahead(self.wall)).then(|| BlockedCleanup {
                     cause: Cause::CompactionTimestamp,
                     message: format!(
                         "compaction of {} waits for min.compaction.lag.ms, because {}",
@@ -117,7 +117,7 @@ impl Facts<'_> {
             }
             Holdup::Round { advanced_at } => {
                 let pause = self.now.since(*advanced_at);
-                (pause > self.stall_timeout()?).then(|| Stoppage {
+                (pause > self.stall_timeout()?).then(|| BlockedCleanup {
                     cause: Cause::StalledRound,
                     message: format!(
                         "the compaction of {} has not advanced for {} s, and other logs may be waiting for it",
@@ -130,7 +130,7 @@ impl Facts<'_> {
             }
             Holdup::Failures { first_at, last_at, count, reason } => {
                 let has_lasted = last_at.since(*first_at) > self.stall_timeout()?;
-                (has_lasted && *count >= FAILURES_MIN).then(|| Stoppage {
+                (has_lasted && *count >= CONSECUTIVE_FAILURES_MIN).then(|| BlockedCleanup {
                     cause: Cause::FailingRounds,
                     message: format!("the compaction of {} has failed {count} times in a row: {reason}", name()),
                     cure: "correct that cause; the cleaner retries by itself, and needs free space for one segment and 128 MiB"
@@ -142,7 +142,7 @@ impl Facts<'_> {
                 // and reports its own compaction failures.
                 let absent = self.out_of_sync.first().filter(|_| self.is_leader)?;
                 let is_late = horizon.saturating_add(self.stall_timeout()?.max(*delete_retention)) < self.wall;
-                is_late.then(|| Stoppage {
+                is_late.then(|| BlockedCleanup {
                     cause: Cause::AbsentReplica,
                     message: format!(
                         "{} keeps tombstones or markers that expired {} s ago, because its replica on broker {absent} is out of \
@@ -160,8 +160,8 @@ impl Facts<'_> {
     fn stall_timeout(&self) -> Option<Duration> {
         Some(
             self.backoff?
-                .saturating_mul(PATIENCE_BACKOFFS)
-                .max(PATIENCE_MIN),
+                .saturating_mul(STALL_TIMEOUT_BACKOFFS)
+                .max(STALL_TIMEOUT_MIN),
         )
     }
 }
@@ -189,8 +189,8 @@ mod tests {
         WallMillis::from_millis(i64::from(seconds) * 1000)
     }
 
-    fn leader_facts() -> Facts<'static> {
-        Facts {
+    fn leader_facts() -> PartitionFacts<'static> {
+        PartitionFacts {
             topic: "t",
             partition: PartitionIndex::from_wire(0).unwrap(),
             now: mono(NOW),
@@ -203,7 +203,7 @@ mod tests {
         }
     }
 
-    fn open_for(seconds: u32) -> Holdup {
+    fn transaction_open_for(seconds: u32) -> Holdup {
         Holdup::Transaction {
             producer: ProducerId::from_wire(7).unwrap(),
             first_offset: Offset::from(3),
@@ -211,7 +211,7 @@ mod tests {
         }
     }
 
-    fn ahead_by(seconds: u32) -> Postdated {
+    fn timestamp_ahead_by(seconds: u32) -> Postdated {
         Postdated {
             timestamp: wall(NOW + seconds),
             end: Offset::from(9),
@@ -219,7 +219,7 @@ mod tests {
         }
     }
 
-    fn silent_for(seconds: u32) -> Holdup {
+    fn compaction_stalled_for(seconds: u32) -> Holdup {
         Holdup::Round {
             advanced_at: mono(NOW - seconds),
         }
@@ -235,7 +235,7 @@ mod tests {
         }
     }
 
-    fn expired_for(seconds: u32) -> Holdup {
+    fn tombstones_expired_for(seconds: u32) -> Holdup {
         Holdup::Deletes {
             horizon: wall(NOW - seconds),
             delete_retention: Duration::from_hours(24),
@@ -245,38 +245,38 @@ mod tests {
     #[test]
     fn blocked_cleanup_is_reported_only_well_past_its_normal_delay() {
         let leader = leader_facts();
-        let follower = Facts {
+        let follower = PartitionFacts {
             is_leader: false,
             ..leader.clone()
         };
-        let mirror = Facts {
+        let mirror = PartitionFacts {
             is_mirrored: true,
             ..leader.clone()
         };
-        let hasty = Facts {
+        let hasty = PartitionFacts {
             backoff: Some(Duration::from_millis(10)),
             ..leader.clone()
         };
-        let off = Facts {
+        let off = PartitionFacts {
             backoff: None,
             ..leader.clone()
         };
         let out_of_sync = vec![BrokerId::from_wire(2).unwrap()];
-        let degraded = Facts {
+        let degraded = PartitionFacts {
             out_of_sync,
             ..leader.clone()
         };
-        let degraded_follower = Facts {
+        let degraded_follower = PartitionFacts {
             is_leader: false,
             ..degraded.clone()
         };
-        let retention = |seconds| Holdup::RetentionTimestamp(ahead_by(seconds));
-        let compaction = |seconds| Holdup::CompactionTimestamp(ahead_by(seconds));
+        let retention = |seconds| Holdup::RetentionTimestamp(timestamp_ahead_by(seconds));
+        let compaction = |seconds| Holdup::CompactionTimestamp(timestamp_ahead_by(seconds));
         for (facts, holdup, cause) in [
-            (&leader, open_for(920), None),
-            (&leader, open_for(921), Some(Cause::Transaction)),
-            (&follower, open_for(DAY), None),
-            (&mirror, open_for(DAY), None),
+            (&leader, transaction_open_for(920), None),
+            (&leader, transaction_open_for(921), Some(Cause::Transaction)),
+            (&follower, transaction_open_for(DAY), None),
+            (&mirror, transaction_open_for(DAY), None),
             (&leader, retention(DAY + HOUR), None),
             (&leader, retention(2 * DAY), Some(Cause::RetentionTimestamp)),
             (&follower, retention(2 * DAY), None),
@@ -287,20 +287,32 @@ mod tests {
                 Some(Cause::CompactionTimestamp),
             ),
             (&off, compaction(2 * DAY), None),
-            (&leader, silent_for(300), None),
-            (&follower, silent_for(301), Some(Cause::StalledRound)),
-            (&hasty, silent_for(30), None),
-            (&hasty, silent_for(31), Some(Cause::StalledRound)),
+            (&leader, compaction_stalled_for(300), None),
+            (
+                &follower,
+                compaction_stalled_for(301),
+                Some(Cause::StalledRound),
+            ),
+            (&hasty, compaction_stalled_for(30), None),
+            (
+                &hasty,
+                compaction_stalled_for(31),
+                Some(Cause::StalledRound),
+            ),
             (&leader, failed_rounds(20, 300), None),
             (&leader, failed_rounds(2, DAY), None),
             (&follower, failed_rounds(3, 301), Some(Cause::FailingRounds)),
             (&off, failed_rounds(3, 301), None),
-            (&leader, expired_for(9 * DAY), None),
-            (&degraded, expired_for(DAY), None),
-            (&degraded, expired_for(DAY + 1), Some(Cause::AbsentReplica)),
-            (&degraded_follower, expired_for(9 * DAY), None),
+            (&leader, tombstones_expired_for(9 * DAY), None),
+            (&degraded, tombstones_expired_for(DAY), None),
+            (
+                &degraded,
+                tombstones_expired_for(DAY + 1),
+                Some(Cause::AbsentReplica),
+            ),
+            (&degraded_follower, tombstones_expired_for(9 * DAY), None),
         ] {
-            let stoppage = facts.judge(&holdup);
+            let stoppage = facts.report_if_overdue(&holdup);
             assert_eq!(
                 stoppage.as_ref().map(|it| it.cause),
                 cause,

@@ -11,7 +11,7 @@ use ottla_wire::records::Records;
 use super::fetch::{assert_waiting, partition, request};
 use super::*;
 
-async fn write(world: &World, index: i32, batch: &[u8]) {
+async fn produce_to_partition(world: &World, index: i32, batch: &[u8]) {
     let mut request = produce::request("t", world.topic_id("t"), -1, batch);
     request.topic_data[0].partition_data[0].index = index;
     let bytes = world.client().call(&request, 9).await;
@@ -49,12 +49,12 @@ async fn record_sizes(answer: impl Future<Output = RequestOutcome>) -> Vec<usize
 
 /// Regression: the connection's thread verified small amounts of old records itself, and so blocked on the disk once per partition.
 #[test]
-fn a_fetch_goes_on_from_its_first_cold_partition_on_another_thread() {
+fn a_fetch_moves_to_another_thread_at_the_first_cold_partition() {
     with_world(&[], |world| async move {
         world.create("t", 4).await;
         let batch = batch_of(1, 100);
         for index in 0..4 {
-            write(&world, index, &batch).await;
+            produce_to_partition(&world, index, &batch).await;
         }
         mark_cold(&world, 1);
         let mut ask = request(&world, (0..4).map(|index| partition(index, 0)).collect());
@@ -78,14 +78,14 @@ fn a_fetch_with_too_few_cold_records_is_woken_by_new_ones() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let batch = batch_of(1, 100);
-        write(&world, 0, &batch).await;
+        produce_to_partition(&world, 0, &batch).await;
         mark_cold(&world, 0);
         let mut ask = request(&world, vec![partition(0, 0)]);
         ask.max_wait_ms = i32::MAX;
         ask.min_bytes = i32::try_from(2 * batch.len()).unwrap();
         let mut waiting = pin!(await_outcome(world.client().start(&ask, 12)));
         assert_waiting(&mut waiting).await;
-        write(&world, 0, &batch).await;
+        produce_to_partition(&world, 0, &batch).await;
         assert_eq!(record_sizes(waiting).await, [2 * batch.len()]);
     });
 }

@@ -92,7 +92,7 @@ fn every_version_returns_what_was_produced() {
 }
 
 #[test]
-fn offsets_outside_of_the_log_are_refused_and_its_end_is_empty() {
+fn a_fetch_is_empty_at_the_log_end_and_out_of_range_outside_the_log() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -109,7 +109,7 @@ fn offsets_outside_of_the_log_are_refused_and_its_end_is_empty() {
 }
 
 #[test]
-fn leader_epochs_are_checked() {
+fn a_fetch_with_a_future_leader_epoch_is_rejected() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -131,7 +131,7 @@ fn leader_epochs_are_checked() {
 
 /// The first batch of a response is returned whatever its size. The size limits apply to the batches after it.
 #[test]
-fn limits_count_from_the_second_batch_on() {
+fn size_limits_do_not_apply_to_the_first_batch() {
     with_world(&[], |world| async move {
         world.create("t", 2).await;
         let client = world.client();
@@ -258,7 +258,7 @@ fn an_unknown_partition_does_not_end_a_consumers_wait() {
 /// Regression: a follower learned of a new topic before the leader did. The leader held the follower's fetch, waiting for records in
 /// other partitions. This delayed the first acknowledgements in the new topic.
 #[test]
-fn a_follower_hears_at_once_that_a_topic_is_unknown() {
+fn a_follower_fetch_with_an_unknown_topic_is_answered_at_once() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -358,7 +358,7 @@ fn a_waiting_fetch_is_answered_when_the_node_stops() {
 
 /// A waiting fetch is answered at once when its topic is deleted.
 #[test]
-fn a_deleted_topic_ends_the_wait() {
+fn deleting_a_topic_completes_a_waiting_fetch() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();

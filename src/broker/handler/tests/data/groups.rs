@@ -38,7 +38,7 @@ async fn wait_for_coordinator(client: &Client) {
     }
 }
 
-async fn commit(world: &World, client: &Client, version: i16, offset: i64) -> ErrorCode {
+async fn commit_offset(world: &World, client: &Client, version: i16, offset: i64) -> ErrorCode {
     let request = OffsetCommitRequest {
         group_id: "g".into(),
         topics: vec![OffsetCommitRequestTopic {
@@ -58,7 +58,7 @@ async fn commit(world: &World, client: &Client, version: i16, offset: i64) -> Er
 }
 
 /// Fetches the offset that group "g" has committed for partition 0 of "t". Returns the error code and the offset, or -1 for no offset.
-async fn fetch(world: &World, client: &Client, version: i16) -> (ErrorCode, i64) {
+async fn fetch_committed_offset(world: &World, client: &Client, version: i16) -> (ErrorCode, i64) {
     let request = OffsetFetchRequest {
         group_id: "g".into(),
         topics: Some(vec![OffsetFetchRequestTopic {
@@ -99,10 +99,10 @@ fn what_is_committed_in_any_version_is_fetched_in_every_version() {
         let fetches = ApiKey::OffsetFetch.served();
         for version in commits.min..=commits.max {
             let offset = i64::from(version) * 100;
-            let code = commit(&world, &client, version, offset).await;
+            let code = commit_offset(&world, &client, version, offset).await;
             assert_eq!(code, ErrorCode::None, "{version}");
             for version in fetches.min..=fetches.max {
-                let fetched = fetch(&world, &client, version).await;
+                let fetched = fetch_committed_offset(&world, &client, version).await;
                 assert_eq!(fetched, (ErrorCode::None, offset), "{version}");
             }
         }
@@ -116,12 +116,12 @@ fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
         world.create("t", 1).await;
         let client = world.client();
         wait_for_coordinator(&client).await;
-        assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
+        assert_eq!(commit_offset(&world, &client, 9, 7).await, ErrorCode::None);
         world.broker.contact.record_heartbeat_answer(clock::mono());
         tokio::time::sleep(Duration::from_millis(250)).await;
         assert!(!world.broker.has_controller());
         for version in [1, 7, 9] {
-            let answer = fetch(&world, &client, version).await;
+            let answer = fetch_committed_offset(&world, &client, version).await;
             assert_eq!(answer, (ErrorCode::None, 7), "{version}");
         }
     });
@@ -134,16 +134,16 @@ fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
         world.create("t", 1).await;
         let client = world.client();
         wait_for_coordinator(&client).await;
-        assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
+        assert_eq!(commit_offset(&world, &client, 9, 7).await, ErrorCode::None);
         let own = world.broker.metadata.load().version();
         let unknown = own.next();
         world.broker.contact.set_deaf(true);
         world.broker.contact.compare(clock::mono(), own, unknown);
-        let answer = fetch(&world, &client, 9).await;
+        let answer = fetch_committed_offset(&world, &client, 9).await;
         assert_eq!(answer, (ErrorCode::CoordinatorLoadInProgress, -1));
         world.broker.heard_of_fence(unknown);
         for version in [1, 7, 9] {
-            let answer = fetch(&world, &client, version).await;
+            let answer = fetch_committed_offset(&world, &client, version).await;
             assert_eq!(answer, (ErrorCode::NotCoordinator, -1), "{version}");
         }
     });
@@ -190,7 +190,7 @@ fn groups_and_topics_are_answered_in_the_order_of_the_request() {
         world.create("t", 1).await;
         let client = world.client();
         wait_for_coordinator(&client).await;
-        assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
+        assert_eq!(commit_offset(&world, &client, 9, 7).await, ErrorCode::None);
         let groups = ["z", "g", "z", "a"].map(Into::into).to_vec();
         let request = DescribeGroupsRequest {
             groups,

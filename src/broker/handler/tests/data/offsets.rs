@@ -16,7 +16,7 @@ use ottla_wire::messages::offset_for_leader_epoch::{
 
 use super::produce::produce;
 use super::*;
-use crate::partitions::{self, Named, open_view};
+use crate::partitions::{self, Named, await_leader_view};
 
 async fn list_offset(client: &Client, version: i16, timestamp: i64) -> (ErrorCode, i64, i32) {
     let request = ListOffsetsRequest {
@@ -37,7 +37,7 @@ async fn list_offset(client: &Client, version: i16, timestamp: i64) -> (ErrorCod
 }
 
 #[test]
-fn special_timestamps_give_the_ends_of_the_log() {
+fn list_offsets_resolves_special_timestamps_in_every_version() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -93,7 +93,7 @@ fn a_partition_without_records_is_served_from_a_full_disk() {
 }
 
 #[test]
-fn a_partition_asked_twice_is_refused() {
+fn list_offsets_rejects_a_duplicate_partition() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let partition = ListOffsetsPartition {
@@ -280,7 +280,7 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
         let replica = replicas.find(topic.id(), PartitionIndex::ZERO).unwrap();
         let cx = world.context(ApiKey::ListOffsets, 5);
         let next = ottla_storage::LeaderEpoch::from(2_u16);
-        let mut led = std::pin::pin!(open_view(&cx, &replica, next));
+        let mut led = std::pin::pin!(await_leader_view(&cx, &replica, next));
         let some_time = Duration::from_millis(30);
         let early = tokio::time::timeout(some_time, &mut led).await;
         assert!(early.is_err(), "{early:?}");
@@ -303,7 +303,7 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
 /// As in Kafka, a follower reports a wrong leader epoch in preference to `NOT_LEADER_OR_FOLLOWER`.
 /// A follower returns an offset only to a debugging tool, which sends replica id -2.
 #[test]
-fn a_follower_checks_the_epoch_and_tells_a_debugger_where_its_log_ends() {
+fn a_follower_checks_the_leader_epoch_and_serves_only_the_debugging_replica_id() {
     with_world(&[], |world| async move {
         let controller = &world.broker.admin.controller;
         testing::join(controller, registration(2)).await;

@@ -284,7 +284,7 @@ fn a_batch_sent_twice_is_appended_once() {
 }
 
 #[test]
-fn unknown_names_ids_and_partitions_are_refused() {
+fn unknown_partitions_invalid_acks_and_internal_topics_are_refused() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -499,7 +499,7 @@ fn after_a_pause_a_write_waits_for_the_controller() {
 /// Regression: a client with a short timeout produced to a new partition before the leader had created its replica. The batch timed out
 /// while the log was being opened, although the timeout should apply only to acknowledgements.
 #[test]
-fn a_partition_that_was_made_a_moment_ago_has_time_to_open_its_log() {
+fn a_batch_with_zero_timeout_is_appended_to_a_just_created_partition() {
     with_world(&[], |world| async move {
         let world = Rc::new(world);
         let early = world.clone();

@@ -20,7 +20,7 @@ struct Consumer {
 }
 
 impl Consumer {
-    async fn resting(world: &World, has_session: bool) -> Self {
+    async fn warmed_up(world: &World, has_session: bool) -> Self {
         world.create("t", 3).await;
         let mut ask = request(world, (0..3).map(|index| partition(index, 0)).collect());
         ask.session_epoch = if has_session { 0 } else { -1 };
@@ -57,7 +57,7 @@ fn partition_read_count(world: &World) -> u64 {
 fn a_fetch_looks_only_at_the_partitions_that_have_changed() {
     for has_session in [true, false] {
         with_world(&[], |world| async move {
-            let mut consumer = Consumer::resting(&world, has_session).await;
+            let mut consumer = Consumer::warmed_up(&world, has_session).await;
             let others: &[_] = if has_session { &[] } else { &[(1, 0), (2, 0)] };
             let before = partition_read_count(&world);
             consumer.fetch().await;
@@ -72,10 +72,10 @@ fn a_fetch_looks_only_at_the_partitions_that_have_changed() {
 }
 
 #[test]
-fn a_resting_partition_wakes_a_fetch_that_waits() {
+fn appending_to_an_idle_partition_wakes_a_waiting_fetch() {
     for has_session in [true, false] {
         with_world(&[], |world| async move {
-            let mut consumer = Consumer::resting(&world, has_session).await;
+            let mut consumer = Consumer::warmed_up(&world, has_session).await;
             let batch = batch_of(1, 100);
             consumer.ask.max_wait_ms = 600_000;
             consumer.ask.min_bytes = i32::try_from(batch.len() + 1).unwrap();
@@ -91,9 +91,9 @@ fn a_resting_partition_wakes_a_fetch_that_waits() {
 }
 
 #[test]
-fn a_full_answer_repeats_the_offsets_of_a_resting_partition() {
+fn a_full_fetch_reports_an_idle_partition_without_reading_it() {
     with_world(&[], |world| async move {
-        let mut consumer = Consumer::resting(&world, false).await;
+        let mut consumer = Consumer::warmed_up(&world, false).await;
         produce(&world, &world.client(), 9, &batch_of(2, 10)).await;
         consumer.ask.topics[0].partitions[0].fetch_offset = 2;
         let looked_at = consumer.fetch().await;
@@ -108,10 +108,10 @@ fn a_full_answer_repeats_the_offsets_of_a_resting_partition() {
 }
 
 #[test]
-fn a_fetch_that_waits_hears_that_its_resting_partitions_are_deleted() {
+fn deleting_an_idle_topic_fails_a_waiting_fetch() {
     for has_session in [true, false] {
         with_world(&[], |world| async move {
-            let mut consumer = Consumer::resting(&world, has_session).await;
+            let mut consumer = Consumer::warmed_up(&world, has_session).await;
             consumer.ask.max_wait_ms = 600_000;
             let mut waiting = pin!(await_outcome(consumer.client.start(&consumer.ask, 17)));
             assert_waiting(&mut waiting).await;

@@ -64,7 +64,7 @@ fn stream_position_and_batch_count(answer: RequestOutcome) -> (i32, i64, usize) 
 }
 
 #[test]
-fn each_answer_continues_the_last_until_the_follower_begins_a_new_stream() {
+fn pipelined_fetches_return_consecutive_batches_until_the_stream_id_changes() {
     with_world(&[], |world| async move {
         let mut follower = Follower::new(&world, 1 << 20).await;
         let fetches = [0, 1, 2].map(|in_flight| follower.fetch(in_flight, (1, 1)));
@@ -82,7 +82,7 @@ fn each_answer_continues_the_last_until_the_follower_begins_a_new_stream() {
 }
 
 #[test]
-fn a_follower_that_confirms_nothing_gets_no_more_than_its_window() {
+fn pipelined_fetches_wait_while_unconfirmed_bytes_fill_the_window() {
     with_world(&[], |world| async move {
         let mut follower = Follower::new(&world, 10).await;
         let [first, second] = [0, 1].map(|in_flight| follower.fetch(in_flight, (1, 1)));
