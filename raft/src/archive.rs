@@ -31,7 +31,8 @@ pub(crate) struct MemberRecord {
     pub(crate) address: String,
 }
 
-/// The members and their voter sets. There is one set, or two during a change. A member that is in neither set is a learner.
+/// The members of the quorum. `voters` holds one set of node ids, or the old and the new set during a membership change (joint consensus).
+/// A member that is in no voter set is a learner.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MembershipRecord {
     pub(crate) voters: Vec<Vec<u64>>,

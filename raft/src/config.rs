@@ -20,7 +20,8 @@ pub struct RaftConfig {
     pub segment_size: u32,
     /// The size of the largest command that [`Raft::propose`](crate::Raft::propose) accepts, in bytes.
     pub command_size_max: u32,
-    /// A snapshot is taken after this many entries, or after commands that would fill 16 segments.
+    /// The number of entries between two snapshots. The node takes a snapshot earlier if the commands since the last snapshot would fill 16
+    /// log segments.
     pub snapshot_every: u64,
     /// The number of entries that stay in the log although a snapshot covers them, so that a slightly lagging follower needs no snapshot.
     pub entries_kept: u64,

@@ -79,8 +79,8 @@ impl From<MembershipRecord> for Membership {
         let sets: Vec<BTreeSet<NodeId>> = sets
             .map(|set| set.into_iter().map(NodeId).collect())
             .collect();
-        // Only a faulty peer lists a voter that is not a member. Such a voter gets the default directory id, which no node has, so it never
-        // answers.
+        // openraft requires every voter to be a member, but a faulty peer may send a record that breaks this rule. Add such a voter with
+        // the default directory id. No node has that id, so no node answers calls to the voter.
         let voters = sets.iter().flatten();
         let mut members: BTreeMap<NodeId, Member> =
             voters.map(|voter| (*voter, Member::default())).collect();
@@ -153,7 +153,7 @@ impl From<&SnapshotMeta> for SnapshotRecord {
             last,
             membership_at: meta.last_membership.log_id().map(Into::into),
             membership: meta.last_membership.membership().into(),
-            // Equal states have the same id on every node, so that a transfer can be resumed by another sender.
+            // The id depends only on the snapshot's last entry, so a new leader can resume the old leader's transfer of an equal snapshot.
             id: format!("{term}-{index}"),
         }
     }

@@ -1,8 +1,9 @@
 //! Decides when this node stands for election, and which candidates it votes for.
 //!
-//! openraft runs the pre-vote and the election, but this module replaces its election timer, for two reasons. First, that timer waits for
-//! openraft's lease, which is configured never to expire (see [`voting`]). Second, openraft identifies a voter by its node id alone. A node
-//! with a replaced disk would find its id among the voters in the oldest entries that it receives, and could become their leader.
+//! openraft runs the pre-vote and the election, but this module replaces openraft's election timer, for two reasons. First, openraft's
+//! timer waits for a leader lease that is configured never to expire (see [`voting`]). Second, openraft identifies a voter by its node id
+//! alone. A node with a replaced disk would find its id among the voters in old membership entries, and could be elected although it has
+//! lost its log.
 //!
 //! - A node stands after a random election timeout, and only if a majority grants its pre-vote.
 //! - A node stands and votes only if its newest membership, committed or not, lists it *with its directory id*. The exception is a node
@@ -35,11 +36,11 @@ pub(crate) use voting::ENGINE_LEASE;
 
 /// How often a leader checks whether it should let another voter lead, because its disk is full or it is leaving the quorum.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The extra time that a voter waits before it stands for election if it is unfit to lead (its disk is full, or it is leaving). It is
-/// longer than an unfit leader pauses its heartbeats, because replacing one unfit leader with another gains nothing.
+/// The extra election timeout of a voter that is unfit to lead, because its disk is full or it is leaving the quorum. This wait outlasts
+/// the heartbeat pause of an unfit leader, so that one unfit leader is not replaced by another.
 const UNFIT_WAIT: Duration = unfit_leader::HEARTBEAT_PAUSE.saturating_mul(2);
 
-/// A successful candidate makes three writes in sequence: its vote, its committed vote, and its first entry.
+/// The number of consecutive disk writes that a winning candidate makes: its vote, its committed vote, and its first entry.
 const WRITES_PER_ELECTION: u32 = 3;
 
 /// The state of the task that starts this node's elections.
@@ -57,7 +58,7 @@ pub(crate) struct Elections {
 }
 
 impl Elections {
-    /// Reads this node's Raft role and its place in the membership directly from openraft, whose metrics lag slightly.
+    /// Returns this node's Raft role and its voter status. Reads openraft's state directly, because openraft's metrics lag slightly.
     async fn read_state(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
         let (node, directory) = (self.node, self.directory);
         let look = engine.with_raft_state(move |state| {
@@ -114,8 +115,8 @@ impl Elections {
                 was_busy = false;
                 continue;
             }
-            // If the engine answered slowly, it may be processing a call from the leader, so restart the timeout. Do not do that twice in a
-            // row, or a node on a permanently slow machine would never stand.
+            // If `read_state` was slow, openraft may be processing a call from the leader, so restart the election timer. Never do so twice
+            // in a row, or a node on a permanently slow machine would never start an election.
             let is_busy = asked.elapsed() > self.timing.heartbeat;
             if !standing.may_stand() || (is_busy && !was_busy) {
                 was_busy = is_busy;
@@ -130,7 +131,8 @@ impl Elections {
         }
     }
 
-    /// Pauses or resumes this leader's heartbeats as needed, then waits until the engine's state changes or the next check is due.
+    /// Pauses or resumes this leader's heartbeats: a leader that has a full disk or is leaving pauses them to provoke an election. Then
+    /// waits until openraft's state changes or the next check is due.
     async fn check_leader_fitness(
         &self,
         engine: &Engine,

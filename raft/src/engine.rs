@@ -27,7 +27,7 @@ pub(crate) type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
 pub(crate) type Membership = openraft::Membership<NodeId, Member>;
 pub(crate) type StoredMembership = StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = SnapshotMetaOf<Types>;
-/// The state machine's bytes.
+/// The content of a snapshot: the serialized state of the state machine.
 pub(crate) type SnapshotData = Arc<Vec<u8>>;
 pub(crate) type Snapshot = SnapshotOf<Types, SnapshotData>;
 pub(crate) type Flushed = openraft::storage::IOFlushed<Types>;

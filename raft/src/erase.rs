@@ -14,7 +14,7 @@ use crate::log::SPARE;
 use crate::node::{LOG, Raft, SNAPSHOTS};
 use crate::types::LogIndex;
 
-/// The interval at which an erasure polls its progress.
+/// How often `erase_history` checks whether its current step has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Raft {
@@ -36,8 +36,8 @@ impl Raft {
         Ok(files)
     }
 
-    /// Replaces this node's snapshot, and every entry that it has written so far, with a newer snapshot. The call waits while the disk is
-    /// full, and until the quorum has committed those entries.
+    /// Removes past commands from this node's disk: takes a new snapshot, then deletes the old snapshot and all entries written so far.
+    /// The call waits until the disk has space and the quorum has committed these entries.
     ///
     /// # Errors
     ///
@@ -51,8 +51,8 @@ impl Raft {
             return Ok(());
         };
         while log.purged() < Some(last.0) {
-            // Repeat the requests, because openraft ignores a snapshot request while it builds a snapshot, and postpones a purge while it
-            // replicates the entries.
+            // Trigger the snapshot or the purge on every poll. openraft ignores a snapshot request while it builds another snapshot, and
+            // postpones a purge while it is still sending the entries to a follower.
             let metrics = self.metrics();
             if metrics.snapshot >= Some(last) {
                 self.trigger_purge(last).await?;
@@ -61,13 +61,13 @@ impl Raft {
             }
             self.wait_for_next_poll().await?;
         }
-        // The writer removes segments only after it has acknowledged the write that contains the purge. The first flush may be part of
-        // that write, so only the second flush is sure to wait for the removal.
+        // The log writer deletes segment files only after it has acknowledged the group of writes that contains the purge. The first flush
+        // may be in that group, so only the second flush is sure to complete after the deletion.
         log.flush().await.map_err(failed)?;
         log.flush().await.map_err(failed)
     }
 
-    /// Waits for a moment, and fails if the engine no longer answers.
+    /// Sleeps for one poll interval. Fails if openraft has stopped.
     async fn wait_for_next_poll(&self) -> Result<(), Fatal> {
         tokio::time::sleep(POLL_INTERVAL).await;
         self.is_initialized().await.map(drop)

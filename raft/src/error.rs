@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::types::NodeId;
 
-/// The reason why a node failed to start. Retrying does not help with any of these.
+/// The reason why a node failed to start. The cause must be fixed before the next attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A file system operation failed.
@@ -40,7 +40,7 @@ pub enum StartError {
         /// The newest version this program reads.
         known: u8,
     },
-    /// The state machine refused its own snapshot.
+    /// The state machine failed to restore its state from the stored snapshot.
     #[error("cannot restore the state from the snapshot {}", path.display())]
     Restore {
         /// The snapshot file.
@@ -64,7 +64,7 @@ pub struct Fatal(pub Arc<dyn Error + Send + Sync>);
 /// The reason why a proposal failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// This node is not the leader and did not accept the command. The caller can safely send it to the leader.
+    /// This node is not the leader and did not accept the command. The caller can safely resend the command to the leader.
     #[error("not the leader (the leader is {leader:?})")]
     NotLeader {
         /// The current leader, if known.
@@ -110,7 +110,7 @@ pub enum BarrierError {
 /// Why a quorum was not initialised.
 #[derive(Debug, thiserror::Error)]
 pub enum InitializeError {
-    /// The log is not empty, so initialising it again could fork the cluster.
+    /// The log is not empty. Initialising the quorum a second time could create two clusters with conflicting histories.
     #[error("the quorum log is not empty")]
     NotEmpty,
     /// The given members do not include this node with its directory id.

@@ -299,7 +299,7 @@ proptest! {
         run_all_decoders(&bytes);
     }
 
-    /// Gives the random bytes a valid checksum, so that they reach the archive decoder.
+    /// Wraps the random bytes in a frame with a valid checksum, so that they reach the rkyv decoder.
     #[test]
     fn any_archive_is_read_without_a_panic(
         body in prop::collection::vec(any::<u8>(), 0..300), kind in 0..8_u8,

@@ -26,8 +26,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 
 /// Operations on the paths and directories of a file system.
 pub trait Fs: fmt::Debug + Send + Sync {
-    /// Creates a directory in an existing parent, and makes its name durable. The name is synced even if the directory already exists,
-    /// because the process that created it may have been killed before the sync.
+    /// Creates `dir` and syncs its parent directory, which must exist. The parent is synced even if `dir` already exists, because an
+    /// earlier process may have been killed between creating `dir` and syncing.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Creates an empty file for reading and writing. It fails if the name exists.
@@ -36,7 +36,7 @@ pub trait Fs: fmt::Debug + Send + Sync {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
-    /// Opens an existing file that the caller only reads, which works on a read-only file system too.
+    /// Opens an existing file for reading only. Use this method if the file system may be mounted read-only.
     fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.open(path)
     }
@@ -98,7 +98,7 @@ impl AsRef<[u8]> for Mapping {
     }
 }
 
-/// Whether the error means that the disk is full. Unlike other I/O errors, this one is treated as temporary.
+/// Whether `error` means that the disk is full or a disk quota is exceeded. Callers treat these two conditions as temporary.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -122,7 +122,7 @@ pub(crate) fn list_if_there(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> 
     }
 }
 
-/// Durably appends `.aside` to the names of these files, in the given order. A node never loads such files.
+/// Renames each file in `names` to `NAME.aside`, in the given order, and syncs `dir` after each rename. A node never loads `.aside` files.
 pub(crate) fn set_aside(
     fs: &dyn Fs,
     dir: &Path,
@@ -228,8 +228,8 @@ impl File for StdFile {
             reason = "a map of a file that this process never writes or truncates again; the data \
                       directory's lock keeps other processes out"
         )]
-        // SAFETY: callers map sealed segments only. Those are
-        // renamed or unlinked, never rewritten, so the pages under the slice do not change.
+        // SAFETY: callers map only sealed segments. A sealed segment may be renamed or unlinked but is never rewritten, so the mapped pages
+        // do not change.
         let map = unsafe { memmap2::Mmap::map(&self.0)? };
         Ok(Mapping::Map(map))
     }

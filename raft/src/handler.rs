@@ -2,8 +2,8 @@
 //!
 //! - A call that is addressed to another cluster, node or directory has no effect. A node with a wiped disk therefore cannot vote or
 //!   acknowledge entries in the name of its previous disk.
-//! - The caller is not checked against the membership, because this node's copy may be outdated. A leader with a new disk must be able to
-//!   reach a node that was down when that disk joined.
+//! - The caller need not be in this node's copy of the membership, which may be outdated. For example, the leader may have rejoined with a
+//!   new disk while this node was down.
 //! - Values that openraft trusts without checking are validated here, because the peer may be faulty or an impostor.
 
 mod append;
@@ -67,7 +67,7 @@ impl Inner {
             return Err(Refusal::NotAddressed);
         }
         self.elections.silence.note_reached();
-        // Refuse at once, because openraft would hold the call until the disk has space.
+        // The log writer is blocked by a full disk. Refuse the call at once, because openraft would not answer until the disk has space.
         if *self.log.blocked().borrow() {
             return Err(Refusal::DiskFull);
         }
@@ -145,7 +145,8 @@ impl Inner {
         Standing::of(self.config.node, self.config.directory, membership)
     }
 
-    /// Restarts the election timer if the caller is a leader whose term is not outdated.
+    /// If `vote` is that of a leader in this node's term or a later term, restarts the election timer and returns a guard. The timer cannot
+    /// expire until the guard is dropped.
     fn note_leader_call(&self, vote: &VoteRecord) -> Option<LeaderCallGuard> {
         let term = self
             .engine
@@ -175,8 +176,8 @@ fn is_well_formed(call: &Call) -> bool {
     call.vote().is_well_formed() && is_possible
 }
 
-/// Replaces the answer with a refusal if it holds a later vote for the caller's own node id. That vote was for another process, with the
-/// same node id but a different disk. The caller's openraft would adopt the vote, and lead in a term in which it was not elected.
+/// Returns a refusal instead of `answer` if `answer` reports a later vote for the caller's own node id. Such a vote may have been cast for
+/// another process with the same node id but a different disk. The caller would adopt the vote, and lead without having been elected.
 fn reject_vote_for_same_id(
     answer: Answer,
     asked: &VoteRecord,

@@ -5,7 +5,7 @@
 
 use crate::archive::{self, ArchivedPayloadRecord, EntryRecord, LogIdRecord, MembershipRecord};
 use crate::log::frame::{self, Content, FrameError, Link};
-// The fuzz targets include this file without the rest of the crate.
+// The fuzz targets compile this file without the module `repair`, so the re-export is left out there.
 #[cfg(not(fuzzing))]
 pub use crate::repair::verify;
 use crate::snapshot::{self, DecodeError};
@@ -56,7 +56,7 @@ pub enum Item {
         /// Whether a majority has granted the vote.
         is_committed: bool,
     },
-    /// Entries up to this one are committed.
+    /// The entries up to and including this index are committed.
     Committed(LogIndex),
     /// The entries from this index on were removed.
     Truncate(LogIndex),
@@ -78,7 +78,7 @@ pub enum Payload {
 /// The members of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The voters; two sets while a change is in progress.
+    /// The sets of voters: normally one set, but the old and the new set during a membership change.
     pub voters: Vec<Vec<NodeId>>,
     /// All members.
     pub members: Vec<(NodeId, Member)>,
@@ -99,11 +99,11 @@ pub struct Damage {
 pub struct Snapshot<'a> {
     /// The last entry that the snapshot covers.
     pub last: Option<(Term, LogIndex)>,
-    /// The membership as of that entry.
+    /// The quorum's membership as of the entry `last`.
     pub membership: Membership,
     /// The snapshot's id, made of the term and index of its last entry.
     pub id: String,
-    /// The state machine's bytes.
+    /// The serialized state of the state machine.
     pub state: &'a [u8],
 }
 

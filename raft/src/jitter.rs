@@ -24,7 +24,7 @@ pub(crate) fn fraction() -> f64 {
     f64::from(step) / f64::from(STEPS)
 }
 
-/// Draws from this thread's seeded generator (`SplitMix64`), or from the random keys of the standard library's hash.
+/// Returns a random number. Uses `SplitMix64` if this thread has a seed, and the randomness of `RandomState` otherwise.
 fn next() -> u64 {
     let Some(seed) = SEED.get() else {
         return RandomState::new().hash_one(());

@@ -8,8 +8,8 @@
 //! - Invariant Q3: when `Raft::barrier` succeeds, the node has applied every entry that was committed before the call.
 //! - Invariant Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
 //!
-//! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A full disk does not. The node then
-//! rejects new commands, and uses the log's preallocated space for votes and elections.
+//! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A node with a full disk keeps running:
+//! it rejects new commands, and uses the log's preallocated space for votes and elections.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

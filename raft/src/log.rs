@@ -7,7 +7,7 @@
 //!   share one write and one sync.
 //! - After a crash, the log opens as a prefix of the stream that contains every synced frame. Recovery zeroes the rest of the segment
 //!   before anything is appended.
-//! - Recovery never truncates damage that lies before the durable position. The log refuses to open instead.
+//! - If a frame that is known to have been synced is damaged, the log refuses to open. Recovery never cuts off such a frame.
 
 mod durable;
 mod entries;

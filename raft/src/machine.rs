@@ -22,16 +22,16 @@ use crate::ports::StateMachine;
 use crate::snapshot::Snapshots;
 use crate::types::LogIndex;
 
-/// Once the commands of a batch exceed this many bytes, they are applied on another thread.
+/// How many bytes of commands one `apply` call processes on the async runtime. Further commands are applied on a blocking thread.
 const INLINE_SIZE_MAX: usize = 64 << 10;
 /// A snapshot is due once the commands applied since the last snapshot would fill this many segments.
 const SEGMENTS_PER_SNAPSHOT: usize = 16;
 
 pub(crate) struct Machine {
-    /// Only one task takes this lock. It exists because the state machine is `Send` but need not be `Sync`.
+    /// The state machine that was passed to `Raft::start`. The mutex is uncontended, and is needed because the machine need not be `Sync`.
     user: Arc<Mutex<Box<dyn StateMachine>>>,
     io: IoMode,
-    /// Bytes of the commands that were applied after the last snapshot.
+    /// The total size of the commands applied since a snapshot was last taken or requested, in bytes.
     uncovered: usize,
     uncovered_max: usize,
     snapshot_due: watch::Sender<()>,
@@ -42,7 +42,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Restores the newest snapshot, if there is one.
+    /// Wraps the state machine `user`, and restores its state from the newest snapshot if a snapshot exists.
     pub(crate) fn open(
         mut user: Box<dyn StateMachine>,
         snapshots: Snapshots,
@@ -103,7 +103,7 @@ impl Machine {
         match done.map_err(tokio::task::JoinError::try_into_panic) {
             Ok(result) => result,
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down, and drops this task too.
+            // The blocking task was cancelled because the runtime is shutting down. Wait here until the runtime drops this task too.
             Err(Err(_)) => std::future::pending().await,
         }
     }

@@ -1,4 +1,4 @@
-//! Whether a leader still has its majority. Pure.
+//! Determines whether a majority of the voters still answers the leader. Pure.
 //!
 //! A partitioned leader still considers itself the leader, because it can learn of a newer term only from another node. Health reports
 //! therefore count a leader only while a majority of the voters keeps answering it.
@@ -8,12 +8,13 @@ use std::time::Duration;
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// A voter counts as reachable for this long after its last response. A leader that pauses its heartbeats on purpose resumes them sooner.
+/// How long a voter counts as reachable after its last response. This must exceed the heartbeat pause with which a leader provokes an
+/// election (`HEARTBEAT_PAUSE`).
 const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(3);
 
 /// Returns the voters that have not answered recently, or `None` if a majority has answered.
 ///
-/// Each voter comes with the time since its last answer to the leader, which is zero for the leader itself.
+/// `voters` pairs each voter's id with the time since its last answer: `None` if it has never answered, and zero for the leader itself.
 pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> Option<Vec<Id>> {
     let (heard, silent): (Vec<_>, Vec<_>) = voters
         .into_iter()
@@ -34,7 +35,7 @@ pub fn describe(leader: impl std::fmt::Display, silent: &[impl ToString]) -> Str
 impl Metrics {
     /// Returns the voters that do not answer, if this node considers itself the leader but has lost its majority.
     ///
-    /// While the voters change, the leader needs a majority of both the old and the new ones.
+    /// During a membership change, the leader needs a majority in both the old and the new voter set.
     pub fn lost_majority(&self) -> Option<Vec<NodeId>> {
         if self.leader != Some(self.node) {
             return None;

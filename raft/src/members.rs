@@ -8,9 +8,11 @@
 //! - A change that a previous leader left unfinished is completed first. Until then, commits need a majority of both the old and the new
 //!   voters, although the list of voters may look final.
 //! - The stored membership takes precedence over `--peers`, which supplies addresses. No member is removed for being absent from `--peers`.
-//! - With three or more voters, their number is kept odd. Four voters tolerate one failure, as three do, but need one more response.
+//! - With three or more voters, the leader keeps the number of voters odd. Four voters tolerate only one failure, like three, but each
+//!   commit needs one more acknowledgement.
 //!
-//! This file has the rules for the nodes of `--peers`. [`Seating`] adds those for roles, joined nodes, dead voters and operators' orders.
+//! This file has the rules for the nodes listed in `--peers`. [`Seating`] adds the rules for node roles, for nodes that joined later, for
+//! dead voters and for operators' requests.
 
 mod orders;
 mod seats;
@@ -26,10 +28,10 @@ pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
-/// A learner can be promoted once it lags by at most this many entries. The next appends deliver the rest.
+/// The maximum number of entries by which a learner may lag behind the leader and still be promoted to voter.
 const PROMOTION_LAG_MAX: u64 = 100;
 
-/// A node that has answered, with its current directory id and address.
+/// A node that is currently reachable, with the directory id and the address that the node reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// The id that the node reported.
@@ -53,8 +55,8 @@ impl Leaving {
     }
 }
 
-/// Whether any of `waiting_count` live non-voters will be promoted. Three or more voters are kept at an odd number, so one node may
-/// stay a non-voter.
+/// Whether the leader will promote at least one of `waiting_count` live non-voters. A single non-voter is not promoted if `voter_count` is
+/// odd and at least three, because the promotion would make the number of voters even.
 pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
     waiting_count > usize::from(voter_count > 2 && voter_count % 2 == 1)
 }
@@ -76,10 +78,12 @@ pub enum Change {
     Address(NodeId, String),
 }
 
-/// Returns the next change, if one is due. `metrics` are the leader's, and `seen` lists the nodes of its cluster that answer.
+/// Returns the next membership change, or `None` if no change is both needed and safe now. `metrics` must come from the leader. `seen`
+/// lists the reachable nodes of the cluster.
 pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     if let [_, .., after] = &metrics.voter_sets[..] {
-        // A leader that loses its vote must leave the membership too, because openraft would let it keep leading as a learner.
+        // Two voter sets mean that a change is unfinished, so finish it. If the change removes the leader from the voters, the leader must
+        // leave the membership too, because openraft would let it keep leading as a learner.
         let after = after.clone();
         let stays = after.contains(&metrics.node);
         return Some(if stays {
@@ -98,7 +102,8 @@ pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Optio
     })
 }
 
-/// Demotes the voters that are leaving. If the leader is one of them, nothing happens until another node leads.
+/// Returns the change that demotes the voters in `leaving`. Returns `None` if no voter is leaving, if the leader itself is leaving, or if
+/// too few voters are healthy to commit the change.
 fn demote_leaving_voters(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     let voters = || metrics.voters.keys().copied();
     let mut after: BTreeSet<_> = voters().filter(|node| leaving.may_vote(*node)).collect();
@@ -109,7 +114,7 @@ fn demote_leaving_voters(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) ->
         if let Some(next) = promotable_learners(metrics, seen, leaving).first() {
             after.insert(*next);
         } else if after.len() > 2 {
-            // Demote one more voter to keep the number odd, preferably one that does not answer.
+            // Demote one more voter to keep the number of voters odd. Prefer a voter that does not answer.
             let others = after.iter().copied().filter(|node| *node != metrics.node);
             let last = others.max_by_key(|node| (!is_healthy(metrics, *node), *node));
             after.retain(|node| Some(*node) != last);
@@ -148,7 +153,7 @@ fn change_for(metrics: &Metrics, seen: &Seen, all: &[Seen], leaving: &Leaving) -
     let has_same_disk = |known: &Member| known.directory == seen.member.directory;
     let known = metrics.voters.get(&node);
     let known = known.or_else(|| metrics.observers.get(&node));
-    // If a node answers at two addresses, keep the stored one.
+    // A node may answer at two addresses. Keep its stored address as long as the node still answers there.
     let is_known_there = |known: &Member| {
         let mut of_node = all.iter().filter(|other| other.node == node);
         of_node.any(|other| other.member == *known)
@@ -197,7 +202,8 @@ fn can_do_without(metrics: &Metrics, node: NodeId) -> bool {
     healthy.count() > metrics.voters.len() / 2
 }
 
-/// Whether a member has nearly the whole log, including the latest membership entry. A node does not vote until its membership lists it.
+/// Whether `node` lags by at most `PROMOTION_LAG_MAX` entries and has the latest membership entry. Without that entry, the node might not
+/// know that it is a member, and would refuse to vote.
 fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
     let end = metrics
         .replicas
@@ -213,7 +219,7 @@ fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
 pub fn describe_next(change: &Change, metrics: &Metrics) -> String {
     let is_interrupted = metrics.voter_sets.len() > 1;
     match change {
-        // Only the previous leader knew the reason for the change, so state just its result.
+        // This step completes an interrupted change whose reason is no longer known, so log only the resulting voters.
         Change::Voters(after) if is_interrupted => describe_voters(after),
         _ => describe(change, &metrics.voters),
     }
@@ -269,7 +275,7 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
         .find_map(|set| describe_missing_of(set, voters, seen))
 }
 
-/// Describes the missing voters of one voter set, if the remaining ones are not a majority of that set.
+/// Explains which voters of `set` are unreachable or have lost their disk. Returns `None` if the available voters are a majority of `set`.
 fn describe_missing_of(
     set: &BTreeSet<NodeId>,
     voters: &BTreeMap<NodeId, Member>,
@@ -454,8 +460,8 @@ mod tests {
         assert_eq!(due_change(&metrics, &[other]), Some(voters(&[1, 2])));
     }
 
-    /// Regression: the leader died halfway through promoting node 3, and its successor did not finish the change. The loss of either node 1
-    /// or node 2 then stopped the quorum, without any explanation in the log.
+    /// Regression: the leader died halfway through promoting node 3, and the next leader left both voter sets in place. The old set had
+    /// only nodes 1 and 2, so losing either node stopped the quorum, and no log message explained why.
     #[test]
     fn an_interrupted_change_is_completed_first() {
         let mut metrics = leader_of(3);
@@ -502,7 +508,7 @@ mod tests {
         // The leader does not demote itself. Another node must lead first, which is impossible in a quorum of one.
         assert_eq!(after(&leader_of(5), &[1]), None);
         assert_eq!(after(&leader_of(1), &[1]), None);
-        // One of the two remaining voters does not answer.
+        // Node 3 is not demoted, because nodes 1 and 2 would be the only voters and node 2 does not answer.
         let mut metrics = leader_of(3);
         silence(&mut metrics, 2);
         assert_eq!(after(&metrics, &[3]), None);

@@ -12,19 +12,19 @@ pub struct Metrics {
     pub node: NodeId,
     /// The latest term that this node has seen.
     pub term: Term,
-    /// The leader of that term, once known.
+    /// The leader of `term`, or `None` if this node knows of no leader.
     pub leader: Option<NodeId>,
     /// The index after the last entry of this node's log.
     pub log_end: LogIndex,
-    /// One past the last entry known to be committed.
+    /// The index after the last entry that this node knows to be committed.
     pub high_watermark: LogIndex,
     /// The last entry applied to the state machine.
     pub applied: Option<LogIndex>,
     /// The last entry that the current snapshot covers.
     pub snapshot: Option<LogIndex>,
-    /// The last entry that the log no longer holds.
+    /// The index of the last entry that was purged from the front of the log.
     pub purged: Option<LogIndex>,
-    /// The voters. During a membership change, this includes both the old and the new ones.
+    /// The voters. During a membership change, this map is the union of the old and the new voter set.
     pub voters: BTreeMap<NodeId, Member>,
     /// The voter sets. A commit needs a majority of each. There are two sets during a membership change, with the new voters last. A leader
     /// that inherits an unfinished change must complete it, by passing the last set to [`Raft::change_voters`](crate::Raft::change_voters).
@@ -44,7 +44,8 @@ pub struct Metrics {
 pub struct Replica {
     /// The index after the last entry that the member has acknowledged as durable, or `None` before its first response.
     pub log_end: Option<LogIndex>,
-    /// The time since the member last answered, or `None` if it has never answered this process.
+    /// The time since the member last answered this process, or `None` if it never has. Answers to heartbeats do not count while appends or
+    /// snapshots to the member are failing.
     pub since_answer: Option<Duration>,
     /// The time since the member last had the leader's whole log, or `None` if this leader has not seen it caught up.
     pub since_caught_up: Option<Duration>,

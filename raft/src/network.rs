@@ -1,10 +1,10 @@
-//! Sends openraft's calls to other nodes, translated into this crate's messages, which stay compatible across releases.
+//! Sends openraft's calls to other nodes. Each call is translated into this crate's own message format, which is stable across releases.
 //!
 //! Entries and snapshots use one connection, and heartbeats and votes use another, so a large call never delays a heartbeat. openraft sends
-//! a heartbeat only after the previous one has been answered. Between distant nodes that gap would trigger an election, so this module
-//! sends additional heartbeats while openraft waits.
+//! a heartbeat only after the previous heartbeat has been answered. Between distant nodes, the round trip could exceed the election
+//! timeout, so this module sends additional heartbeats while openraft waits.
 //!
-//! An observer holds no elections, so it gets few heartbeats. New entries and commits still reach it at once.
+//! An observer never starts an election, so the leader sends it heartbeats less often. New entries and commits are sent to it at once.
 
 mod line;
 
@@ -44,14 +44,15 @@ const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
 /// The backoff after a failed snapshot transfer. It is long because each attempt sends a large piece, and a node whose committed entries
 /// contradict the leader's refuses every attempt until an operator acts.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
-/// How long a peer counts as failing after a failed append or snapshot. The leader retries the call within this time.
+/// How long a peer's answers to heartbeats are ignored after an append or a snapshot to that peer has failed. A successful retry ends
+/// this period early.
 const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(3);
-/// A process that no member has ever called may run on a copy of a live node's disk. It therefore counts a granted pre-vote only if the
-/// voter grants it again after this delay.
+/// The delay before a process that no member has called yet repeats a granted pre-vote. Only the second answer counts. Such a process may
+/// be running on a copy of a live node's disk, so the other voters get time to be elected first.
 const POSSIBLE_CLONE_DELAY: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
 
-/// Makes connections to peers.
+/// The factory from which openraft gets a `Connection` for each peer.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
@@ -68,15 +69,15 @@ pub(crate) struct Network {
     pub(crate) log: LogStore,
 }
 
-/// The time of each peer's last response. A peer whose log contradicts the leader's, or whose disk is full or hung, may still answer
-/// heartbeats. Those responses are ignored while the peer accepts no entries, because it cannot help to commit any.
+/// Tracks when each peer last answered. A peer's answers to heartbeats are ignored while appends or snapshots to that peer are failing,
+/// because the peer then cannot help to commit entries. This happens if its disk is full or hung, or its log contradicts the leader's.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts(Mutex<BTreeMap<NodeId, Contact>>);
 
 #[derive(Debug, Default)]
 struct Contact {
     answered: Option<Instant>,
-    /// When the last call with entries or a snapshot ended, if it failed.
+    /// When the last append or snapshot call to this peer failed. `None` if that call succeeded or no such call has been made.
     failed: Option<Instant>,
 }
 
@@ -150,11 +151,11 @@ impl Network {
     }
 }
 
-/// openraft's calls to one peer.
+/// The client through which openraft calls one peer.
 pub(crate) struct Connection {
     line: Arc<PeerClient>,
     is_for_heartbeats: bool,
-    /// The additional heartbeats that are in flight.
+    /// The tasks of the extra heartbeats, which are sent while openraft's own heartbeat is waiting for its response.
     heartbeats: JoinSet<()>,
     /// The minimum backoff after a failure. It is longer for calls that are expensive to repeat.
     pause: Duration,
@@ -174,8 +175,8 @@ impl Connection {
                     && server.changed().await.is_ok()
                 {}
             };
-            // Delay a heartbeat to an observer, unless it is promoted meanwhile. openraft merges the heartbeats that fall due during the
-            // delay.
+            // Observers need fewer heartbeats, so delay this heartbeat unless the peer is or becomes a voter. No backlog builds up, because
+            // openraft merges the heartbeats that fall due during the delay.
             if timeout(OBSERVER_HEARTBEAT, is_voter).await.is_err() {
                 return line.call(CallClass::Consensus, call).await;
             }
@@ -187,7 +188,7 @@ impl Connection {
         }
     }
 
-    /// Sends a snapshot in pieces and returns the peer's vote. Stops early if that vote is higher than `vote`.
+    /// Sends a snapshot in pieces and returns the peer's current vote. Stops early if the peer's vote is higher than this leader's `vote`.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, CallError> {
         let mut rest = snapshot.snapshot.as_slice();
         let mut offset = 0;
@@ -201,7 +202,7 @@ impl Connection {
                 is_last: after.is_empty(),
             };
             let answer = self.line.call(CallClass::Snapshot, call).await?;
-            // A mismatch is handled like any other error, after which openraft resends the snapshot from the start.
+            // Treat `SnapshotMismatch` like any other error. openraft then resends the snapshot from the start.
             let Answer::Snapshot { vote: theirs } = answer else {
                 return Err(CallError::OtherAnswer);
             };
@@ -229,7 +230,7 @@ impl Connection {
         };
         match self.line.call(CallClass::Consensus, call).await {
             Ok(Answer::PreVote { is_granted }) => Ok(is_granted),
-            // An older release cannot decode a pre-vote. Count it as granted, and let that node decide in the real election.
+            // A peer on an older release cannot decode a pre-vote. Count the pre-vote as granted; the peer still decides in the real vote.
             Err(CallError::Refused(Refusal::Malformed)) => Ok(true),
             Ok(_) => Err(CallError::OtherAnswer),
             Err(error) => Err(error),
@@ -297,8 +298,8 @@ impl RaftNetworkV2<Types> for Connection {
         rpc: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // A process that no member has called may be a clone of a running node, so it lets the other voters stand first. This does not
-        // apply in a new quorum, where no calls have been made yet.
+        // A process that no member has called may be running on a copy of a live node's disk. Delay its pre-vote, so that another voter can
+        // be elected first. Skip the delay in a new quorum, where no node has been called yet.
         let has_had_leader = rpc.last_log_id.is_some_and(|id| id.index > 0);
         let may_be_clone = has_had_leader && !self.line.network.silence.is_reached();
         let mut is_granted = self.would_vote(&rpc).await?;
@@ -330,14 +331,16 @@ impl RaftNetworkV2<Types> for Connection {
             return Err(CallError::OtherAnswer.into());
         };
         let last = last.map(Into::into);
-        // A committed vote means that the peer follows a leader. It then refused because of that leader, not because of its log.
+        // Adjust the election timeout by comparing the two logs, unless the peer's vote is committed. A peer with a committed vote follows
+        // a leader, and may have refused for that reason alone.
         if !is_granted && !vote.is_committed {
             silence.note_vote_refused(last.cmp(&rpc.last_log_id));
         }
         Ok(VoteResponse::new(Vote::from(vote), last, is_granted))
     }
 
-    /// When a leader has left the quorum, openraft calls this for every voter to announce the successor. Only the successor is contacted.
+    /// Asks the chosen successor to start an election, after this leader has left the quorum. openraft calls this method for every voter,
+    /// but the method does nothing unless the peer is the successor.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,

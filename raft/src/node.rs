@@ -44,10 +44,10 @@ mod tests;
 /// The subdirectory that holds the log.
 pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
-/// The maximum number of entries in one append. [`LogStore`] limits their total size.
+/// The maximum number of entries in one append request. [`LogStore`] separately limits the size of a request's entries in bytes.
 const APPEND_ENTRIES_MAX: u64 = 300;
-/// How long `Raft::barrier` waits for a majority to confirm the leader. That can take two round trips, because openraft first waits for
-/// the heartbeat in flight.
+/// How long `Raft::barrier` waits for a majority to confirm this node's leadership. The confirmation can take two round trips, because
+/// openraft sends a new heartbeat only after the previous heartbeat has been answered.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A handle to a running node of a quorum. Clones refer to the same node.
@@ -70,7 +70,7 @@ pub(crate) struct Inner {
     pub(crate) network: Network,
     /// Each proposal in progress holds this lock in shared mode. A leadership transfer takes it exclusively.
     pub(crate) proposing: tokio::sync::RwLock<()>,
-    /// Keeps proposals in order while they wait for a new leader to commit its first entry.
+    /// A proposal holds this lock while it waits for a new leader to commit its first entry. The lock keeps waiting proposals in order.
     turn: tokio::sync::Mutex<()>,
     progress: Progress,
     applied: watch::Receiver<Option<LogIndex>>,
@@ -115,7 +115,7 @@ impl Raft {
         Self::start_boxed(config, fs, dir, transport, Box::new(machine)).await
     }
 
-    /// Boxes the future so that it is compiled only in this crate. Otherwise each crate that awaits it would compile all of openraft again.
+    /// Calls `open` and boxes its future. Without the box, every crate that awaits `start` would compile openraft's generic code again.
     fn start_boxed(
         config: RaftConfig,
         fs: Arc<dyn Fs>,
@@ -223,7 +223,7 @@ impl Raft {
         })
     }
 
-    /// Whether this node knows of a quorum: it was initialised, or it has heard from one.
+    /// Whether this node has any Raft state: either `initialize` was called on this node, or it has stored another node's vote or entries.
     ///
     /// # Errors
     ///
@@ -263,8 +263,8 @@ impl Raft {
         usize::try_from(self.inner.config.command_size_max).unwrap_or(usize::MAX)
     }
 
-    /// Replicates a command and returns the state machine's answer to it, once this node has
-    /// applied it. Commands proposed one after the other without waiting keep their order.
+    /// Replicates `command`, waits until this node has applied it, and returns the state machine's response. Concurrent proposals are
+    /// appended in the order in which they were started.
     ///
     /// # Errors
     ///
@@ -302,18 +302,18 @@ impl Raft {
                     leader: forward.leader_id,
                 })
             }
-            // The entry was truncated here, but another node may hold it and become the next leader.
+            // This node has discarded the entry, but another node may hold a copy, become the leader and commit it.
             Err(RaftError::APIError(_)) => Err(ProposeError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(ProposeError::Stopped(fatal(error))),
         }
     }
 
-    /// Returns once this node, confirmed as the leader by a majority, has applied every command
-    /// that was committed anywhere before the call (invariant Q3). The state machine may now be read.
+    /// Waits until a majority has confirmed that this node is the leader, and this node has applied every command that was committed
+    /// before the call (invariant Q3). A subsequent read of the state machine is linearizable.
     ///
     /// # Errors
     ///
-    /// This node does not lead, or no majority answered within 1.5 s.
+    /// This node is not the leader, has stopped, or has paused its heartbeats to let another voter lead. Or the wait exceeded 1.5 s.
     pub async fn barrier(&self) -> Result<LogIndex, BarrierError> {
         let inner = &*self.inner;
         inner.check_running()?;
@@ -321,7 +321,7 @@ impl Raft {
         if leader != Some(inner.config.node) {
             return Err(BarrierError::NotLeader { leader });
         }
-        // This leader has paused its heartbeats so that another voter is elected. Fail, because confirming it would send heartbeats.
+        // Fail if this leader has paused its heartbeats to let another voter lead. Confirming the leadership would send heartbeats.
         if inner.elections.is_aside.load(Ordering::Relaxed) {
             return Err(BarrierError::NoQuorum);
         }
@@ -359,12 +359,12 @@ impl Raft {
         self.inner.config.node
     }
 
-    /// Returns the current leader. Unlike with [`Raft::metrics`], the cost does not grow with the number of members.
+    /// Returns the current leader, if known. This is cheaper than [`Raft::metrics`], which copies the whole membership.
     pub fn leader(&self) -> Option<NodeId> {
         self.inner.current_leader().1
     }
 
-    /// The time since a leader last called this process, if one has.
+    /// The time since a leader last called this process, or `None` if no leader has called yet.
     pub fn since_leader(&self) -> Option<Duration> {
         self.inner
             .elections
@@ -373,7 +373,8 @@ impl Raft {
             .map(|at| at.elapsed())
     }
 
-    /// Records that a member has reached this process outside Raft, which shows that the process is not a clone of a running node.
+    /// Records that a member has contacted this process by other means than a Raft call. Until a member has contacted it, the process
+    /// delays its elections, because it might be running on a copy of a live node's disk.
     pub fn note_reached(&self) {
         self.inner.elections.silence.note_reached();
     }
@@ -401,7 +402,7 @@ impl Raft {
         changed.await.is_ok()
     }
 
-    /// Watches the index of the last applied entry, which need not be a command.
+    /// Watches the index of the last applied entry. Blank entries and membership entries count too.
     pub fn applied(&self) -> watch::Receiver<Option<LogIndex>> {
         self.inner.applied.clone()
     }
@@ -504,7 +505,8 @@ impl Raft {
             .await
     }
 
-    /// Sets whether this node is about to leave the quorum. A leaving node lets another voter lead, if one can.
+    /// Sets whether this node is about to leave the quorum. A leaving leader pauses its heartbeats to let another voter be elected, and a
+    /// leaving follower delays its own candidacy.
     pub fn set_leaving(&self, is_leaving: bool) {
         let elections = &self.inner.elections;
         elections.is_leaving.store(is_leaving, Ordering::Relaxed);
@@ -553,11 +555,11 @@ impl Raft {
                             node: missing.node_id,
                         }
                     }
-                    // The other errors belong to kinds of changes and quorums that this crate does not use.
+                    // Of openraft's remaining errors, only "change in progress" can occur with the features that this crate uses.
                     _ => MembershipError::InProgress,
                 })
             }
-            // A change can have two steps, and the first may already have taken effect.
+            // A change of the voters takes two log entries (joint consensus), and the first entry may already be committed.
             Err(RaftError::APIError(_)) => Err(MembershipError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped(fatal(error))),
         }
@@ -572,8 +574,8 @@ impl Raft {
         self.inner.engine.trigger().snapshot().await.map_err(fatal)
     }
 
-    /// Requests a purge of the entries up to `upto`, as far as a snapshot covers them. The purge may be delayed while they are being sent
-    /// to a follower. [`Metrics::purged`] shows the progress.
+    /// Requests a purge of the entries up to and including `upto`. Only entries that a snapshot covers are purged. The purge may be
+    /// delayed while the entries are being sent to a follower. [`Metrics::purged`] shows the progress.
     ///
     /// # Errors
     ///
@@ -598,7 +600,8 @@ impl Raft {
         }
     }
 
-    /// Stops the node and flushes its log. Later calls fail with `Stopped`, and the node no longer touches its directory.
+    /// Stops the node and flushes its log. Afterwards the node no longer writes to its directory. Later proposals fail, though not always
+    /// with `Stopped`: a follower, for example, still returns `NotLeader`.
     pub async fn shutdown(&self) {
         self.inner.snapshots.stop_waiting();
         self.inner.log.stop_waiting();
@@ -606,7 +609,7 @@ impl Raft {
             tracing::warn!(%error, "the consensus engine did not stop cleanly");
         }
         self.inner.snapshots.close().await;
-        // Any error has already been reported as fatal, and all acknowledged writes are durable without this flush.
+        // Ignore a failed flush. The log reports its own failures, and all acknowledged writes are durable without this flush.
         let _ = self.inner.log.flush().await;
     }
 }
@@ -624,7 +627,8 @@ impl Inner {
         }
     }
 
-    /// Returns the current term and leader. The leader is unknown while the log waits for space, because the node then refuses all calls.
+    /// Returns the current term and leader. The leader is `None` if there is none or it has timed out. It is also `None` while a write
+    /// waits for disk space, because this node then refuses all calls and would not learn of a new leader.
     fn current_leader(&self) -> (Term, Option<NodeId>) {
         let is_blocked = *self.log.blocked().borrow();
         let named = leadership_of(&self.engine.server_metrics().borrow_watched());
@@ -650,14 +654,15 @@ impl Inner {
             tokio::select! {
                 biased;
                 () = self.leadership_lost(term) => return Err(None),
-                // If the engine has stopped, the leadership is lost too.
+                // Ignore the error that means that openraft has stopped. The branch above then completes and ends the loop.
                 _ = metrics.changed() => {}
             }
         }
         Ok(term)
     }
 
-    /// Waits until this node is no longer the leader of `term`, or cannot tell because its log is waiting for space.
+    /// Waits until this node is no longer the leader of `term`. Also returns when a write blocks on a full disk, because the node then
+    /// refuses all calls and would not notice a new leader.
     async fn leadership_lost(&self, term: Term) {
         let mut metrics = self.engine.server_metrics();
         let leader = Some(self.config.node);
@@ -671,7 +676,7 @@ impl Inner {
     }
 }
 
-/// The durable vote's term, and its leader if that vote is still the current one.
+/// Returns the term of this node's stored vote. Also returns the node that the vote names, if that node was elected and still leads.
 fn leadership_of(server: &ServerMetrics) -> Leadership {
     let Vote {
         leader_id,
@@ -679,7 +684,7 @@ fn leadership_of(server: &ServerMetrics) -> Leadership {
     } = server.vote;
     let leader = leader_id.voted_for;
     let is_current = committed && server.current_leader == Some(leader);
-    // After a leader has left the quorum, its stored vote still names it as the leader.
+    // Report no leader if this node has stepped down, as it does after leaving the quorum. Its stored vote still names it as the leader.
     let has_resigned =
         leader == server.id && matches!(server.state, ServerState::Learner | ServerState::Follower);
     Leadership {
@@ -688,7 +693,8 @@ fn leadership_of(server: &ServerMetrics) -> Leadership {
     }
 }
 
-/// Returns `named`, the leader according to openraft. Returns `None` instead if that is another node and it has timed out (`is_lost`).
+/// Returns `named`, the leader according to openraft. Returns `None` instead if the leader is another node and has been silent for an
+/// election timeout (`is_lost`).
 fn known_leader(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
     named.filter(|leader| *leader == me || !is_lost)
 }
@@ -708,7 +714,7 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
         election_timeout_min: millis(config.timing.lease),
         election_timeout_max: millis(ENGINE_LEASE),
         removed_leader_step_down: StepDownPolicy::After(millis(config.timing.heartbeat)),
-        // A member whose directory was restored from a backup gets its entries again.
+        // Let a follower's log shrink, as it does after a restore from a backup. The leader then resends the missing entries.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every.max(1)),
         max_in_snapshot_log_to_keep: config.entries_kept,
@@ -720,12 +726,12 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
         .map_err(|_| StartError::Config("a lease must be longer than a heartbeat"))
 }
 
-/// Limits the log's size in bytes, because openraft's snapshot policy only counts entries. The entries after the previous snapshot are kept
-/// for slightly lagging followers.
+/// Takes a snapshot each time `due` signals that enough bytes have been applied. openraft's own policy counts only entries, so it does not
+/// limit the log's size. Purges the log only up to the previous snapshot, so that slightly lagging followers can catch up from the log.
 async fn snapshot_when_due(engine: Engine, mut due: watch::Receiver<()>) {
     while due.changed().await.is_ok() {
         let previous = engine.metrics().borrow_watched().snapshot;
-        // These fail only if the engine has stopped.
+        // Ignore the results of both triggers, which fail only if openraft has stopped.
         if let Some(previous) = previous {
             drop(engine.trigger().purge_log(previous.index).await);
         }
@@ -742,7 +748,7 @@ fn watch_engine(
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
     let metrics = engine.metrics();
-    // Wait on the server metrics, because a leader's full metrics change with every heartbeat.
+    // Watch `server_metrics` for changes. Watching the full `metrics` would wake this task at every heartbeat of a leader.
     let mut server = engine.server_metrics();
     let node = server.borrow_watched().id;
     let mut log_failure = log.failure();
@@ -751,7 +757,7 @@ fn watch_engine(
     tokio::spawn(async move {
         let mut has_ended = false;
         loop {
-            // Report no leader while a write waits for disk space. The node then refuses all calls, so it would not learn of a new one.
+            // Report no leader while a write waits for disk space. The node then refuses all calls, so it would not learn of a new leader.
             let is_blocked = *blocked.borrow_and_update();
             let is_lost = *leader_lost.borrow_and_update();
             let stopped = metrics.borrow_watched().running_state.clone().err();
@@ -759,7 +765,7 @@ fn watch_engine(
             now.leader = known_leader(node, now.leader, is_lost).filter(|_| !is_blocked);
             leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
-            // openraft also reports `Stopped` when the state machine's task has failed, so that error is harmless only during a shutdown.
+            // Ignore `Stopped` only during a shutdown. openraft also reports `Stopped` when the state machine's task has failed.
             let stopped =
                 stopped.filter(|error| *error != EngineFatal::Stopped || !log.is_closing());
             if let Some(reason) = log_failed.or_else(|| stopped.map(fatal)) {
@@ -770,7 +776,7 @@ fn watch_engine(
                 return;
             }
             tokio::select! {
-                // The engine publishes its error last, so run the loop once more after the channel has closed.
+                // openraft publishes its fatal error just before it closes this channel. Run the loop once more to read that error.
                 changed = server.changed() => has_ended = changed.is_err(),
                 changed = log_failure.changed() => if changed.is_err() { return },
                 changed = blocked.changed() => if changed.is_err() { return },

@@ -16,10 +16,10 @@ pub trait StateMachine: Send + 'static {
     /// response, which must be the same on every node.
     fn apply(&mut self, index: LogIndex, command: &[u8]) -> Vec<u8>;
 
-    /// The whole state as bytes for [`StateMachine::restore`]. Equal states give equal bytes.
+    /// Serializes the whole state for [`StateMachine::restore`]. Equal states must produce equal bytes.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// Replaces the whole state by that of a snapshot taken after the entry at `index`.
+    /// Replaces the whole state with `snapshot`, which includes the entries up to and including `index`.
     ///
     /// # Errors
     ///
@@ -56,10 +56,10 @@ pub enum TransportError {
 pub type CallFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Vec<u8>, TransportError>> + Send + 'a>>;
 
-/// Carries a request to a peer's [`Raft::handle`](crate::Raft::handle) and its answer back.
+/// Delivers a request to a peer's [`Raft::handle`](crate::Raft::handle), and returns the peer's response.
 pub trait Transport: Send + Sync + 'static {
-    /// Calls `peer`. The caller drops the future after `timeout` at the latest, so the transport can use that value to limit its background
-    /// work.
+    /// Sends `request` to `peer` and returns the response. The transport need not enforce `timeout`, because the caller drops the future
+    /// by then. The transport may use `timeout` to cancel background work for the call.
     fn call<'a>(
         &'a self,
         peer: &'a Peer,

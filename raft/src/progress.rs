@@ -12,12 +12,12 @@ use crate::metrics::Replica;
 use crate::network::Contacts;
 use crate::types::{LogIndex, NodeId};
 
-/// When each member was last seen with all of the leader's log.
+/// The time at which each member was last known to have the leader's whole log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
 impl Progress {
-    /// Spawns a task that tracks the progress until the engine stops.
+    /// Spawns a task that records when each member is caught up, and warns if a member loses entries. The task ends when openraft stops.
     pub(crate) fn start(engine: &Engine) -> Self {
         let progress = Self::default();
         let noted = progress.clone();
@@ -41,7 +41,7 @@ impl Progress {
     fn note_caught_up_members(&self, metrics: &EngineMetrics) {
         let mut caught_up = self.0.lock();
         let Some(replication) = &metrics.replication else {
-            // This node is not the leader. The recorded times would be meaningless in its next leadership.
+            // This node is not the leader. Forget the catch-up times, which would be stale if the node became the leader again.
             caught_up.clear();
             return;
         };
@@ -67,7 +67,8 @@ impl Progress {
             } else {
                 contacts.last(*node)
             };
-            // The recorded time advances only when the metrics change. For a member that has the whole log, use its last response instead.
+            // The times in `caught_up` advance only when openraft's metrics change. For a member that has the whole log now, report the
+            // time of its last response instead.
             let has_all = matching >= metrics.last_log_index;
             let seen = if has_all {
                 answered
@@ -85,7 +86,8 @@ impl Progress {
     }
 }
 
-/// The members that have acknowledged entries to this leader. openraft resets a member's progress only if that member's log has shrunk.
+/// The members that have acknowledged entries to this leader. If openraft later reports no progress for such a member under the same
+/// `vote`, the member has lost entries.
 #[derive(Default)]
 struct Acknowledged {
     vote: Option<Vote>,

@@ -1,7 +1,7 @@
 //! Recovers a quorum that has lost its majority, by reading a stopped node's files and creating a new quorum from them.
 //!
-//! - Every intact entry that continues the snapshot counts, whether or not this node knew it to be committed. The lost leader may
-//!   have acknowledged it.
+//! - The recovered state includes every intact entry that follows the snapshot without a gap. That holds even for an entry that this node
+//!   did not know to be committed, because the lost leader may have committed the entry and acknowledged it to a client.
 //! - The new snapshot is written first and has the highest index. After a crash, [`Remains::read`] therefore finds either the old
 //!   state or the new one.
 
@@ -22,15 +22,15 @@ use crate::repair;
 use crate::snapshot::{self, io_error};
 use crate::types::{LogIndex, Member, NodeId, Term};
 
-/// The distance between the last term that this node saw and the first term of the new quorum.
+/// A recovered quorum starts this many terms above the last term that this node saw. The lost voters may have reached later terms.
 const TERM_MARGIN: u64 = 1_000_000;
 
 /// The state of a quorum, as far as it can be read from the files of a stopped node.
 #[derive(Debug)]
 pub struct Remains {
-    /// The last entry that the state includes. Of two nodes, the one with the greater value has the newer state.
+    /// The last entry in the recovered state. When several nodes survive, the node with the greatest value has the newest state.
     pub last: Option<(Term, LogIndex)>,
-    /// How many later entries the node is known to have held. They are damaged, or follow a damaged one.
+    /// How many entries after `last` the node is known to have held. These entries are damaged, or follow a damaged entry.
     pub lost_count: u64,
     /// The voters and observers of the latest membership that can be read.
     pub members: BTreeMap<NodeId, Member>,
@@ -38,13 +38,13 @@ pub struct Remains {
     pub voters: BTreeSet<NodeId>,
     /// The damage that would prevent a node from starting with these files.
     pub damage: Vec<StartError>,
-    /// The index after every entry and snapshot in the files.
+    /// One more than the highest entry index that the log or a snapshot is known to have reached, damaged entries included.
     end: u64,
     log: Intact,
 }
 
 impl Remains {
-    /// Feeds the intact part of the history in `dir` to an empty `machine`, and changes no file.
+    /// Restores the snapshot in `dir` into the empty `machine`, and applies the intact entries that follow the snapshot. Changes no file.
     ///
     /// # Errors
     ///
@@ -107,11 +107,11 @@ impl Remains {
         })
     }
 
-    /// Replaces the files with those of a quorum whose only voter is `node` and whose history begins with the snapshot `state`. The
-    /// old files stay under names that end in `.aside`. Returns the position of that snapshot.
+    /// Creates a new quorum in `dir`, with `node` as its only voter and `state` as its first snapshot. Renames the old log segments and
+    /// snapshots to `NAME.aside`. Returns the term and the index of the new snapshot.
     ///
-    /// The caller must first give the node another [`ClusterId`](crate::ClusterId), durably, and must keep it from starting until a
-    /// call has succeeded.
+    /// The caller must first store a new [`ClusterId`](crate::ClusterId) for the node durably. The node must not start until this method
+    /// has succeeded.
     ///
     /// # Errors
     ///
@@ -173,8 +173,9 @@ fn restore_newest_snapshot(
     Ok(Some(meta))
 }
 
-/// Truncates `history` at the entry's index, and appends the entry if it continues the history. After lost frames, the entry must also have
-/// the same term as its predecessor, because nothing else proves that they belong together.
+/// Truncates `history` at the index of `entry`. Then appends `entry`, provided that it has the next index and its term does not decrease.
+/// If frames were lost just before `entry` (`is_after_loss`), its term must also equal that of the last entry in `history`. With a
+/// different term, the lost frames may have replaced that last entry.
 fn extend_history(
     history: &mut Vec<EntryRecord>,
     base: Option<LogIdRecord>,

@@ -1,4 +1,4 @@
-//! Checks the files of a stopped node, and repairs damaged files or sets them aside before the node starts.
+//! Checks the files of a stopped node. Damaged files can be rebuilt, or renamed to `NAME.aside` so that the node starts empty.
 
 use std::io;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
     }
 }
 
-/// Checks that the snapshot covers all purged entries. If the snapshot is missing, openraft would otherwise start with an empty state.
+/// Checks that the snapshot covers all purged entries. Without this check, a node that lost its snapshot would start with an empty state.
 pub(crate) fn check_coverage(
     dir: &Path,
     purged: Option<u64>,
@@ -42,8 +42,8 @@ pub(crate) fn check_coverage(
 }
 
 impl Raft {
-    /// Rebuilds the damaged files in `dir` if `node` is the quorum's only member and the intact parts hold every entry. Returns
-    /// whether it did. The damaged files stay under names that end in `.aside`.
+    /// Rebuilds the log in `dir` from its intact parts, and renames the old segments and any damaged snapshot to `NAME.aside`. Returns
+    /// `false` and changes nothing if an entry may be lost, or if `node` is not the quorum's only member.
     ///
     /// # Errors
     ///

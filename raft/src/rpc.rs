@@ -53,9 +53,9 @@ pub(crate) enum Call {
         data: Vec<u8>,
         is_last: bool,
     },
-    /// The leader that has this vote asks the addressee to stand for election. Earlier releases refuse it as malformed.
+    /// The leader, identified by `vote`, asks the recipient to start an election. Older releases refuse this call as malformed.
     Stand { vote: VoteRecord },
-    /// Asks whether the addressee would grant this vote, and changes nothing. Earlier releases refuse it as malformed.
+    /// Asks whether the recipient would grant `vote`, without changing its vote or term. Older releases refuse this call as malformed.
     PreVote {
         vote: VoteRecord,
         last: Option<LogIdRecord>,
@@ -70,7 +70,7 @@ pub(crate) struct Response {
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The call never reached the consensus engine.
+    /// The recipient refused the call for the given reason.
     Refused(Refusal),
     Append(AppendAnswer),
     Vote {
@@ -81,7 +81,7 @@ pub(crate) enum Answer {
     Snapshot {
         vote: VoteRecord,
     },
-    /// The piece does not continue the part of the snapshot that has been received.
+    /// The snapshot piece would leave a gap after the bytes received so far. Both fields hold a snapshot id and a byte offset.
     SnapshotMismatch {
         expected: (String, u64),
         found: (String, u64),
@@ -115,7 +115,8 @@ impl Call {
 }
 
 impl VoteRecord {
-    /// Whether the vote is valid. A committed vote must name a leader, and the term must be far from an overflow, on which openraft panics.
+    /// Whether the vote is valid: a committed vote must name a leader, and the term must be at most `u64::MAX / 2`. The term is limited
+    /// because openraft panics if a term overflows.
     pub(crate) fn is_well_formed(self) -> bool {
         self.term <= u64::MAX / 2 && (self.voted_for.is_some() || !self.is_committed)
     }

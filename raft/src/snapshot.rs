@@ -1,8 +1,8 @@
 //! Stores snapshots. Each snapshot is one file, which is written under a temporary name, synced and renamed. The newest snapshot is also
 //! kept in memory.
 //!
-//! A file under its final name is complete and never changes. An invalid file is therefore damage rather than a torn write, and opening the
-//! directory fails. A running node never loads the file again, so it cannot pass later damage on to another node.
+//! A file under its final name is complete and never changes. If the newest file is invalid, it is therefore damaged rather than
+//! half-written, and startup fails. A running node sends snapshots from memory, so later damage to the file cannot spread to other nodes.
 //!
 //! On a full disk, saving waits for space instead of failing, because openraft stops the node on any storage error.
 
@@ -45,7 +45,7 @@ struct Inner {
     /// Held while a file is written, so that there is only one writer. Production code never takes this lock on the async runtime, where
     /// waiting for the disk would stop the heartbeats.
     writing: Mutex<Writing>,
-    /// This lock is never held during I/O.
+    /// The newest durable snapshot. This lock is never held during I/O, so async code may take it.
     current: Mutex<Option<Current>>,
     coverage: watch::Sender<Coverage>,
     /// Whether a snapshot is waiting for disk space.
@@ -60,7 +60,7 @@ struct Writing {
     is_closed: bool,
 }
 
-/// How far the log is covered by a durable snapshot.
+/// The index of the last entry that a durable snapshot covers, and whether saving a snapshot has failed. Purges of the log wait on this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Coverage {
     pub(crate) last: Option<u64>,
@@ -76,13 +76,13 @@ pub(crate) struct Current {
 }
 
 impl Current {
-    /// The state machine's bytes.
+    /// The serialized state of the state machine.
     pub(crate) fn state(&self) -> &[u8] {
         &self.state
     }
 }
 
-/// The names of the snapshots in `dir`. They carry the index in twenty digits, so the last one is the newest.
+/// Lists the snapshot files in `dir`, oldest first. Each name starts with a zero-padded log index, so the names sort by age.
 pub(crate) fn names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
     let mut names = fs::list_if_there(fs, dir)?;
     names.retain(|name| name.ends_with(SUFFIX));
@@ -115,7 +115,7 @@ pub(crate) fn newest(fs: &dyn Fs, dir: &Path) -> Result<Option<Current>, StartEr
     }
 }
 
-/// The index in the name of a snapshot.
+/// Parses a snapshot's file name, and returns the index of the last entry that the snapshot covers.
 pub(crate) fn index_of(name: &str) -> Option<u64> {
     name.strip_suffix(SUFFIX)?.parse().ok()
 }
@@ -197,12 +197,12 @@ impl Snapshots {
     /// Waits for the write in progress, if any, and forbids further writes.
     pub(crate) async fn close(&self) {
         let inner = Arc::clone(&self.0);
-        // Taking the lock can block for as long as it takes to write a snapshot.
+        // Use a blocking thread, because taking the lock may have to wait until a whole snapshot has been written.
         let closed = tokio::task::spawn_blocking(move || inner.writing().is_closed = true);
         drop(closed.await);
     }
 
-    /// Whether a snapshot waits for space.
+    /// Whether a snapshot is waiting to be saved because the disk is full.
     pub(crate) fn is_full(&self) -> bool {
         self.0.is_full.load(Ordering::Relaxed)
     }
@@ -212,7 +212,8 @@ impl Snapshots {
         self.0.is_closing.send_replace(true);
     }
 
-    /// Makes a snapshot durable, unless it is older than the current one. On a full disk, this retries until there is space.
+    /// Saves a snapshot durably, unless a newer snapshot exists. On a full disk, the call retries until there is space or the node shuts
+    /// down.
     pub(crate) async fn save(&self, meta: SnapshotMeta, state: Arc<Vec<u8>>) -> io::Result<()> {
         let mut is_closing = self.0.is_closing.subscribe();
         loop {

@@ -3,8 +3,8 @@
 //! openraft's own transfer is not used. It needs messages that older releases lack, and if the successor fails, the old leader never
 //! accepts a command again.
 //!
-//! The leader holds back new commands, waits until the voter has its whole log, and asks it to stand for election at once. That
-//! is an ordinary election, so safety does not depend on anything in this file.
+//! The leader delays new commands, waits until the chosen voter has the whole log, and asks that voter to start an election at once. The
+//! election is an ordinary Raft election, so safety does not depend on anything in this file.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Raft {
 
     async fn hand_over(&self, to: NodeId) -> Result<(), OrderError> {
         let inner = &*self.inner;
-        // Wait for one lease after this leader's own election. Until then, it would reject the successor like any other voter.
+        // A newly elected leader refuses all candidates, including `to`, until `timing.lease` has passed. Wait for the rest of that time.
         let elected = inner
             .engine
             .with_raft_state(openraft::RaftState::vote_last_modified)
@@ -50,7 +50,8 @@ impl Raft {
             !is_leader(now.current_leader) || matching.map(|id| id.index) >= now.last_log_index
         });
         let vote = caught_up.await.map_err(|_| OrderError::NotLeader)?.vote;
-        // Confirm the leadership. The heartbeats for that restart the voters' election timers, so no voter stands before `to`.
+        // The barrier confirms the leadership by sending heartbeats. These restart the voters' election timers, so that no other voter
+        // starts an election before `to`.
         self.barrier().await.map_err(|_| OrderError::NotLeader)?;
         if to == inner.config.node {
             return Ok(());
@@ -69,7 +70,8 @@ impl Raft {
 }
 
 impl Inner {
-    /// Starts an election at the request of the leader with `vote`. Returns `false` if this node declines.
+    /// Starts an election because the leader, identified by `vote`, has asked for it. Returns `false` instead if `vote` is not this node's
+    /// current vote, or if this node is not a voter, has a full disk or is leaving the quorum.
     pub(crate) fn stand_on_request(&self, vote: VoteRecord) -> bool {
         let is_current = self.engine.server_metrics().borrow_watched().vote == vote.into();
         if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
@@ -78,10 +80,10 @@ impl Inner {
         self.elections.silence.restart();
         let (engine, timing) = (self.engine.clone(), self.config.timing);
         tokio::spawn(async move {
-            // These calls fail only if the engine has stopped.
+            // Ignore the result of `elect`, here and below. It fails only if openraft has stopped.
             drop(engine.trigger().elect(false).await);
-            // With three voters, the old leader's vote is enough. Other voters refuse until their leases have expired, so retry once after
-            // that.
+            // With three voters, this node's vote and the old leader's vote are a majority. A larger quorum needs other voters too, which
+            // refuse until their leader leases expire. So wait for the leases, and retry once if the election is still undecided.
             sleep(timing.lease + timing.spread / 10).await;
             let now = engine.server_metrics().borrow_watched().vote;
             if !now.committed && now.leader_id.term == vote.term.saturating_add(1) {

@@ -60,7 +60,7 @@ uuid! {
     ClusterId
 }
 uuid! {
-    /// The id of the directory that holds a node's log. A wiped disk gets a new id, so it does not inherit the old disk's vote.
+    /// The id of the directory that holds a node's log. A wiped disk gets a new id, so the quorum treats its node as a new member.
     DirectoryId
 }
 
@@ -87,6 +87,6 @@ pub struct Peer {
 pub struct Leadership {
     /// The latest term this node has seen.
     pub term: Term,
-    /// The leader of that term, once known. A new leader's state may be outdated, so it must call `Raft::barrier` before it acts on it.
+    /// The leader of `term`, if known. A new leader's state machine may be outdated, so call `Raft::barrier` before reading the state.
     pub leader: Option<NodeId>,
 }

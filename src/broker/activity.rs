@@ -1,4 +1,5 @@
-//! The interface through which handlers get rates and consumer lag from the monitor, which lives in the top crate.
+//! The trait through which request handlers get traffic rates and consumer lag. The monitor implements it, in a crate that depends on this
+//! crate.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,27 +8,28 @@ use ottla_telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
 use ottla_telemetry::history::{Entry, Query};
 use ottla_telemetry::problems::Problem;
 
-/// A future that yields the rows of a sample. Callers that ask within the same second share one sample.
+/// A future that yields a sample of statistics, with one row per partition, client or group. Calls within a second may share a sample.
 pub type Sampled<T> = Pin<Box<dyn Future<Output = Arc<Vec<T>>>>>;
 
-/// A group with the rows of its partitions. The caller fills in `lag` and `worst`, which depend on the topics that the client may see.
+/// The statistics of one group, with one `LagRow` per partition. The caller must fill in the `GroupRow` fields `lag` and `worst`, because
+/// they may cover only the topics that the client is authorized to see.
 pub type GroupSample = (GroupRow, Vec<LagRow>);
 
-/// The rates and the lag of one node.
+/// Provides the traffic rates and the consumer lag that one node measures.
 pub trait Activity: Send + Sync {
-    /// The partitions that this broker leads, by topic.
+    /// Returns the statistics of the partitions that this broker leads, ordered by topic.
     fn partitions(self: Arc<Self>) -> Sampled<LogRow>;
-    /// The clients that are connected to this broker.
+    /// Returns the statistics of the clients that are connected to this broker.
     fn clients(self: Arc<Self>) -> Sampled<ClientRow>;
-    /// The groups that this broker coordinates.
+    /// Returns the statistics of the groups that this broker coordinates.
     fn groups(self: Arc<Self>) -> Sampled<GroupSample>;
 
-    /// How many partitions of the offsets topic were missing from the latest sample of groups, although this broker leads them.
+    /// How many of the `__consumer_offsets` partitions that this broker leads did not report their groups for the latest sample.
     fn silent_coordinators(&self) -> usize {
         0
     }
 
-    /// How many groups were missing from the latest sample, because there were too many or time ran out.
+    /// How many groups the latest sample left out, because there were too many groups or the sampling ran out of time.
     fn omitted_groups(&self) -> usize {
         0
     }
@@ -37,7 +39,8 @@ pub trait Activity: Send + Sync {
         None
     }
 
-    /// This broker's part of the recent history. `_sees_lag` tells whether the caller may see a group's lag in a topic.
+    /// Returns the recent statistics that this broker has recorded and that match `_query`. `_sees_lag(group, topic)` tells whether the
+    /// client is authorized to see that group's lag in that topic.
     fn history(&self, _query: &Query, _sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
         Vec::new()
     }

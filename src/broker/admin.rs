@@ -1,7 +1,7 @@
 //! Gives the admin handlers access to the controller, the quorum's state and new producer ids.
 //!
-//! An admin request is answered once this broker's own image and replicas show its effect, so that
-//! create-then-describe and create-then-produce work on one connection.
+//! Before it answers an admin request, the broker waits briefly until its own metadata and replicas reflect the change. A client can then
+//! create a topic and at once describe it or produce to it on the same connection.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use super::context::ConnectionContext;
 use super::controller_channel::{ClientRequest, ControllerChannel, Unanswered};
 use super::partitions::is_advertised;
 
-/// The shortest wait for the controller, even if the request's timeout is 0. An answer usually takes milliseconds, and a timeout
-/// would needlessly leave the client unsure of the outcome.
+/// The lower limit for a request's timeout when waiting for the controller. The controller usually answers within milliseconds, so
+/// honouring a timeout of 0 would needlessly leave the client unsure of the outcome.
 const CONTROLLER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const CONTROLLER_TIMEOUT_MAX: Duration = Duration::from_mins(5);
 /// The timeout for allocating a block of producer ids. It is short, because a producer is waiting and will retry.
@@ -39,18 +39,18 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The state that the admin handlers share.
 #[derive(Debug)]
 pub struct Admin {
-    /// The cluster id in the data directories. Clients may see a different one: see [`Broker::cluster_id`].
+    /// The cluster id that is stored in the data directories. Clients may see a different id: see [`Broker::cluster_id`].
     pub cluster_id: Arc<str>,
     /// This node's controller, which accepts commands only while the node leads the quorum.
     pub controller: ControllerHandle,
-    /// The quorum's state.
+    /// A view of the metadata quorum's state, such as its current leader.
     pub quorum: Arc<dyn QuorumView>,
     /// The channel to the active controller, on this node or another.
     channel: ControllerChannel,
     producer_ids: Mutex<Option<ProducerIdBlock>>,
 }
 
-/// The error code and message for a request that the controller did not answer.
+/// The error code and message for the client when a call to the controller fails as a whole, for example by timing out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NoAnswer {
     pub(crate) code: ErrorCode,
@@ -77,7 +77,7 @@ impl From<ControllerError> for NoAnswer {
 }
 
 impl Admin {
-    /// Creates the state. The first block of producer ids is allocated on first use.
+    /// Creates the admin handlers' shared state. No producer ids are fetched from the controller until a producer needs an id.
     pub fn new(
         cluster_id: Arc<str>,
         controller: ControllerHandle,
@@ -98,7 +98,7 @@ impl Admin {
         &self.channel
     }
 
-    /// The channel that publishes this process's broker epoch.
+    /// Returns the sender of the `watch` channel that holds the broker epoch of this process's registration.
     pub(super) fn registration(&self) -> watch::Sender<Option<BrokerEpoch>> {
         self.channel.registration()
     }
@@ -121,14 +121,14 @@ impl From<Unanswered> for ControllerError {
     }
 }
 
-/// How long a request with this timeout waits for the controller.
+/// Returns how long to wait for the controller: the request's `timeout_ms`, clamped to between one second and five minutes.
 pub(crate) fn controller_timeout(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     asked.clamp(CONTROLLER_TIMEOUT_MIN, CONTROLLER_TIMEOUT_MAX)
 }
 
 impl Broker {
-    /// Waits for the controller's answer until the request's timeout expires.
+    /// Awaits `answer`, a call to the controller. Fails with `REQUEST_TIMED_OUT` after `controller_timeout(timeout_ms)`.
     pub(crate) async fn ask<T>(
         &self,
         timeout_ms: i32,
@@ -143,20 +143,20 @@ impl Broker {
         }
     }
 
-    /// Waits until the current image has been applied to this broker's replicas, for at most `APPLY_TIMEOUT`.
+    /// Waits until this broker's replicas reflect the current metadata image, but no longer than `APPLY_TIMEOUT`.
     pub(crate) async fn wait_until_applied(&self) {
         let version = self.metadata.load().version();
         let mut applied = self.applied.subscribe();
         let reached = applied.wait_for(|applied| *applied >= version);
-        // The change is already committed, so a timeout here is not an error.
+        // Ignore a timeout. The caller's metadata change is already committed, so its request must not fail.
         let _ = tokio::time::timeout(APPLY_TIMEOUT, reached).await;
     }
 
     /// Allocates a producer id that is unique in the cluster.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, NoAnswer> {
         let mut block = self.admin.producer_ids.lock().await;
-        // Replace a block that is far below the cluster's next id. It may predate a mirror's promotion, and the source cluster may have
-        // used its ids.
+        // Discard the cached block of ids if it is far below the cluster's next producer id. The block may have been allocated before a
+        // mirrored topic was promoted, and the mirror's source cluster may have given the same ids to its own producers.
         let floor = self.metadata.load().next_producer_id() - PRODUCER_ID_MARGIN;
         if block.is_none_or(|block| block.count == 0 || block.first < floor) {
             *block = Some(self.fetch_producer_ids().await?);
@@ -234,7 +234,8 @@ impl Broker {
         image.cluster_id().unwrap_or(&self.admin.cluster_id)
     }
 
-    /// The layers from which this broker resolves a setting. `topic` holds the overrides of a topic, if any.
+    /// Returns the sources in which a setting is looked up: the overrides in `topic`, if given, the overrides for this broker, the
+    /// cluster-wide overrides, and this broker's static configuration.
     pub fn config_layers<'a>(
         &'a self,
         image: &'a MetadataImage,
@@ -248,7 +249,7 @@ impl Broker {
         }
     }
 
-    /// The controller id that clients see: the quorum's leader if that is an unfenced broker, and otherwise this broker.
+    /// The controller id that clients see: the quorum's leader if it is a broker that is advertised to clients, and otherwise this broker.
     pub(crate) fn controller_id(&self, image: &MetadataImage) -> BrokerId {
         let leader = self.admin.quorum.leader();
         leader

@@ -135,7 +135,8 @@ impl ToErrorCode for AlterConfigsError {
             | Self::NotPerBroker { .. }
             | Self::OnlyPerBroker { .. }
             | Self::Conflict(_)
-            // Not UNSUPPORTED_VERSION: for that code, kafka-configs.sh only prints that the cluster lacks the API.
+            // A feature level that is too low maps to INVALID_CONFIG. With UNSUPPORTED_VERSION, kafka-configs.sh would hide the message
+            // and print that the cluster lacks the API.
             | Self::Level { .. }
             | Self::Group(_)
             | Self::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
@@ -151,7 +152,7 @@ impl ToErrorCode for AlterConfigsError {
 impl ToErrorCode for ChangeBrokerError {
     fn code(&self) -> ErrorCode {
         match self {
-            // If the broker is not registered, its epoch belongs to a registration that has been removed.
+            // `NotRegistered` also counts as a stale epoch, because the request's epoch belongs to a registration that has been removed.
             Self::NotRegistered { .. } | Self::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }
     }

@@ -18,22 +18,24 @@ use crate::log::SYNC_MAX;
 /// The maximum number of times that the backoff between failed elections doubles.
 const DOUBLINGS_MAX: u32 = 3;
 
-/// Split votes can explain this many failed elections in a row. Beyond that a voter is probably slow, so all timeouts grow.
+/// The number of consecutive failed elections that split votes can explain. After more failures a voter is probably slow, so the election
+/// timeout grows with each further failure.
 const SPLIT_VOTES_MAX: u32 = 3;
 const EXTRA_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// The event that last restarted the election timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastEvent {
-    /// A leader's call, or this node's start.
+    /// A leader called this node. This value is also used at startup and after a plain restart of the timer.
     Leader,
     /// This node voted for another candidate. The timeout doubles, to give that candidate time to win and to send its first call.
     Vote,
     /// This node tried to get elected. The value counts its consecutive attempts, including pre-votes.
     Candidacy(u32),
-    /// A voter with a longer log rejected this node. This node cannot win against that voter, and would only disturb its election.
+    /// A voter with a longer log refused to vote for this node. This node waits twice as long, so that the voter can be elected first.
     LongerLog,
-    /// A voter with a shorter log rejected this node because the voter's term was ahead. That voter cannot win, so this node retries soon.
+    /// A voter with a shorter log refused to vote for this node, for example because the voter's term was higher. This node is the better
+    /// candidate, so it retries soon.
     ShorterLog,
 }
 
@@ -44,15 +46,17 @@ struct TimerState {
 }
 
 impl TimerState {
-    /// Whether this node has yet to stand for election. A node that is leaving or has a full disk delays only its first attempt. If it
-    /// delayed every attempt, the other voters' terms would stay ahead of its own, even when it is the only node that can win.
+    /// Whether this node's next attempt to get elected is a first attempt rather than a retry. A node that is leaving or has a full disk
+    /// delays only a first attempt. If the node delayed retries too, its term would stay behind the other voters' terms, and it would lose
+    /// even when no other node can win.
     fn is_before_first_candidacy(self) -> bool {
         !matches!(self.last, LastEvent::Candidacy(_) | LastEvent::ShorterLog)
     }
 
     /// Returns the election timeout. `draw` is a random number between 0 and 1.
     fn base_timeout(self, timing: &Timing, draw: f64) -> Duration {
-        // The delay has a minimum, because other voters may have heard the leader slightly later, and their leases then expire later.
+        // Wait at least 20 % of `spread` beyond the lease. Other voters may have heard the leader slightly later than this node, and they
+        // refuse to vote until their own leases expire.
         let beyond = timing.spread.mul_f64(0.2 + 0.8 * draw);
         match self.last {
             LastEvent::Leader => timing.lease + beyond,
@@ -70,7 +74,7 @@ impl LastEvent {
     /// number of failed elections.
     fn extra_timeout(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
         let for_disks = match self {
-            // A leader keeps sending heartbeats during the first `SYNC_MAX` of a write.
+            // A leader keeps sending heartbeats until a write has taken `SYNC_MAX`, so only the time beyond `SYNC_MAX` is added.
             Self::Leader => (write * 2).saturating_sub(SYNC_MAX),
             _ => write * WRITES_PER_ELECTION,
         };
@@ -87,7 +91,7 @@ pub(crate) struct ElectionTimer(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     lasting: Mutex<TimerState>,
-    /// The number of calls from a leader that the engine is processing. The timer cannot expire while there are any.
+    /// The number of calls from a leader that openraft is processing. The election timer cannot expire while this number is above zero.
     calls: AtomicUsize,
     /// When a leader last called.
     heard: Mutex<Option<Instant>>,
@@ -141,7 +145,8 @@ impl ElectionTimer {
         self.0.is_leader_lost.send_if_modified(std::mem::take);
     }
 
-    /// Watches whether the leader has timed out. The engine still reports that leader, because a pre-vote does not change the term.
+    /// Returns a watch that is true from the start of a pre-vote until this node leads or hears from a leader. openraft keeps reporting the
+    /// old leader during a pre-vote, because the term has not changed.
     pub(crate) fn leader_lost(&self) -> watch::Receiver<bool> {
         self.0.is_leader_lost.subscribe()
     }
@@ -179,7 +184,7 @@ impl ElectionTimer {
         }
     }
 
-    /// Records that this node is requesting a vote in `term`. Only the first request of each term counts.
+    /// Records that this node is requesting votes in `term`. The first call for a term counts one election and restarts the timer.
     pub(crate) fn note_candidacy(&self, term: u64) {
         if self.0.stood_in.fetch_max(term, Relaxed) < term {
             self.0.elections.fetch_add(1, Relaxed);
@@ -224,8 +229,8 @@ impl ElectionTimer {
         loop {
             let lasting = *self.lock_state();
             let limit = lasting.base_timeout(timing, jitter::fraction());
-            // If the timer was restarted while this task slept, the new deadline may already have passed. That must not count as a late
-            // wake-up.
+            // If the timer was restarted while this task slept, the new deadline may already have passed. Move such a deadline to the
+            // present, or the check below would conclude that the process had been suspended.
             let mut due = (lasting.since + limit).max(Instant::now());
             sleep_until(due).await;
             let mut longer =
@@ -246,8 +251,8 @@ impl ElectionTimer {
             } else if self.0.calls.load(Relaxed) > 0 {
                 self.restart();
             } else if due.elapsed() > timing.heartbeat && !was_late {
-                // This process woke up late because it was suspended or starved, so calls from the leader may still be unread. Wait once
-                // more. If no call arrives during that wait either, the timeout counts.
+                // This process woke up late because it was suspended or starved, so calls from the leader may still be unread. Wait for one
+                // more timeout before starting an election.
                 was_late = true;
                 self.restart();
             } else {
@@ -277,7 +282,7 @@ mod tests {
         assert!(longest < Duration::from_secs(2), "{longest:?}");
     }
 
-    /// When one voter is dead, the voter with the full disk may have the longest log, and then no other voter can win.
+    /// A node with a full disk must retry without the extra delay, because it may have the longest log and be the only node that can win.
     #[tokio::test(start_paused = true)]
     async fn an_unfit_node_waits_longer_only_before_its_first_attempt() {
         let (silence, timing) = (ElectionTimer::new(), Timing::default());

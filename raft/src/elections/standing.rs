@@ -36,7 +36,7 @@ impl Standing {
         }
     }
 
-    /// Whether the node may grant votes. A learner may, because an entry that it has not received yet may have promoted it.
+    /// Whether the node may grant votes. A learner may vote too, because it may have been promoted by an entry that it has not received.
     pub(crate) fn may_vote(self) -> bool {
         self != Self::NotAMember
     }

@@ -28,7 +28,8 @@ impl Default for UnfitLeader {
 }
 
 impl UnfitLeader {
-    /// Whether the leader should pause its heartbeats now. If no other node is elected, it waits longer before the next pause.
+    /// Whether the leader's heartbeats should be paused at `now`. `is_unfit` means that the leader has a full disk or is leaving. Each
+    /// pause that ends without a new leader doubles the delay before the next pause.
     pub(super) fn steps_aside(&mut self, now: Instant, is_unfit: bool) -> bool {
         if !is_unfit {
             *self = Self::default();
@@ -55,10 +56,10 @@ mod tests {
             |seconds, is_unfit| leader.steps_aside(begin + Duration::from_secs(seconds), is_unfit);
         assert!(!at(0, true));
         assert!(at(1, true) && at(2, true));
-        // No other voter was elected.
+        // The pause ends without a new leader, so the delay before the next pause doubles to 2 s.
         assert!(!at(3, true) && !at(4, true));
         assert!(at(5, true));
-        // A moment of being fit resets the wait.
+        // One check in which the leader is fit to lead resets the delay to 1 s.
         assert!(!at(6, false) && !at(7, true) && at(8, true));
     }
 }

@@ -4,8 +4,8 @@
 //! has answered a call that was sent within the lease. A lease that is short enough for a quick election would therefore block all commands
 //! between distant nodes.
 //!
-//! So openraft gets the very long [`ENGINE_LEASE`], and this module decides when a voter's lease has expired. The only way to tell openraft
-//! is to pretend that the leader has transferred its leadership. Safety does not depend on any lease.
+//! So openraft gets the very long [`ENGINE_LEASE`], and this module decides when a voter's lease has expired. To end openraft's lease
+//! early, this module pretends that the leader has transferred its leadership. Safety does not depend on any lease.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use crate::engine::{Engine, EngineFatal, LogId, Membership, NOBODY, Types, Vote}
 use crate::node::Inner;
 use crate::types::NodeId;
 
-/// The lease that openraft is configured with. It must never expire on its own.
+/// The leader lease that openraft is configured with. It is so long that it never expires in practice. This module enforces the real lease.
 pub(crate) const ENGINE_LEASE: Duration = Duration::from_hours(24 * 365);
 
-/// Makes openraft start a pre-vote. It then stands for election if a majority grants the pre-vote before a leader calls.
+/// Ends openraft's leader lease and starts a pre-vote. The real election follows if a majority grants the pre-vote before a leader calls.
 pub(super) async fn start_pre_vote(engine: &Engine) -> Result<(), EngineFatal> {
     let vote = engine.with_raft_state(|state| *state.vote_ref()).await?;
     let end_of_lease = TransferLeaderRequest::new(vote, NOBODY, None);
-    // Only the target of a transfer can refuse it, and this transfer has no target.
+    // Ignore the response: only the target of a leadership transfer can refuse the transfer, and this request has no target.
     let _ = engine.handle_transfer_leader(end_of_lease).await?;
     engine.trigger().elect(true).await
 }
@@ -38,10 +38,10 @@ fn is_majority(membership: &Membership, counts: impl Fn(NodeId) -> bool) -> bool
     sets.all(|set| set.iter().filter(|voter| counts(**voter)).count() > set.len() / 2)
 }
 
-/// This node's vote and last log entry, against which it judges a candidate.
+/// This node's current vote and last log entry, which determine whether it grants a candidate's request.
 struct VoterState {
     vote: Vote,
-    /// The time since this node cast the vote, or since it last heard from the leader that the vote names.
+    /// The time since this node cast `vote`. Each call from the elected leader resets this time.
     vote_age: Option<Duration>,
     last: Option<LogId>,
 }
@@ -88,7 +88,7 @@ impl Inner {
     /// Whether this node would vote for a candidate whose log ends with `last`.
     pub(crate) async fn would_vote(&self, last: Option<LogId>) -> Result<bool, EngineFatal> {
         let own = self.voter_state().await?;
-        // Do not let a new election interrupt one that is still waiting for slow disks.
+        // Refuse the pre-vote if this node voted so recently that the winner of that election may still be writing to a slow disk.
         let awaits_election = own.is_younger_than(self.log.writes().last() * WRITES_PER_ELECTION);
         let is_free = !awaits_election && !self.is_within_lease(&own);
         Ok(is_free && self.is_open_to_candidates() && last >= own.last)

@@ -11,7 +11,7 @@ use super::{File, Fs, Mapping};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory {
     files: Arc<Mutex<BTreeMap<PathBuf, Content>>>,
-    /// Every sync takes this lock, so a test can hold it to simulate a slow disk.
+    /// Every sync of a file takes this lock. A test holds the lock to simulate a slow disk.
     pub(crate) syncing: Arc<Mutex<()>>,
     /// Every file creation takes this lock, so a test can hold it to delay the creation.
     pub(crate) creating: Arc<Mutex<()>>,

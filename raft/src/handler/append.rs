@@ -1,12 +1,15 @@
 //! Checks that an append request could have come from a correct leader.
 //!
-//! openraft asserts this only in debug builds. In a release build, a gap in the indexes would stop the node when the log rejects the entry.
-//! A decreasing term would hide a committed entry when logs are compared in an election.
+//! openraft checks the order of a request's entries only in debug builds. In a release build, the log would reject a gap in the indexes and
+//! stop the node. A decreasing term would make the log look older than it is in an election, so committed entries could be lost.
 
 use crate::archive::{EntryRecord, LogIdRecord, VoteRecord};
 
-/// Whether `entries` follow `previous` without a gap, their terms neither decrease nor exceed the leader's term, and `committed` can belong
-/// to the same log.
+/// Whether an append request meets all of these conditions:
+///
+/// - The indexes of `entries` follow `previous` without a gap.
+/// - The terms never decrease, and never exceed the leader's term in `vote`.
+/// - If `committed` has a lower term than the request's last entry, `committed` also has a lower index.
 pub(super) fn is_well_formed(
     vote: &VoteRecord,
     previous: Option<LogIdRecord>,

@@ -1,7 +1,7 @@
 //! Detects, remembers and reports a *fork*, in which the leader's history contradicts entries that are committed on this node.
 //!
-//! This happens when a majority of the voters has lost committed entries and has elected a leader. This node refuses that
-//! leader's entries and snapshots and keeps its own, and only an operator can decide which history counts.
+//! A fork arises when a majority of the voters has lost committed entries and has elected a leader. This node then keeps its own log and
+//! refuses the leader's entries and snapshots. An operator must choose which history to keep.
 
 mod marker;
 
@@ -56,7 +56,7 @@ impl Fork {
         *self.is_found.borrow()
     }
 
-    /// Clears the fork, because a leader has shown that its log holds every entry that is committed here.
+    /// Clears the fork flag. Call this when a leader has shown that its log holds every entry that is committed on this node.
     pub(super) fn clear(&self) {
         self.is_found.send_if_modified(std::mem::take);
     }
@@ -79,7 +79,8 @@ impl Fork {
     }
 }
 
-/// Clears the fork whenever this node becomes the leader, because its history is then the quorum's history.
+/// Clears `is_found` whenever this node becomes the leader. The flag means that this node's log conflicts with the leader's log (a fork),
+/// which cannot be true of the leader itself.
 async fn clear_fork_when_leading(
     is_found: watch::Sender<bool>,
     node: NodeId,
@@ -116,7 +117,7 @@ impl Inner {
                 let sent = entries.iter().map(|entry| entry.id);
                 (previous.iter().copied().chain(sent).collect(), *committed)
             }
-            // A snapshot does not show which entries it replaces, so it cannot prove that a known fork has ended.
+            // Refuse all snapshots once a fork is known. A snapshot does not list its entries, so it cannot prove that the logs now agree.
             Call::Snapshot { .. } if self.fork.is_found() => return true,
             Call::Snapshot { meta, .. } => {
                 let ids = meta.membership_at.into_iter().chain(meta.last);
@@ -125,7 +126,7 @@ impl Inner {
             Call::Vote { .. } | Call::PreVote { .. } | Call::Stand { .. } => (Vec::new(), None),
         };
         let contradiction = self.log.first_contradiction(ids);
-        // The vote is read after the log, so it is at least as new as the leader that committed those entries.
+        // Read this node's vote after its log, so that the vote's term is at least the term of the committed entries compared above.
         let own = self.log.vote();
         let vote = call.vote();
         if own.is_some_and(|own| vote.is_rival_of(own)) {
@@ -134,7 +135,8 @@ impl Inner {
         let Some(index) = contradiction else {
             return false;
         };
-        // Conflicting entries that a former leader never committed are no fork. Pass its call to openraft, which answers with the new term.
+        // A deposed leader may send conflicting entries that it never committed, which is normal in Raft. Let such a call through, so that
+        // openraft answers with the newer term.
         let is_former_leader = own.is_some_and(|own| vote.term < own.term);
         let is_committed_there = committed.is_some_and(|committed| index <= committed.index);
         is_committed_there || !is_former_leader

@@ -11,7 +11,7 @@ pub(crate) struct Pieces {
     state: Vec<u8>,
 }
 
-/// The reason why a piece was rejected.
+/// The reason why a piece of a snapshot was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Misplaced {
     /// An earlier piece is missing. Only `received` bytes have arrived.
@@ -22,7 +22,7 @@ pub(super) enum Misplaced {
 }
 
 impl Pieces {
-    /// Adds a piece of `snapshot`. It replaces whatever was received from `offset` on.
+    /// Stores `data` at `offset` of the snapshot whose id is `snapshot`. Discards any bytes that were received earlier from `offset` on.
     pub(super) fn add(
         &mut self,
         snapshot: &str,
@@ -44,7 +44,8 @@ impl Pieces {
     }
 }
 
-/// Checks that a piece of `size` bytes at `offset` leaves no gap and stays within the size limit. Returns its position in the buffer.
+/// Checks that a piece of `size` bytes at `offset` leaves no gap after the `received` bytes, and ends within `SNAPSHOT_SIZE_MAX`. Returns
+/// `offset` as a `usize`.
 fn check_piece_position(received: usize, offset: u64, size: usize) -> Result<usize, Misplaced> {
     let start = usize::try_from(offset).ok();
     let Some(start) = start.filter(|start| *start <= received) else {

@@ -91,7 +91,7 @@ async fn append(raft: &Raft, ids: &[(u64, u64)]) -> Answer {
     call(raft, append).await
 }
 
-/// Regression: the log rejected the gap and openraft treated that as a disk failure, so a single call stopped the node.
+/// Regression: one append with a gap in its indexes stopped the node, because openraft treated the log's rejection as a disk failure.
 #[tokio::test]
 async fn an_append_with_a_hole_or_a_falling_term_is_refused_and_changes_nothing() {
     let raft = start().await;
@@ -151,12 +151,12 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     assert_eq!(send_piece(&raft, 11, true).await, mismatch(10, 11));
     assert_eq!(send_piece(&raft, 10, true).await, taken);
     assert_eq!(*raft.applied().borrow(), Some(LogIndex(9)));
-    // The transfer is over.
+    // The completed transfer has emptied the receive buffer, so the node expects offset 0 again.
     assert_eq!(send_piece(&raft, 20, false).await, mismatch(0, 20));
 }
 
-/// Regression (invariant W1): openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in
-/// one term.
+/// Regression (invariant W1): each of these votes made openraft panic, at once or at the next election. The first vote names a second
+/// leader for term 5, which can happen after a disk is restored from a backup.
 #[tokio::test]
 async fn a_vote_that_cannot_exist_is_refused() {
     for (term, voted_for, refusal) in [
@@ -185,7 +185,8 @@ async fn a_vote_that_cannot_exist_is_refused() {
     }
 }
 
-/// Regression (invariant W1): openraft compares terms first, so it tried to apply entries that the log did not have.
+/// Regression (invariant W1): openraft orders log ids by term first. It therefore accepted a commit id with a lower term but an index
+/// beyond the end of the log, and tried to apply entries that did not exist.
 #[tokio::test]
 async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
     let raft = start().await;
@@ -228,7 +229,7 @@ fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
     }
 }
 
-/// A node that has committed entries of the terms 1, 5 and 5.
+/// Starts a node and commits three entries on it, with the terms 1, 5 and 5.
 async fn start_with_history() -> Raft {
     let raft = start().await;
     assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, ACCEPTED);
@@ -238,13 +239,13 @@ async fn start_with_history() -> Raft {
     raft
 }
 
-/// Regression: the node refused the entries of a forked leader, but accepted its snapshot once that leader had purged its log.
+/// Regression: a node refused entries that contradicted its committed log (a fork), but later accepted a snapshot of the conflicting log.
 #[tokio::test]
 async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_history() {
     let raft = start_with_history().await;
     assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
     for term in [6, 7] {
-        // Both histories begin with this entry, so it does not show that the fork has ended.
+        // The node's log and the leader's log share their first entry. Accepting this entry must not clear the fork flag.
         assert_eq!(call(&raft, whole_log(term, &[1], 1)).await, ACCEPTED);
         let other = snapshot(leader_of(term), (6, 9), 0, true);
         assert_eq!(call(&raft, other).await, FORKED);

@@ -1,8 +1,8 @@
 //! The file `durable`, which records how far the log has been synced.
 //!
-//! A log whose end was zeroed, cut off or removed looks like a log that was never longer. This file tells the two apart. It is
-//! written after each sync of the log and is itself synced only at a clean stop, so it may be behind the log but never ahead.
-//! A missing or unreadable file therefore proves nothing and is ignored.
+//! Without this file, recovery could not notice that the end of the log was zeroed, cut off or removed. The file is written after each sync
+//! of the log, but is itself synced only at a clean stop. Its position may therefore be behind the log's synced end, but is never ahead.
+//! Recovery ignores a missing or unreadable file.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::cursor::Cursor;
 use crate::fs::{File, Fs};
 
 pub(super) const FILE: &str = "durable";
-/// The magic number, the version and three zeros.
+/// The first bytes of the file: the magic number, the format version and three bytes of padding.
 const PREFIX: [u8; 8] = *b"OTRD\x01\0\0\0";
 const SIZE: usize = 28;
 

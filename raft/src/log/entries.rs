@@ -22,12 +22,12 @@ pub(super) struct Slot {
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     purged: Option<LogIdRecord>,
-    /// The index of the first slot; meaningless without slots.
+    /// The log index of the first entry in `slots`. The value has no meaning while `slots` is empty.
     first: u64,
     slots: VecDeque<Slot>,
 }
 
-/// The state of an index in the log.
+/// Whether the entry at an index has been purged (`Purged`), is in the log (`Held`), or has not been appended yet (`Free`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IndexState {
     Purged,
@@ -35,7 +35,7 @@ pub(super) enum IndexState {
     Free,
 }
 
-/// An entry that does not continue the log.
+/// The error for an appended entry whose index is not the log's next index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {found} does not follow {expected}")]
 pub(super) struct Gap {
@@ -97,19 +97,19 @@ impl Entries {
             .truncate(usize::try_from(keep).unwrap_or(usize::MAX));
     }
 
-    /// Like [`Entries::truncate`], but for recovery. `since` may point into segments that no longer exist, because a purge later in the
-    /// stream covers them.
+    /// Replays a truncation during recovery. Unlike in [`Entries::truncate`], `since` may be an index that is already purged: the segment
+    /// with that entry was deleted by a later purge, which recovery has yet to replay.
     pub(super) fn replay_truncate(&mut self, since: u64) {
         self.truncate(since);
         if self.purged.is_some_and(|purged| purged.index >= since) {
-            // The entry's term was removed with its segment. The later purge frame replaces this placeholder.
+            // The term of entry `since - 1` is unknown, because its segment is deleted. Use term 0 until the later purge frame is replayed.
             self.purged = since
                 .checked_sub(1)
                 .map(|index| LogIdRecord { term: 0, index });
         }
     }
 
-    /// Drops the entries up to `upto`, which may lie beyond the last one.
+    /// Drops the entries up to and including `upto`. `upto` may lie beyond the end of the log.
     pub(super) fn purge(&mut self, upto: LogIdRecord) {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
@@ -168,7 +168,7 @@ impl Entries {
         }
     }
 
-    /// The slots of those entries in `range` that are held.
+    /// Iterates over the entries whose indexes are in `range`. Indexes that the log does not hold are skipped.
     pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &Slot> {
         let at = |index: u64| {
             let offset = index.saturating_sub(self.first);
@@ -180,7 +180,7 @@ impl Entries {
         self.slots.range(start..end.max(start))
     }
 
-    /// Points an entry at another copy of its bytes, if the log still holds that entry.
+    /// Replaces the stored bytes of entry `id` with `archive`, which is an identical copy. Does nothing if the log no longer holds `id`.
     pub(super) fn relocate(&mut self, id: LogIdRecord, archive: Bytes) {
         let Some(offset) = id.index.checked_sub(self.first) else {
             return;

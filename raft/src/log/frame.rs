@@ -1,8 +1,7 @@
 //! Encodes and decodes the frames of the log. A frame has a fixed-size header, an rkyv archive as its body, and zero padding.
 //!
-//! Each frame's checksum covers the previous frame's checksum, and the sequence numbers increase by one across all segments. Leftover bytes
-//! from another history therefore never pass as the next frame, and a gap between frames is always detected. docs/formats/raft-log.md
-//! describes the layout.
+//! Each frame's checksum covers the previous frame's checksum, and the sequence numbers increase by one across all segments. Recovery can
+//! therefore detect a missing frame, and a stale frame that a crash has left behind. docs/formats/raft-log.md describes the layout.
 
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::cursor::Cursor;
@@ -21,11 +20,11 @@ pub(crate) enum Content {
     /// An entry with this id. The frame's body holds the whole entry.
     Entry(LogIdRecord),
     Vote(VoteRecord),
-    /// Entries up to this one are committed.
+    /// The entries up to and including the entry with this id are committed.
     Committed(LogIdRecord),
     /// The entries from this index on were removed.
     Truncate(u64),
-    /// The entries up to and including this one were removed.
+    /// The entries up to and including the entry with this id were removed.
     Purge(LogIdRecord),
 }
 
@@ -53,7 +52,7 @@ pub(crate) enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) content: Content,
-    /// Bytes of the segment that were synced when the frame was written.
+    /// How many bytes at the start of the segment had been synced when this frame was written.
     pub(crate) durable: u32,
     pub(crate) sequence: u64,
     pub(crate) checksum: u32,
@@ -65,7 +64,7 @@ pub(crate) struct Frame {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameError {
-    /// Nothing was ever written here.
+    /// There is no frame at this position: the header's bytes are all zero, or the segment ends here.
     Empty,
     /// A newer release wrote the frame, with this format version.
     Newer(u8),
@@ -73,7 +72,7 @@ pub(crate) enum FrameError {
     Invalid(&'static str),
 }
 
-/// The values that tie the next frame to its predecessor.
+/// The sequence number and the predecessor's checksum that the next frame must carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) sequence: u64,
@@ -176,7 +175,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     })
 }
 
-/// Decodes the frame at `position`, checks that it matches `link`, and advances `link`.
+/// Decodes the frame at `position`, and checks its sequence number and its predecessor's checksum against `link`. Then advances `link`.
 pub(crate) fn decode_next(
     segment: &[u8],
     position: usize,

@@ -24,7 +24,7 @@ enum Step {
     Truncate(usize),
     /// Drop this many entries at the front.
     Purge(usize),
-    /// A snapshot this far beyond the end replaces everything.
+    /// Purge the whole log, as installing a snapshot does. The snapshot ends this many entries after the log's next index.
     Leap(u64),
     Vote(u64),
     Commit(usize),
@@ -68,7 +68,7 @@ impl Model {
 
 fn open(fs: &Memory) -> LogStore {
     let mut config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
-    // A few frames per segment.
+    // Use tiny segments, which hold only a few frames each, so that the log rolls often.
     config.segment_size = 4 << 10;
     config.io = IoMode::Task {
         delay_max: std::time::Duration::ZERO,
@@ -108,7 +108,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
             let keep = model.entries.len().saturating_sub(count).max(fixed);
             if keep < model.entries.len() {
                 model.entries.truncate(keep);
-                // An index and a term identify an entry, so the replacements need a later term.
+                // Raise the term, so that later appends at the truncated indexes get different log ids.
                 model.term += 1;
                 log.truncate_after(model.last().map(Into::into))
                     .await
@@ -152,7 +152,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
             log.seal().await.unwrap();
         }
         Step::Reopen => {
-            // A truncation is persisted only with the next write, so force one. In production, openraft would repeat a lost truncation.
+            // A truncation reaches the disk only with the next write, so save a vote. In production, openraft repeats a lost truncation.
             let vote = Vote::new(model.term, NodeId(2));
             model.vote = Some(vote);
             log.save_vote(&vote).await.unwrap();
@@ -188,8 +188,8 @@ async fn check(log: &mut LogStore, model: &Model) {
     assert_eq!(committed.map(LogIdRecord::from), model.committed);
 }
 
-/// Invariant Q1: a majority can commit an entry before this node has written it. If the committed index were written first, a power failure
-/// could leave it pointing at an older entry that was about to be replaced.
+/// Invariant Q1: the log must write an entry before the committed index that covers the entry, even if a majority committed the entry
+/// first. Otherwise, after a power failure, the committed index could cover a stale entry that was about to be replaced.
 #[tokio::test(start_paused = true)]
 async fn the_committed_index_is_written_after_its_entry() {
     let fs = Memory::default();
@@ -205,15 +205,15 @@ async fn the_committed_index_is_written_after_its_entry() {
     let path = PathBuf::from("/log").join(super::segment::name(1));
     let bytes = crate::fs::read_all(&fs, &path).unwrap();
     let find = |part: &[u8]| bytes.windows(part.len()).position(|it| it == part).unwrap();
-    // The entry's own id follows its command.
+    // The id's bytes occur in the entry's frame, after the command, and in the `Committed` frame. Neither may precede the command.
     assert!(find(b"the command") < find(&crate::archive::to_bytes(&id)));
 }
 
-/// Regression: a leader applied and acknowledged entries that only its followers had written, so a recovery from its disk lost them.
+/// Regression: a leader applied and acknowledged entries before writing them itself. A recovery from the leader's disk lost these entries.
 #[tokio::test(start_paused = true)]
 async fn an_entry_is_sent_at_once_and_applied_only_when_it_is_durable() {
     let mut log = open(&Memory::default());
-    // The second entry replaces one that is durable.
+    // In term 2, the new entry replaces the already durable entry of term 1.
     for term in [1, 2] {
         let entry = Entry {
             log_id: LogIdRecord { term, index: 0 }.into(),

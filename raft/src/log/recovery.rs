@@ -32,10 +32,10 @@ pub(super) struct Recovered {
     pub(super) durable: DurableFile,
 }
 
-/// The first segment is small, because it is preallocated during startup and a new node should be ready quickly.
+/// The size limit of a new log's first segment, in bytes. It is small because startup waits for this segment to be preallocated.
 const FIRST_SEGMENT_SIZE: u32 = 256 << 10;
 
-/// Reads the log in `dir`, which is created if need be, and repairs its tail.
+/// Reads the log in `dir`, or creates an empty log there. Removes an incomplete write (a torn tail) from the end of the log.
 pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recovered, StartError> {
     fs.create_dir(dir)
         .map_err(io_error("create directory", dir))?;
@@ -69,7 +69,8 @@ pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError>
     Ok(replay.entries.purged().map(|id| id.index))
 }
 
-/// Appends `.aside` to the names of the segments and, last, of the file `durable`. After a crash midway, the log thus counts as damaged.
+/// Renames the log's files to `NAME.aside`, so that the node no longer loads them. The file `durable` is renamed last: if a crash
+/// interrupts the renames, that file lets the next start detect that segments are missing.
 pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let names = fs::list_if_there(fs, dir)?;
     let segments = segment::numbers(&names)
@@ -80,14 +81,14 @@ pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     fs::set_aside(fs, dir, segments.chain(durable))
 }
 
-/// Replays these segments. Returns the resulting state and a description of the last segment.
+/// Replays the segments with the given `numbers`. Returns the resulting state of the log, and a description of the last segment.
 fn replay_segments(
     fs: &dyn Fs,
     dir: &Path,
     numbers: &[u64],
 ) -> Result<(Replay, Option<Tail>), StartError> {
     let (mut replay, mut tail) = (Replay::new(), None);
-    // Read this file before the segments, because a running node may extend the log in between.
+    // Read the file `durable` before the segments. If a running node appended between the reads, the other order would report lost frames.
     let durable = Durable::read(fs, dir);
     if let Some((last, sealed)) = numbers.split_last() {
         for number in sealed {
@@ -113,7 +114,8 @@ fn replay_segments(
     Ok((replay, tail))
 }
 
-/// Splits the segment numbers at their last gap. Returns the obsolete segments before the gap, and the segments in use after it.
+/// Parses the segment numbers in `names`, and splits them at the last gap in the numbering. Returns the numbers before the gap, whose
+/// segments are obsolete, and the numbers after the gap. Without a gap, the first list is empty.
 fn split_at_last_gap(names: &[String]) -> (Vec<u64>, Vec<u64>) {
     let mut numbers = segment::numbers(names);
     let mut pairs = numbers.iter().zip(numbers.iter().skip(1));
@@ -189,7 +191,7 @@ fn replay_active(
     })
 }
 
-/// The last segment as it was found.
+/// The log's last segment as recovery found it, before any torn write is removed.
 struct Tail {
     number: u64,
     size: u32,
@@ -341,7 +343,8 @@ impl<'a> SegmentReplay<'a> {
         }
     }
 
-    /// Applies frames until one cannot be decoded, and returns that decoding error.
+    /// Applies the segment's frames to `replay` until decoding fails, and returns the decoding error. `FrameError::Empty` is the normal
+    /// end.
     fn run(&mut self, replay: &mut Replay) -> Result<FrameError, StartError> {
         loop {
             let link_before = replay.link;
@@ -377,7 +380,7 @@ impl<'a> SegmentReplay<'a> {
         if replay.has_begun {
             return frame::decode_next(self.content, self.position, &mut replay.link);
         }
-        // The first frame of the oldest segment has no predecessor to be checked against, so its link is trusted.
+        // The first frame of the oldest segment has no predecessor, so its sequence number and its predecessor's checksum are not checked.
         let frame = frame::decode(self.content, self.position)?;
         replay.link = Link {
             sequence: frame.sequence + 1,
@@ -404,9 +407,9 @@ impl<'a> SegmentReplay<'a> {
             })
     }
 
-    /// Whether the segment's first frame has a higher sequence number than expected. The previous segment was fully synced before this one
-    /// was started, so it must have lost durable frames. The frames' `durable` fields may not show this, because they are 0 throughout a
-    /// segment's first write.
+    /// Whether the replay stopped at this segment's first frame, and that frame's sequence number is higher than `link` expects. The
+    /// previous segment has then lost synced frames, because a segment is fully synced before the next is started. The `durable` fields of
+    /// this segment's frames may not reveal the loss, because they are 0 throughout a segment's first write.
     fn skips_frames(&self, link: Link) -> bool {
         let first = frame::decode(self.content, self.position);
         self.position == 0 && first.is_ok_and(|first| first.sequence > link.sequence)

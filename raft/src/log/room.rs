@@ -1,13 +1,13 @@
 //! Tracks how many bytes the log can accept without allocating disk space.
 //!
-//! Until the next segment has been preallocated, only the rest of the active segment counts, because a write beyond it would block the log
-//! on a full disk. That earlier writes have succeeded does not prove that the disk has space.
+//! Until the next segment has been preallocated, only the free part of the active segment is available. On a full disk, a larger write
+//! would block the log. Earlier writes went to preallocated space, so their success does not prove that the disk has free space.
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use tokio::sync::watch;
 
-/// The number of bytes that commands must leave free for votes and for the entries of new leaders.
+/// The number of bytes of the active segment that commands may not use. Votes and the first entries of new leaders need this space.
 const RESERVE: usize = 64 << 10;
 /// The approximate overhead of the frame around a command, in bytes.
 const FRAME_SIZE: usize = 128;
@@ -77,13 +77,14 @@ impl Room {
         self.claimed.load(Ordering::Relaxed)
     }
 
-    /// Whether `size` more bytes fit into the active segment.
+    /// Whether `size` more bytes fit into the active segment, in addition to the reserved bytes of pending proposals and of elections.
     pub(super) fn fits_in_active(&self, size: usize) -> bool {
         let left = usize::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         size.saturating_add(self.claimed()).saturating_add(RESERVE) <= left
     }
 
-    /// Whether `size` more bytes fit, provided that the next segment is large enough for them.
+    /// Whether the log can accept `size` more bytes: no write is blocked, and either the bytes fit into the active segment or the next
+    /// segment is ready. The size of the next segment is not checked here.
     pub(super) fn fits(&self, size: usize) -> bool {
         let is_there = self.fits_in_active(size) || *self.next.borrow() == SpareState::Ready;
         is_there && !*self.is_blocked.borrow()

@@ -59,7 +59,7 @@ async fn commands_beyond_the_active_segment_wait_for_the_next() {
     assert_eq!(at_once(5 << 10).await, Ok(true));
 }
 
-/// Uses `has_room`, as a follower does before it accepts entries.
+/// A follower calls `has_room` before it accepts entries. That call must preallocate a segment that is large enough for the entries.
 #[tokio::test]
 async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken() {
     let memory = Memory::default();
@@ -77,7 +77,7 @@ async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken(
     assert_eq!(byte, [7]);
 }
 
-/// Regression: only writes were timed, so a leader whose disk hung between two writes kept its leadership but applied nothing.
+/// Regression: stall detection timed only writes. A leader whose disk hung while preallocating a segment kept leading but applied nothing.
 #[tokio::test]
 #[expect(
     clippy::await_holding_lock,
@@ -106,7 +106,7 @@ async fn a_disk_that_hangs_between_two_writes_stalls_the_log() {
 async fn a_sync_that_finds_the_disk_full_is_not_retried() {
     let memory = Memory::default();
     let mut log = open(&memory);
-    // Wait for the spare segment, so that the next sync is that of the entry.
+    // Wait until the next segment is preallocated, so that the injected failure hits the sync of the entry.
     assert!(log.has_room(400 << 10).await);
     memory.fails_next_sync.store(true, Ordering::SeqCst);
     let entry = Entry {

@@ -1,7 +1,7 @@
-//! Rebuilds the damaged log of a quorum that has one member, if no entry is lost.
+//! Rebuilds the damaged log of a single-node quorum, provided that the damage has destroyed no entry.
 //!
-//! The intact frames must hold every entry after the snapshot, and they or the file `durable` must prove where the log ended.
-//! A lost vote does no harm here, because no other node has relied on it.
+//! The intact frames must hold every entry after the snapshot. The end of the log must also be known, either from the intact frames or from
+//! the file `durable`. A lost vote does no harm, because no other node has relied on the vote.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,27 +16,29 @@ use crate::archive::{
 use crate::fs::{self, Fs};
 use crate::types::NodeId;
 
-/// The free space after the frames of the new segment, in bytes.
+/// The number of free bytes at the end of a rebuilt segment, for later appends.
 const FREE_TAIL_SIZE: usize = 256 << 10;
 
 /// The state collected from the intact frames of a log that may be damaged.
 #[derive(Debug, Default)]
 pub(crate) struct Intact {
-    /// The numbers of the segments.
+    /// The numbers of the segment files that were scanned.
     numbers: Vec<u64>,
     durable: Option<Durable>,
     entries: BTreeMap<u64, EntryRecord>,
-    /// Earlier runs of entries. A run ends wherever two or more consecutive frames are lost.
+    /// The entries that were found before `entries`, in groups called runs. A new run starts wherever two or more consecutive frames are
+    /// lost.
     earlier: Vec<BTreeMap<u64, EntryRecord>>,
     term: u64,
-    /// The sequence numbers of the last intact frame, of the last intact entry and of the last lost frame; 0 if there is none.
+    /// The sequence number of the last intact frame. The next two fields are the sequence numbers of the last intact entry frame and of the
+    /// last lost frame. Each field is 0 if there is no such frame.
     last_frame: u64,
     last_entry: u64,
     last_lost: u64,
 }
 
-/// Replaces the segments in `dir` with one that continues `snapshot`, and keeps the old ones under other names. Returns `false`
-/// and changes nothing if an entry is lost or `node` is not the only member.
+/// Copies the entries after `snapshot` into one new segment, and renames the old segments in `dir` to `NAME.aside`. Returns `false` and
+/// changes nothing if an entry may be lost, or if `node` is not the quorum's only member.
 pub(crate) fn salvage(
     fs: &dyn Fs,
     dir: &Path,
@@ -73,7 +75,7 @@ impl Intact {
         Ok(intact)
     }
 
-    /// Replaces the segments with one in which the entries follow `base`.
+    /// Writes `self.entries` into a new segment that starts after the entry `base`. Renames the old segments to `NAME.aside`.
     pub(crate) fn rewrite(
         &self,
         fs: &dyn Fs,
@@ -81,7 +83,7 @@ impl Intact {
         base: Option<LogIdRecord>,
         node: NodeId,
     ) -> io::Result<()> {
-        // Skip a number. Recovery ignores the segments before a gap, so the new segment replaces the old ones atomically.
+        // Skip one segment number. Recovery ignores all segments before a gap in the numbering, so the replacement is atomic.
         let number = self.numbers.last().map_or(1, |last| last + 2);
         let frames = self.encode(number, base, node);
         let size = u32::try_from(frames.len() + FREE_TAIL_SIZE)
@@ -90,15 +92,15 @@ impl Intact {
         fs::set_aside(fs, dir, self.numbers.iter().copied().map(segment::name))
     }
 
-    /// Removes all entries and returns them as runs, in the order in which they were written. The frames lost between two runs may have
-    /// replaced the end of the earlier run.
+    /// Takes all entries, in the order in which they were written. They are split into runs wherever two or more consecutive frames are
+    /// lost, because the lost frames may have replaced the last entries of the earlier run.
     pub(crate) fn take_runs(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
         let mut runs = std::mem::take(&mut self.earlier);
         runs.push(std::mem::take(&mut self.entries));
         runs
     }
 
-    /// The highest term in any frame.
+    /// The highest term in any intact entry frame or vote frame.
     pub(crate) fn term(&self) -> u64 {
         self.term
     }
@@ -116,7 +118,7 @@ impl Intact {
                 position += ALIGNMENT;
                 continue;
             };
-            // Several lost frames may have truncated the entries before them and written others in their place.
+            // Two or more frames are lost here. They may have truncated and replaced earlier entries, so start a new run of entries.
             if frame.sequence - self.last_frame > 2 {
                 self.earlier.push(std::mem::take(&mut self.entries));
             }
@@ -139,7 +141,7 @@ impl Intact {
         }
     }
 
-    /// If frames are missing between the last intact frame and `sequence`, records the last of them in `last_lost`.
+    /// If frames are missing between the last intact frame and `sequence`, sets `last_lost` to the highest missing sequence number.
     fn note_lost_frames_before(&mut self, sequence: u64) {
         if sequence > self.last_frame + 1 {
             self.last_lost = sequence - 1;
@@ -154,7 +156,7 @@ impl Intact {
         })
     }
 
-    /// Whether the entries continue `base` without a gap, up to where the log ended.
+    /// Whether no entry is lost: the intact entries follow the entry `base` without a gap, and provably reach the end of the log.
     fn is_complete(&self, base: Option<LogIdRecord>) -> bool {
         let (mut term, mut log_end) = base.map_or((0, 0), |id| (id.term, id.index + 1));
         for EntryRecord { id, .. } in self.entries.values() {
@@ -188,7 +190,7 @@ impl Intact {
         let mut frames = Vec::new();
         frame::encode(&mut frames, &mut link, Kind::Segment, 0, &header);
         for entry in self.entries.values() {
-            // The segment is synced before it gets its final name, so none of its frames can be a torn write.
+            // Declare all earlier bytes synced. That is safe, because the whole segment is synced before it gets its final name.
             let durable = u32::try_from(frames.len()).unwrap_or(u32::MAX);
             let body = archive::to_bytes(entry);
             frame::encode(&mut frames, &mut link, Kind::Entry, durable, &body);

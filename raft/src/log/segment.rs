@@ -1,7 +1,7 @@
 //! Names and creates the log's segment files.
 //!
 //! A segment is filled with zeros and synced under a temporary name, and then renamed. Its blocks are therefore allocated before the first
-//! frame is written. Later writes need no new space, and their syncs do not involve the file system's journal.
+//! frame is written. Unless the file system is copy-on-write, later writes need no new space, and their syncs need no journal commit.
 
 use std::io;
 use std::path::Path;

@@ -29,16 +29,17 @@ use crate::error::{Fatal, StartError};
 use crate::fs::{Fs, is_full, list_if_there};
 use crate::snapshot::Coverage;
 
-/// How often the log retries a preallocation on a full disk. Retries are rare, because each one briefly uses up the remaining space.
+/// How often the log retries the preallocation of a segment on a full disk. The interval is long because each attempt briefly uses up the
+/// disk's remaining space.
 const SPACE_CHECK_EVERY: Duration = Duration::from_secs(5);
 /// The maximum size of the entries in one call to a follower, in bytes. A single larger entry is still sent.
 const READ_SIZE_MAX: usize = 1 << 20;
-/// How long a new committed index waits to be included in another write before it is written on its own.
+/// How long the log delays writing a new committed index, in the hope that the index can share a sync with another write.
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
 /// The capacity of the writer's job queue. openraft blocks while the queue is full.
 pub(super) const QUEUE_MAX: usize = 256;
-/// After a failure to allocate space for large entries, the log rejects such entries for this long without trying again. A leader retries
-/// at once, and each attempt would fill the disk.
+/// How long the log rejects large entries without a new allocation attempt, after an attempt has failed on a full disk. A leader resends
+/// rejected entries at once, and each attempt would briefly use up the disk's remaining space.
 const ENLARGE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A handle to the log. Clones refer to the same log.
@@ -47,13 +48,14 @@ pub(crate) struct LogStore {
     shared: Arc<Shared>,
     queue: mpsc::Sender<Job>,
     is_flush_due: Arc<AtomicBool>,
-    /// If this is set, a purge waits until a durable snapshot covers the entries.
+    /// Reports the last entry that a durable snapshot covers. A purge waits until its entries are covered. With `None`, purges do not wait.
     coverage: Option<watch::Receiver<Coverage>>,
     /// A proposal holds this lock while it reserves space in the log, which keeps proposals in order.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// Entries above this size in bytes need an enlarged spare segment. The rest of an ordinary segment is kept for votes and elections.
+    /// The most bytes of entries that a segment of the configured size accepts at once; the rest is kept for votes and elections. For more
+    /// bytes, the log may first have to enlarge its preallocated next segment.
     ordinary_size_max: usize,
-    /// The time and the requested size of the last attempt to enlarge the spare segment, if it failed for lack of space.
+    /// The time and the requested size of the last attempt to enlarge the preallocated next segment. `None` unless that attempt failed.
     refused: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
 }
 
@@ -62,7 +64,7 @@ pub(super) struct Shared {
     pub(super) room: Room,
     pub(super) writes: WriteTimer,
     failure: watch::Sender<Option<Fatal>>,
-    /// The index of the first entry that is not yet durable here. It changes only while the state is locked.
+    /// The index of the first entry that this node has not synced yet. Change it only while holding the lock on `state`.
     durable_end: watch::Sender<u64>,
     /// Set at shutdown. A write on a full disk then fails instead of waiting.
     is_closing: AtomicBool,
@@ -93,13 +95,14 @@ impl State {
         };
     }
 
-    /// The last entry that is known to be committed. A received snapshot can be ahead of the committed index.
+    /// The last entry that is known to be committed. Purged entries count as committed, because installing a snapshot can purge the log
+    /// beyond `self.committed`.
     fn last_committed(&self) -> Option<LogIdRecord> {
         let known = self.committed.into_iter().chain(self.entries.purged());
         known.max_by_key(|id| id.index)
     }
 
-    /// Returns the committed index if it has not been written yet. The caller must then write it.
+    /// Returns the id of the last committed entry if that id has yet to be written to disk. The caller must then write the id.
     pub(super) fn take_pending_committed(&mut self) -> Option<LogIdRecord> {
         let is_pending = std::mem::take(&mut self.is_committed_pending);
         self.committed.filter(|_| is_pending)
@@ -122,7 +125,7 @@ impl Shared {
         }
     }
 
-    /// Records that these entries have been synced, ignoring any that were truncated in the meantime.
+    /// Advances `durable_end` past the entries `ids`, which have just been synced. Ignores entries that were truncated during the sync.
     pub(super) fn note_durable(&self, ids: &[LogIdRecord]) {
         self.with_state(|state| {
             if let Some(last) = ids
@@ -149,7 +152,7 @@ impl Shared {
             match state.entries.index_state(id.index) {
                 // A snapshot already covers this entry, so it is committed and will never be read from the log.
                 IndexState::Purged => return Ok(()),
-                // openraft truncates before it replaces entries, but the log does not rely on that.
+                // openraft normally truncates the log before it reuses an index. If it has not, truncate here.
                 IndexState::Held => ops.push(self.truncate(state, id.index)),
                 IndexState::Free => {}
             }
@@ -179,7 +182,7 @@ impl Shared {
         }
     }
 
-    /// Records that a write failed on a full disk, and returns whether the writer should retry it.
+    /// Records that a write failed on a full disk. Returns whether to retry the write, which is true unless the node is shutting down.
     pub(super) fn waits_for_space(&self) -> bool {
         if !self.room.set_blocked(true) {
             tracing::warn!(
@@ -212,7 +215,7 @@ fn wake_writer(queue: &mpsc::Sender<Job>) {
 }
 
 impl LogStore {
-    /// Whether `dir` holds a log.
+    /// Whether `dir` contains at least one log segment.
     pub(crate) fn is_begun(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
         Ok(!segment::numbers(&list_if_there(fs, dir)?).is_empty())
     }
@@ -266,7 +269,7 @@ impl LogStore {
         })
     }
 
-    /// Whether the disk has no space for more commands.
+    /// Whether the disk is known to be full: the next segment could not be preallocated, or a write is waiting for space.
     pub(crate) fn is_full(&self) -> bool {
         self.shared.room.is_full()
     }
@@ -281,8 +284,8 @@ impl LogStore {
         self.shared.is_closing.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the log has preallocated space for `size` bytes of entries. If necessary, this waits for a preallocation to finish. If the
-    /// disk is full, it asks the writer to try again.
+    /// Whether the log has preallocated space for `size` bytes of entries. The call may wait for a preallocation to finish. On a full disk,
+    /// it wakes the writer to retry the preallocation. A failed log may return true, and then reports its error at the next write.
     pub(crate) async fn has_room(&self, size: usize) -> bool {
         self.has_ordinary_room(size).await
             && (size <= self.ordinary_size_max || self.make_room(size).await)
@@ -294,7 +297,7 @@ impl LogStore {
             let mut failure = self.failure();
             tokio::select! {
                 () = room.wait_for_preallocation() => {}
-                // The log has failed, and the next write will report the error.
+                // The log has failed. Return true, so that the caller's write reports the real error instead of a full disk.
                 _ = failure.wait_for(Option::is_some) => return true,
             }
         }
@@ -305,8 +308,8 @@ impl LogStore {
         has_room
     }
 
-    /// Ensures that `size` bytes fit beside the space that proposals have reserved, if need be by enlarging the preallocated next segment.
-    /// Returns whether the disk had space.
+    /// Makes room for `size` bytes in addition to the space that pending proposals have reserved. Enlarges the preallocated next segment if
+    /// the active segment is too small. Returns `false` if the disk lacks the space, or lacked it within the last `ENLARGE_BACKOFF`.
     async fn make_room(&self, size: usize) -> bool {
         if self.shared.room.fits_in_active(size) {
             return true;
@@ -333,9 +336,9 @@ impl LogStore {
         is_made
     }
 
-    /// Reserves space for a command until the returned claim is dropped. Returns `None` if the disk is full.
+    /// Reserves log space for a command of `size` bytes, until the returned guard is dropped. Returns `None` if the disk lacks the space.
     pub(crate) async fn claim(&self, size: usize) -> Option<Claim> {
-        // A small command must not overtake a large one that is waiting for the disk.
+        // Handle one proposal at a time, so that a small command cannot overtake a large command that is waiting for a preallocation.
         let _turn = self.turn.lock().await;
         if self.is_full() {
             self.wake_writer();
@@ -370,7 +373,7 @@ impl LogStore {
         }
     }
 
-    /// Whether a write waits for space, or for a disk that hangs.
+    /// Whether the log writer is stuck: a write is waiting for disk space, or a disk operation is taking too long.
     pub(crate) fn is_stalled(&self) -> bool {
         *self.blocked().borrow() || self.shared.writes.is_overdue()
     }
@@ -380,7 +383,7 @@ impl LogStore {
         self.shared.is_closing()
     }
 
-    /// Whether this node has stored a vote of a later term than that of `vote`.
+    /// Whether this node's stored vote has a higher term than `vote`.
     pub(crate) fn has_voted_after(&self, vote: &Vote) -> bool {
         self.vote()
             .is_some_and(|own| own.term > vote.leader_id.term)
@@ -401,10 +404,12 @@ impl LogStore {
         self.submit_and_wait(Vec::new()).await
     }
 
-    /// Seals every segment that holds an entry, and returns the index up to which a purge must go to remove them all.
+    /// Seals the active segment if it holds entries. Returns the highest entry index in the sealed segments: purging up to that index
+    /// deletes all of these segments.
     pub(crate) async fn seal(&self) -> io::Result<Option<u64>> {
         let (reply, done) = oneshot::channel();
-        // Bypass `submit`, which would also persist pending truncations. Those must wait for the write that replaces their entries.
+        // Do not use `submit`, which would also persist the pending truncations. A truncation must reach the disk only together with the
+        // write that replaces the truncated entries.
         let job = Job {
             ops: vec![Op::Seal],
             done: Done::Sealed(reply),
@@ -414,16 +419,16 @@ impl LogStore {
             .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))?
     }
 
-    /// Whether the next segment has been preallocated. If not, the writer tries again.
+    /// Whether the next segment has been preallocated and no write is blocked. Waits for a running preallocation, and wakes the writer to
+    /// retry a failed preallocation.
     pub(crate) async fn has_spare(&self) -> bool {
         self.has_ordinary_room(usize::MAX).await
     }
 
-    /// Discards all entries if the log lacks `snapshot`, the last entry that the current snapshot covers.
+    /// Discards all entries unless the log holds or has purged the entry `snapshot`, which is the last entry in the current snapshot.
     ///
-    /// This happens after a power failure between saving a received snapshot and updating the log. openraft would also discard the entries,
-    /// but only after it has read the membership from them. It could then use a membership beyond the snapshot's index that conflicts with
-    /// the snapshot and was never committed.
+    /// The log lacks that entry if the power failed between saving a received snapshot and updating the log. openraft would discard the
+    /// stale entries too, but would first read the membership from them. That membership may be uncommitted and conflict with the snapshot.
     pub(crate) async fn discard_if_superseded(&self, snapshot: LogId) -> io::Result<()> {
         let truncated = self.shared.with_state(|state| {
             let last = state.entries.last().map(LogId::from);
@@ -439,7 +444,7 @@ impl LogStore {
             return Ok(());
         };
         tracing::info!(?last, %snapshot, "discarding the quorum log's entries, because a newer snapshot replaces them");
-        // If a power failure tears this write, the next startup repeats the replacement.
+        // If a power failure interrupts this write, the next startup discards the entries again.
         let ops = vec![truncated, Op::Purge(snapshot.into())];
         self.submit_and_wait(ops).await
     }
@@ -461,7 +466,7 @@ impl LogStore {
             .map(|id| id.index)
     }
 
-    /// The index of the last entry that the log no longer holds.
+    /// The index of the last entry that was purged from the front of the log.
     pub(crate) fn purged(&self) -> Option<u64> {
         self.shared
             .with_state(|state| state.entries.purged())
@@ -571,8 +576,8 @@ impl LogStore {
 }
 
 impl RaftLogReader<Types> for LogStore {
-    /// openraft calls this to read the entries to apply, as soon as any majority has them. The call waits until they are durable on this
-    /// node too. A recovery of the quorum from this node alone then keeps everything that the node has exposed or acknowledged.
+    /// Reads committed entries for openraft to apply. A majority without this node may have committed them, so the call waits until this
+    /// node has synced them too. This node's disk alone is then enough to recover every entry that the node has applied.
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,

@@ -43,7 +43,7 @@ struct InMemory;
 impl StoreBuilder<Types, LogStore, Machine> for InMemory {
     async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Types>> {
         let mut config = RaftConfig::new(ClusterId::default(), NodeId(0), DirectoryId::default());
-        // Small enough for the suite's logs to cross segments.
+        // Use small segments, so that the suite's logs span several segments.
         config.segment_size = 4 << 10;
         let fs: Arc<dyn Fs> = Arc::new(Memory::default());
         let log = LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap();

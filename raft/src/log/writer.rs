@@ -55,7 +55,7 @@ pub(super) enum Done {
     Nobody,
     Append(Flushed),
     Reply(oneshot::Sender<io::Result<()>>),
-    /// Requests a spare segment for this many bytes of entries. The reply says whether the disk had space.
+    /// Asks the writer to enlarge the preallocated next segment by this many bytes. The reply is `false` if the disk is full.
     Room(usize, oneshot::Sender<bool>),
     /// Replies with the highest entry index in the sealed segments.
     Sealed(oneshot::Sender<io::Result<Option<u64>>>),
@@ -104,7 +104,7 @@ pub(super) struct Active {
     pub(super) file: Arc<dyn File>,
     pub(super) size: u32,
     pub(super) position: u32,
-    /// The byte range of each entry's archive in the segment.
+    /// The id of each entry in this segment, with the byte range of the serialized entry.
     pub(super) held: Vec<(LogIdRecord, Range<usize>)>,
     pub(super) last_index: Option<u64>,
 }
@@ -112,7 +112,7 @@ pub(super) struct Active {
 /// The state of the preallocated next segment.
 enum Spare {
     Missing,
-    /// A separate thread is creating the segment, because filling it with zeros would delay writes by milliseconds.
+    /// A separate thread is creating the segment. On the writer's thread, the zero fill would delay appends by milliseconds.
     Pending(JoinHandle<io::Result<()>>),
     Ready,
 }
@@ -233,11 +233,12 @@ impl Writer {
         }
     }
 
-    /// Collects all queued jobs into a group, and adds the pending committed index. That index is written lazily, because losing it only
-    /// slows the next startup and loses no entry.
+    /// Collects `first` and the queued jobs into a group, which shares one sync. Adds the committed index if it has not been written yet.
+    /// The committed index can wait for such a group, because losing it only slows the next startup.
     ///
-    /// A majority can commit an entry that is not yet written here. So the index is read before the queue is emptied, and is
-    /// written last. Otherwise a start after a power cut could apply the older entry that the committed one replaces (invariant Q1).
+    /// A majority can commit an entry that is still in this queue. The committed index must not reach the disk before that entry, so the
+    /// index is read before the queue is drained and is written last. Otherwise, after a power failure, the node could apply a stale entry
+    /// that the committed entry was about to replace (invariant Q1).
     fn begin_group(&self, first: Job, queue: &mut mpsc::Receiver<Job>) -> Group {
         let committed = self.shared.with_state(State::take_pending_committed);
         let mut jobs = vec![first];
@@ -266,7 +267,7 @@ impl Writer {
             match done {
                 Done::Nobody => {}
                 Done::Append(callback) => callback.io_completed(result),
-                // Fails if the caller no longer waits.
+                // Ignore a send error, which only means that the caller has stopped waiting.
                 Done::Reply(sender) => drop(sender.send(result)),
                 Done::Sealed(sender) => {
                     let last = self.sealed.iter().filter_map(|it| it.last_index).max();
@@ -287,7 +288,7 @@ impl Writer {
         true
     }
 
-    /// Writes and syncs `ops`. An operation leaves the queue only once it is buffered, so the call can be repeated after a full disk.
+    /// Writes and syncs `ops`. Each operation stays in `ops` until it is in `self.buffer`, so a retry after a full disk loses nothing.
     fn write(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
         self.shared.failure()?;
         while let Some(op) = ops.front() {
@@ -296,7 +297,7 @@ impl Writer {
         }
         self.flush()?;
         self.check_files()?;
-        // Finish all work on the files now. A shutdown waits only for this group, and the directory may be reopened right afterwards.
+        // During a shutdown, finish all file operations before this write is acknowledged. The log may be reopened right afterwards.
         if self.shared.is_closing() {
             self.durable.sync();
             self.maintain_segments();
@@ -305,7 +306,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Fails if the log's files have been deleted. Writes to an unlinked file succeed, but would be lost at the next startup
+    /// Fails if the log's directory no longer contains any segment. Writes to a deleted file succeed, but would be lost at the next startup
     /// (invariant Q4).
     fn check_files(&self) -> io::Result<()> {
         if matches!(super::LogStore::is_begun(&*self.fs, &self.dir), Ok(false)) {
@@ -427,7 +428,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether there is a spare segment of at least `size` bytes. Waits for a preallocation that is in progress.
+    /// Whether the next segment is preallocated and has at least `size` bytes. Waits for a preallocation that is in progress.
     fn has_spare_of(&mut self, size: u32) -> io::Result<bool> {
         self.wait_for_spare()?;
         let path = self.dir.join(segment::SPARE);
@@ -435,7 +436,7 @@ impl Writer {
             && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
     }
 
-    /// Makes the preallocated next segment `extra` bytes larger than an ordinary one. If the disk lacks the space, the existing file stays.
+    /// Ensures that the preallocated next segment has at least `segment_size + extra` bytes. On a full disk, the smaller file is kept.
     fn enlarge_spare(&mut self, extra: usize) -> io::Result<()> {
         let size = extra.saturating_add(to_usize(self.segment_size));
         let size = u32::try_from(size).map_err(|_| too_large())?;
@@ -446,7 +447,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Maps the active segment into memory and points its entries at the mapping, which frees their copies on the heap.
+    /// Seals the active segment: maps the file into memory, and replaces the heap copies of its entries with slices of the mapping.
     fn seal(&mut self) -> io::Result<()> {
         let content = Bytes::from_owner(self.active.file.map()?);
         let held = std::mem::take(&mut self.active.held);
@@ -460,13 +461,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes purged segments and preallocates the next one. This normally runs after a write is acknowledged, so as not to delay it.
+    /// Deletes fully purged segments and preallocates the next segment. To keep latency low, this normally runs after a write is
+    /// acknowledged.
     fn maintain_segments(&mut self) {
         if self.shared.failure().is_err() {
             return;
         }
         let result = self.remove_purged().and_then(|()| self.prepare_spare());
-        // On a copy-on-write file system, even a removal needs space. A later call retries it.
+        // Tolerate a full disk: on a copy-on-write file system, even deleting a file needs space. The next call retries the deletion.
         if let Err(error) = result
             && !is_full(&error)
         {
@@ -486,7 +488,8 @@ impl Writer {
             let path = self.dir.join(segment::name(front.number));
             self.shared.writes.track_other_work(0, || {
                 segment::remove_if_there(&*self.fs, &path)?;
-                // Sync each removal, so that they become durable in order. Recovery discards all segments before a gap in the numbers.
+                // Sync after each deletion, so that a crash leaves no gap in the segment numbers. Recovery discards all segments before a
+                // gap.
                 self.fs.sync_dir(&self.dir).map_err(failed_sync)
             })?;
             self.sealed.pop_front();
@@ -507,7 +510,8 @@ impl Writer {
         let shared = Arc::clone(&self.shared);
         let create = move || {
             let made = segment::create_blank(&*fs, &dir, segment::SPARE, size).map(|_file| ());
-            // Publish the result from here. The writer checks this thread only after its next write, which may be waiting for the result.
+            // Publish the result at once. The writer joins this thread only when it gets another job, but the proposal that would submit
+            // that job may itself be waiting for the result.
             shared.note_preallocation(&made);
             made
         };
@@ -538,7 +542,7 @@ impl Writer {
     fn note_spare(&mut self, created: io::Result<()>) -> io::Result<()> {
         match created {
             Ok(()) => self.spare = Spare::Ready,
-            // The spare stays missing, and the writer retries later.
+            // A full disk is not fatal here. The writer retries the preallocation after its next job.
             Err(error) if is_full(&error) => {}
             Err(error) => return Err(error),
         }
@@ -564,7 +568,7 @@ fn to_usize(n: u32) -> usize {
     usize::try_from(n).unwrap_or(usize::MAX)
 }
 
-/// `io::Error` cannot be cloned; kind and text are what the waiters need.
+/// Copies the kind and the message of `error`, because `io::Error` does not implement `Clone`.
 fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

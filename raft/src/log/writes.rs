@@ -1,4 +1,4 @@
-//! Times the log's writes, so that elections can wait for a slow disk and the node can report it.
+//! Measures how long the log's writes take. The node uses the durations to extend its election timeouts and to report a slow disk.
 
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use ottla_platform::sync::Mutex;
 use tokio::time::Instant;
 
-/// How long the measurements stay valid after the last write. An idle log makes no new ones, and old ones say little about the disk.
+/// How long the recorded write durations stay valid after the last write. Without this limit, an idle log could report a slow disk forever.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(30);
 /// How long a write may take before a leader stops sending heartbeats. A hung disk should cause an election, but a slow sync should not.
 pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
-/// The additional time allowed for each KiB of a write. It tolerates a disk as slow as 4 MiB per second.
+/// The time that a write may take in addition to `SYNC_MAX`, per KiB written. This rate tolerates a disk as slow as about 4 MiB per second.
 const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 
 #[derive(Debug, Default)]
@@ -42,7 +42,8 @@ impl WriteTimer {
         }
     }
 
-    /// Runs other disk work that blocks the writer. It counts as a write in progress, but its duration is not recorded.
+    /// Runs `work`, a disk operation such as deleting a segment. Stall detection treats the operation as a write of `size` bytes, but the
+    /// operation is not added to the recent write durations.
     pub(super) fn track_other_work<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
         self.begin(size);
         let result = work();
@@ -61,7 +62,8 @@ impl WriteTimer {
         self.age() > SYNC_MAX + KIB_SYNC_MAX * kib
     }
 
-    /// How long the last write took, or the current one if that is longer.
+    /// The duration of the last write or the age of the current write, whichever is greater. A write that ended more than
+    /// `MEASUREMENT_LIFETIME` ago counts as zero.
     pub(crate) fn last(&self) -> Duration {
         self.recent()[0].max(self.age())
     }

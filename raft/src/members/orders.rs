@@ -5,31 +5,31 @@ use super::{Seating, has_both_majorities, is_caught_up, is_healthy};
 use crate::metrics::Metrics;
 use crate::types::{DirectoryId, NodeId};
 
-/// An operator's request to the leader.
+/// An operator's request to change the quorum's voters or its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Makes an observer a voter.
     Add {
-        /// The observer.
+        /// The observer to promote.
         node: NodeId,
         /// The directory id that the node must have, if the operator specified one.
         directory: Option<DirectoryId>,
     },
     /// Makes a voter an observer.
     Remove {
-        /// The voter.
+        /// The voter to demote.
         node: NodeId,
         /// The directory id that the node must have, if the operator specified one.
         directory: Option<DirectoryId>,
     },
-    /// Lets another voter lead.
+    /// Transfers the quorum's leadership to another voter.
     Transfer {
         /// The next leader. With `None`, the current leader chooses.
         to: Option<NodeId>,
     },
 }
 
-/// Why an order was not carried out. Nothing has changed, except after [`OrderError::OutcomeUnknown`].
+/// Why an operator's request to change the voters or the leader failed. Except with [`OrderError::OutcomeUnknown`], nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
     /// This node is not the leader, or has lost its majority.
@@ -37,7 +37,7 @@ pub enum OrderError {
         "the quorum's leader has changed or has no majority: check `ottla quorum status` and try again"
     )]
     NotLeader,
-    /// The feature level is too low, so some nodes may run a release that does not support the order.
+    /// The cluster's feature level is too low, so some nodes may run a release that does not support the requested change.
     #[error("the cluster's feature level is too low for this order")]
     Unsupported,
     /// Another change of the voters is in progress.
@@ -45,15 +45,15 @@ pub enum OrderError {
         "another change of the voters is in progress: try again when `ottla quorum status` shows its result"
     )]
     InProgress,
-    /// The order was started but not confirmed. It may still take effect.
+    /// The requested change was started but not confirmed. It may still take effect.
     #[error(
         "the change has started but is not confirmed: `ottla quorum status` shows whether it has taken effect"
     )]
     OutcomeUnknown,
-    /// The membership does not name the node.
+    /// The node is not a member of the quorum.
     #[error("node {0} is not a member of the quorum: check the id, or start the node with --join")]
     NotAMember(NodeId),
-    /// The membership names the node with another directory.
+    /// The directory id in the request differs from the node's directory id in the membership.
     #[error("node {0} has another directory id: `ottla quorum status` shows it")]
     OtherDirectory(NodeId),
     /// The node is already a voter.
@@ -72,7 +72,7 @@ pub enum OrderError {
         "node {0} does not answer or has not caught up: start it, and try again when `ottla quorum status` shows no lag"
     )]
     Behind(NodeId),
-    /// Too few of the remaining voters answer.
+    /// The healthy voters are not a majority, either before or after the requested change.
     #[error(
         "the voters that answer would not be a majority after this change: start or remove the \
          voters that are down, or add another voter first"
@@ -111,7 +111,7 @@ impl Order {
         let mut after = voters(metrics);
         match self {
             Self::Add { .. } => {
-                // Adding a current voter is valid if it cancels a pending removal.
+                // A request to add a current voter is valid if the voter's removal is pending. The request then cancels the removal.
                 let is_change = after.insert(node) || seating.withdrawn.contains(&node);
                 refuse_if(!is_change, OrderError::AlreadyVoter(node))?;
                 refuse_if(
@@ -123,7 +123,7 @@ impl Order {
             Self::Remove { .. } => {
                 let is_change = after.remove(&node) || seating.promised.contains(&node);
                 refuse_if(!is_change, OrderError::NotAVoter(node))?;
-                // Also leave out the voters whose removal an earlier request has stored but that still vote.
+                // For the majority check below, also exclude the voters whose removal was requested earlier and is still pending.
                 after.retain(|voter| !seating.withdrawn.contains(voter));
             }
             Self::Transfer { .. } => {

@@ -1,4 +1,4 @@
-//! Decides which members vote, given their roles, their racks and the operator's orders. Pure.
+//! Decides which members are voters, given the members' roles and racks and the operator's requests (*orders*). Pure.
 //!
 //! Before the leader promotes a particular node, it can store a *promise* in the metadata. The promise reserves a vote for that node until
 //! it has caught up. A node has *joined* if it is not listed in its own `--peers`.
@@ -14,7 +14,7 @@ use super::{Change, Leaving, Seen, has_both_majorities, is_caught_up, is_healthy
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// Below this number of voters, every node that may be a controller gets a vote.
+/// While there are fewer voters than this, the leader also promotes nodes that were added with `--join`, without an operator's request.
 const VOTERS_MIN: usize = 3;
 
 /// The facts about the nodes, beyond the Raft membership, from which the leader chooses the voters.
@@ -22,11 +22,11 @@ const VOTERS_MIN: usize = 3;
 pub struct Seating {
     /// The nodes that are being decommissioned.
     pub leaving: Leaving,
-    /// The nodes that may not be controllers.
+    /// The nodes that lack the `controller` role, and so are not eligible as voters.
     pub brokers_only: BTreeSet<NodeId>,
-    /// The nodes that are not in their own `--peers`.
+    /// The nodes that were added with `--join`. Such a node is not listed in its own `--peers`.
     pub joined: BTreeSet<NodeId>,
-    /// The nodes that get a vote as soon as they have caught up.
+    /// The nodes for which a place among the voters is reserved. The leader promotes such a node as soon as it has caught up.
     pub promised: BTreeSet<NodeId>,
     /// Whether the cluster's feature level allows storing `promised` in the metadata.
     pub can_promise: bool,
@@ -43,19 +43,20 @@ pub struct Seating {
 pub enum Step {
     /// Change the membership.
     Change(Change),
-    /// Update [`Seating::promised`] in a single log entry.
+    /// Remove `from` from [`Seating::promised`], the nodes with a reserved place among the voters, and add `to`. One log entry does both.
     Promise {
         /// The node for which a place among the voters is no longer reserved.
         from: Option<NodeId>,
         /// The node that is to become a voter once it has caught up.
         to: Option<NodeId>,
     },
-    /// Transfer the leadership to this voter, because the leader is about to lose its own vote.
+    /// Transfer the leadership to this voter, because the current leader is about to be removed from the voters.
     Transfer(NodeId),
 }
 
 impl Seating {
-    /// Returns the leader's next action, if one is due. `metrics` are the leader's, and `seen` lists the nodes that currently answer it.
+    /// Returns the leader's next action, or `None` if there is nothing to do now. `metrics` must come from the leader. `seen` lists the
+    /// nodes that the leader can reach.
     pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let own = || {
             self.next_promise_step(metrics, seen)
@@ -80,7 +81,8 @@ impl Seating {
         })
     }
 
-    /// Chooses the next leader, which is the eligible voter with the longest log. `metrics` are the current leader's.
+    /// Chooses the next leader: the other voter with the longest log, among the voters that are healthy, caught up and allowed to remain
+    /// voters. `metrics` must come from the current leader.
     pub fn successor(&self, metrics: &Metrics) -> Option<NodeId> {
         let others = metrics.voters.keys().copied();
         let fit = others.filter(|node| *node != metrics.node && self.is_fit(metrics, *node));
@@ -111,8 +113,11 @@ impl Seating {
         })
     }
 
-    /// Reserves (promises) a place among the voters for a voter whose disk was replaced. Ends a promise once its node votes. If the node
-    /// is dead or may not vote, passes the promise to a suitable observer, if there is one.
+    /// Returns the next update of `promised`, the nodes with a reserved place among the voters:
+    ///
+    /// - A reservation ends once its node is a healthy voter with its current disk.
+    /// - The reservation of a non-voter that is dead or may not vote passes to a suitable observer. Without such an observer, it ends.
+    /// - A voter whose disk was replaced gets a reservation, unless it would be promoted again anyway.
     fn next_promise_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
@@ -130,7 +135,8 @@ impl Seating {
                 return Some(Step::Promise { from, to });
             }
         }
-        // If the number of voters is odd and all nodes come from --peers, the node regains its vote without a promise.
+        // With an odd number of voters and all nodes listed in --peers, no reservation is needed: after a voter with a replaced disk is
+        // removed, `next_change` restores the odd number by itself.
         if !self.can_promise || (self.joined.is_empty() && metrics.voters.len() % 2 == 1) {
             return None;
         }
@@ -166,7 +172,7 @@ impl Seating {
     }
 
     fn next_replacement_step(&self, metrics: &Metrics) -> Option<Step> {
-        // A decommissioned voter needs no replacement if an odd number of voters remains.
+        // Replace a decommissioned voter only if the number of voters is odd now. Otherwise its plain removal leaves an odd number.
         let is_odd = metrics.voters.len() % 2 == 1;
         let is_unfit = |node: &&NodeId| {
             self.dead.contains(node)
@@ -174,7 +180,8 @@ impl Seating {
                 || (is_odd && !self.leaving.may_vote(**node))
         };
         metrics.voters.keys().filter(is_unfit).find_map(|node| {
-            // First cancel the place that is reserved for this voter. After the replacement it would pass on, and add an extra voter.
+            // Do not replace a voter that still has a reserved place: the reservation would then pass to an observer and add an extra
+            // voter. If the voter is dead, cancel its reservation, so that a later step can replace it.
             if self.promised.contains(node) {
                 let from = Some(*node);
                 return self
@@ -219,7 +226,8 @@ pub(super) mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// Node 1 leads `count` healthy nodes. The first `voter_count` vote, and the others have joined.
+    /// Builds a cluster of `count` healthy nodes, led by node 1. The first `voter_count` nodes are voters. The other nodes are observers
+    /// that were added with `--join`.
     pub(crate) fn cluster(voter_count: u64, count: u8) -> (Metrics, Seating) {
         let mut metrics = leader_of(count);
         metrics.observers = metrics.voters.split_off(&NodeId(voter_count + 1));

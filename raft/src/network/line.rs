@@ -1,4 +1,4 @@
-//! Calls one peer over the user's transport, and validates its responses.
+//! Calls one peer over the `Transport` that was passed to `Raft::start`, and validates the peer's responses.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,13 +18,15 @@ use crate::types::Peer;
 
 /// The timeout for a vote or pre-vote. It is long, because the voter may have a slow disk, and the request is not retried.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The base timeout for an append or a request to stand for election. It need not be short, because the transport detects lost connections.
+/// The timeout for an append, or for a request to start an election, before `TIMEOUT_PER_KIB` is added. A generous value does no harm,
+/// because the transport itself detects a lost connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for a piece of a snapshot. It is long, because the peer installs the whole snapshot before it answers the last piece.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The additional timeout for each KiB of a request. It tolerates a network as slow as 1 MiB per second.
 const TIMEOUT_PER_KIB: Duration = Duration::from_millis(1);
-/// The maximum number of additional heartbeats in flight to one peer. It is below the transport's limit of calls per connection.
+/// The maximum number of unanswered heartbeats that `repeat_heartbeats` may have in flight to one peer. The value must stay below the
+/// transport's limit on concurrent calls per connection.
 const HEARTBEATS_MAX: usize = 12;
 
 /// The reason why a call returned no valid response.
@@ -64,7 +66,8 @@ pub(super) struct PeerClient {
 impl PeerClient {
     pub(super) async fn call(&self, class: CallClass, call: Call) -> Result<Answer, CallError> {
         let sent = call.vote();
-        // openraft would keep leading with a hung disk. Send nothing, so that the other voters elect a new leader.
+        // A leader whose log is stalled sends no calls, so that the other voters elect a new leader. openraft would not step down by
+        // itself.
         if sent.is_committed && self.network.log.is_stalled() {
             return Err(CallError::Stalled);
         }
@@ -100,7 +103,7 @@ impl PeerClient {
         loop {
             sleep(network.heartbeat).await;
             while heartbeats.try_join_next().is_some() {}
-            // A former leader's heartbeats would keep the voters from electing its successor.
+            // Send nothing if this node has paused its heartbeats or has seen a later term. Heartbeats would delay the next election.
             let is_over =
                 network.is_aside.load(Ordering::Relaxed) || network.log.has_voted_after(vote);
             if heartbeats.len() < HEARTBEATS_MAX && !is_over {
@@ -112,7 +115,7 @@ impl PeerClient {
                 };
                 let line = Arc::clone(self);
                 heartbeats.spawn(async move {
-                    // The response can be ignored, because openraft's next call gets the same information.
+                    // Ignore the response. If the peer has a higher vote, openraft learns that from the response to its own next call.
                     drop(line.call(CallClass::Consensus, heartbeat).await);
                 });
             }

@@ -87,7 +87,7 @@ impl Transport for FixedAnswerPeer {
     }
 }
 
-/// Invariant W1: openraft does not validate responses, and would panic on the ones that are rejected here.
+/// Invariant W1: responses that no correct peer can send must be rejected before they reach openraft, which would panic on them.
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
     let leader = |term, voted_for| {

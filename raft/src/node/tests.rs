@@ -61,8 +61,8 @@ fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
     LogStore::open(fs, PathBuf::from("/q/log"), &config(), None).unwrap()
 }
 
-/// Regression: a received snapshot was durable, but the removal of the log that it replaced was not. The node then started with the voters
-/// from a conflicting entry beyond the snapshot's index.
+/// Regression: the power failed after a received snapshot was saved, but before the stale log was discarded. The restarted node then took
+/// its voters from a stale membership entry beyond the snapshot's index.
 #[tokio::test]
 async fn a_log_older_than_the_snapshot_is_dropped_before_its_membership_is_read() {
     start_with_a_replaced_log(1).await;
@@ -74,7 +74,8 @@ async fn a_log_that_conflicts_with_the_snapshot_is_dropped_even_if_its_term_is_l
     start_with_a_replaced_log(4).await;
 }
 
-/// The log has entries of `term`, and the snapshot ends with an entry of term 3.
+/// Starts a node whose log has entries of `term` and whose snapshot ends with a conflicting entry of term 3. Checks that the node discards
+/// the log and takes its voters from the snapshot.
 async fn start_with_a_replaced_log(term: u64) {
     let fs: Arc<dyn Fs> = Arc::new(Memory::default());
     let mut log = open_log(&fs);
@@ -128,7 +129,7 @@ impl StateMachine for PanickingMachine {
     }
 }
 
-/// Regression: openraft reported the failure as a normal stop, so the node neither served nor exited.
+/// Regression: openraft reported a panic of the state machine as a normal stop, so the node stopped working but its process did not exit.
 #[tokio::test]
 async fn a_panic_of_the_state_machine_is_fatal() {
     let (fs, dir) = (Arc::new(Memory::default()), PathBuf::from("/q"));

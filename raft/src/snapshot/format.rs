@@ -21,7 +21,7 @@ pub(crate) enum DecodeError {
     Invalid(&'static str),
 }
 
-/// The bytes of a snapshot file.
+/// Encodes a snapshot file: the header, then `meta`, then `state`.
 pub(crate) fn encode(meta: &SnapshotRecord, state: &[u8]) -> Vec<u8> {
     let meta = archive::to_bytes(meta);
     let mut out = Vec::with_capacity(HEADER_SIZE + meta.len() + state.len());

@@ -1,4 +1,4 @@
-//! Reading the newest snapshot while the next is written.
+//! Tests that the current snapshot can be read while the next snapshot is being written.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -14,8 +14,8 @@ fn meta(index: u64) -> SnapshotMeta {
     }
 }
 
-/// Regression: reading the current snapshot blocked the quorum's runtime while the next snapshot was synced. That can take seconds, during
-/// which no heartbeats were sent.
+/// Regression: reading the current snapshot blocked the quorum's async runtime until the next snapshot was synced. A sync can take seconds,
+/// during which the leader sent no heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_newest_snapshot_is_there_while_the_next_is_synced() {
     let memory = Memory::default();

@@ -46,7 +46,8 @@ impl World {
         }
     }
 
-    /// Checks Q3: after a barrier, a node has applied every command that was acknowledged before the barrier.
+    /// Checks invariant Q3 until the run ends: when `Raft::barrier` succeeds, the node has applied every command acknowledged before the
+    /// call.
     pub(crate) async fn read_forever(self: Rc<Self>) {
         while !self.is_over.get() {
             sleep(Duration::from_micros(self.rng(|rng| rng.below(40_000)))).await;

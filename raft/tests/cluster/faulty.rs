@@ -1,4 +1,4 @@
-//! Simulations in which one node keeps running but is faulty. The quorum must continue to commit during the fault.
+//! Simulations of partial faults, such as a one-way network failure or a slow disk. The quorum must continue to commit during the fault.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) const FAULTS: [&str; 9] = [
 /// The maximum duration of a write to a slow disk. The mean is half as long.
 const SLOW_WRITE: Duration = Duration::from_millis(1400);
 
-/// Simulates the fault at this index of `FAULTS`.
+/// Injects the fault `FAULTS[fault]`, and checks that the quorum still commits.
 pub(crate) async fn live(world: Rc<World>, fault: usize) {
     world.begin_as(false).await;
     world.network.set_distance(Duration::from_millis(
@@ -83,7 +83,7 @@ pub(crate) async fn live(world: Rc<World>, fault: usize) {
     world.check().await;
 }
 
-/// Retries until a command is committed, and returns the leader that committed it and its term.
+/// Proposes commands to all running nodes until a proposal succeeds, and returns the leader's id and term. Panics after `within`.
 pub(crate) async fn commit(world: &World, name: &str, within: Duration) -> (NodeId, Term) {
     let (began, mut attempt) = (Instant::now(), 0);
     loop {

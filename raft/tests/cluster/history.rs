@@ -1,7 +1,7 @@
 //! Records the events of a simulation and checks the invariants.
 //!
-//! One [`History`] sees every command that any node applies, every claim of a node to be the leader, and every response to a client. It
-//! panics as soon as two of these contradict each other.
+//! One [`History`] records every command that any node applies, every node that reports itself as the leader, and every response to a
+//! client. The history panics as soon as two recorded events contradict each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -9,21 +9,22 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_raft::{LogIndex, NodeId, StateMachine, Term};
 
-/// Shared by the state machines, the clients and the checks of one seed.
+/// The recorded events of one simulation run. All state machines, clients and checks of the run share one history.
 #[derive(Clone, Default)]
 pub(crate) struct History(Arc<Mutex<Facts>>);
 
 #[derive(Default)]
 struct Facts {
-    /// Per index: the command, and the digest of the state after it.
+    /// Maps each log index to the command applied there, and to the digest of the state after that command.
     applied: BTreeMap<u64, (Vec<u8>, u64)>,
     leaders: BTreeMap<u64, NodeId>,
     acknowledged: BTreeMap<u64, Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
     counts: Counts,
-    /// The last index that a recovery took over from an earlier history.
+    /// The index of the last command that a quorum recovery kept from the previous quorum, or 0 if there was no recovery.
     inherited: u64,
-    /// While a recovery reads a disk, the commands after this index may differ from the earlier history's.
+    /// Set while a quorum recovery replays a node's disk. Commands after this index may be uncommitted, so they replace the recorded
+    /// commands instead of being compared with them.
     open_after: Option<u64>,
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Counts {
     pub(crate) full_disks: u64,
     pub(crate) refused_writes: u64,
     pub(crate) slow_disks: u64,
-    /// The longest time from the end of all faults to a leader that a majority confirms.
+    /// The longest time, in milliseconds, from the end of all faults until a majority had confirmed a leader.
     pub(crate) leader_after_ms_max: u64,
 }
 
@@ -122,7 +123,7 @@ impl History {
         self.lock().counts
     }
 
-    /// Invariant Q1: the same command at the same index on every node, and the same state after it.
+    /// Records an applied command and checks invariant Q1: at each index, all nodes apply the same command and reach the same state.
     fn note_applied(&self, node: NodeId, index: u64, command: &[u8], digest: u64) {
         let mut facts = self.lock();
         assert!(
@@ -163,7 +164,7 @@ impl History {
         }
     }
 
-    /// A new history for a recovery from a node that had applied this one up to `last`.
+    /// Creates the history of a recovered quorum. The recovery starts from a node that had applied the commands of `self` up to `last`.
     pub(crate) fn fork(&self, last: u64) -> Self {
         Self(Arc::new(Mutex::new(Facts {
             applied: self.lock().applied.clone(),
@@ -172,14 +173,14 @@ impl History {
         })))
     }
 
-    /// Records that the recovery has read its disk, on which the last command has the index `last`.
+    /// Records that a quorum recovery has replayed the surviving disk up to the index `last`. Forgets the old quorum's later commands.
     pub(crate) fn begin_after(&self, last: u64) {
         let mut facts = self.lock();
         facts.applied.split_off(&(last + 1));
         (facts.inherited, facts.open_after) = (last, None);
     }
 
-    /// Returns the commands up to `last`, except those inherited from the history before a recovery.
+    /// Returns the commands up to the index `last`, without the commands that a recovery kept from the previous quorum.
     pub(crate) fn own_commands(&self, last: u64) -> Vec<String> {
         let facts = self.lock();
         let own = facts
@@ -190,7 +191,7 @@ impl History {
             .collect()
     }
 
-    /// Invariant Q2: one leader per term.
+    /// Records that `node` leads in `term`, and checks invariant Q2: a term has at most one leader.
     pub(crate) fn note_leader(&self, term: Term, node: NodeId) {
         let mut facts = self.lock();
         let known = *facts.leaders.entry(term.0).or_insert(node);
@@ -226,7 +227,7 @@ impl History {
         self.lock().acknowledged.keys().next_back().copied()
     }
 
-    /// Checks Q4: every acknowledged command is part of the final history.
+    /// Checks that the final log, which ends at `last`, has every acknowledged command (invariant Q4) and no command twice (invariant Q1).
     pub(crate) fn check_acknowledged(&self, last: u64) {
         let facts = self.lock();
         for (index, command) in &facts.acknowledged {
@@ -249,7 +250,7 @@ impl History {
     }
 }
 
-/// A state that is a digest of all commands, in order.
+/// A state machine whose state is a running hash of all applied commands. It reports each command to the `History`.
 pub(crate) struct Digest {
     node: NodeId,
     history: History,
@@ -326,7 +327,7 @@ impl StateMachine for Digest {
         let state = self.state.lock().unwrap();
         let mut out = state.last.to_le_bytes().to_vec();
         out.extend_from_slice(&state.digest.to_le_bytes());
-        // Large enough for a write to be torn.
+        // Pad the snapshot, so that a simulated power failure can leave it partly written.
         out.resize(2000, 0x5a);
         out
     }

@@ -1,4 +1,5 @@
-//! Simulates three nodes in one process, with disks that lose unsynced data and a network that drops messages. Checks Q1 to Q4 and M1.
+//! Simulates three nodes in one process, with disks that lose unsynced data and a network that drops messages. Checks the crate's
+//! invariants Q1 to Q4, and that a restored snapshot gives the same state as applying the commands (invariant M1).
 //!
 //! Each seed produces one history on a virtual clock. The cluster starts with three nodes or grows from one, and the nodes are up to 200 ms
 //! apart. For about twelve seconds it runs under load, with elections, power failures, kills, partitions, snapshots, and full or replaced
@@ -7,7 +8,7 @@
 //! A failure prints its seed. `OTTLA_SEED=n` runs that seed, and `OTTLA_SEEDS=n` runs the first n seeds. A seed does not fix the order in
 //! which tokio wakes the tasks that wait on one `watch` channel, so a failure may need several runs to recur.
 //!
-//! Without these variables the tests run few seeds. The proof `cluster/simulated-quorum` runs many.
+//! Without these variables, the tests run only a few seeds. The long-running test (proof) `cluster/simulated-quorum` runs many more.
 //!
 //! The histories in [`operated`] have less load, more nodes, and an operator who changes the voters and recovers the quorum.
 
@@ -35,8 +36,9 @@ use crate::history::Counts;
 use crate::operated::{EVENTS, Operated};
 use crate::world::World;
 
-/// The seeds below 100 in which the cluster grows from one node, whose log is unpurged and too long for a single append. In these runs, a
-/// wiped node 1 could mistake itself for the only voter. That is the planted bug `a-voter-is-a-node-with-its-directory`.
+/// The seeds below 100 in which the cluster grows from node 1, and the log is unpurged and too long for a single append. After its disk is
+/// wiped, node 1 first receives only the oldest entries, which list it as the sole voter. These seeds catch the deliberately planted bug
+/// `a-voter-is-a-node-with-its-directory`, with which node 1 would then elect itself.
 const GROWN_WITH_A_LONG_LOG: [u64; 23] = [
     10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
 ];
@@ -104,7 +106,7 @@ fn number_from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap())
 }
 
-/// The seeds that the environment asks for.
+/// Returns the seeds that `OTTLA_SEED` or `OTTLA_SEEDS` selects, or `None` if neither variable is set.
 fn seeds_from_env() -> Option<Range<u64>> {
     if let Some(seed) = number_from_env("OTTLA_SEED") {
         return Some(seed..seed + 1);
@@ -112,7 +114,7 @@ fn seeds_from_env() -> Option<Range<u64>> {
     number_from_env("OTTLA_SEEDS").map(|count| 0..count)
 }
 
-/// Runs the first `count` seeds, unless the environment asks for others.
+/// Calls `run` with the seeds `0..count`, or with the seeds that `OTTLA_SEED` or `OTTLA_SEEDS` selects.
 fn each_seed<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
     in_parallel(seeds_from_env().unwrap_or(0..count), run)
 }
@@ -145,7 +147,8 @@ fn report(seeds: usize, counts: &[(&str, u64)]) {
     }
 }
 
-/// Runs `seeds`, and then spare seeds until every event that `sum` counts has happened. The environment can override the seeds.
+/// Runs `seeds`, then continues with `SPARE_SEEDS` until every event count that `sum` returns is above zero. If `OTTLA_SEED` or
+/// `OTTLA_SEEDS` is set, runs only the selected seeds.
 fn cover_all_events<T: Send + 'static>(
     seeds: impl Iterator<Item = u64>,
     run: fn(u64) -> T,
@@ -187,7 +190,7 @@ fn an_operated_quorum_has_one_history_in_each_incarnation() {
     });
 }
 
-/// Regression: a follower whose port was closed won the election, and two voters with slow disks never elected a leader.
+/// Covers two regressions. A follower that could not receive calls won an election, and two voters with slow disks never elected a leader.
 #[test]
 fn one_faulty_node_neither_stops_nor_disturbs_the_quorum() {
     let all = each_seed(36, |seed| {

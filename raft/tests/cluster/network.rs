@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::history::History;
 
-/// Shared by all nodes of one seed.
+/// The simulated network. All nodes of one simulation run share it.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Mutex<NetworkState>>);
 
@@ -19,14 +19,14 @@ struct NetworkState {
     history: History,
     /// The current process of each node, with its incarnation number.
     nodes: BTreeMap<NodeId, (u64, Raft)>,
-    /// The incarnations of old processes that have been replaced, but can still call the other nodes.
+    /// The incarnation numbers of stale processes. A newer process has taken over the node id, but the stale process can still make calls.
     namesakes: BTreeSet<u64>,
-    /// Pairs (from, to) through which nothing passes.
+    /// The one-way links `(from, to)` on which every message is lost.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Firewall rules, keyed by the node and by whether the call is incoming. `true` refuses calls and `false` drops them. Responses always
-    /// pass.
+    /// Firewall rules, keyed by `(node, is_incoming)`. The value `true` refuses a call at once, and `false` drops it silently. The rules do
+    /// not apply to responses.
     closed: BTreeMap<(NodeId, bool), bool>,
-    /// A node that sends and receives only during the first tenth of each half second, counted from the given instant.
+    /// A node that keeps freezing, and when it started to. The node sends and receives only during the first 50 ms of every 500 ms.
     limping: Option<(NodeId, Instant)>,
     drop_percent: u64,
     delay_us_max: u64,
@@ -57,7 +57,7 @@ impl Network {
         self.lock().distance = distance;
     }
 
-    /// Whether messages pass both ways.
+    /// Whether the link between the two nodes is uncut in both directions. Firewall rules and random drops are not considered.
     pub(crate) fn connects(&self, one: NodeId, other: NodeId) -> bool {
         let wires = self.lock();
         !wires.cut.contains(&(one, other)) && !wires.cut.contains(&(other, one))
@@ -75,7 +75,7 @@ impl Network {
         self.lock().nodes.remove(&node);
     }
 
-    /// The network and its nodes hold each other, so neither is freed until this is called.
+    /// Drops the network's handles to all nodes. This breaks the reference cycle that would otherwise leak the network and the nodes.
     pub(crate) fn detach_all(&self) {
         self.lock().nodes.clear();
     }
@@ -109,7 +109,7 @@ impl Network {
         self.lock().limping = Some((node, Instant::now()));
     }
 
-    /// Returns `Some(true)` if a firewall refuses the call, `Some(false)` if one drops it, and `None` if the call passes.
+    /// Returns `Some(true)` if a firewall rule refuses the call, `Some(false)` if a rule drops the call, and `None` if no rule applies.
     fn firewall(&self, from: NodeId, to: NodeId) -> Option<bool> {
         let wires = self.lock();
         wires
@@ -144,7 +144,7 @@ impl Network {
     }
 }
 
-/// The transport of one process. It stops delivering messages when that process is replaced.
+/// The transport of one process. Once that process is replaced, its calls fail, unless `allow_calls_from_stale_process` has exempted it.
 pub(crate) struct Endpoint {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,

@@ -22,7 +22,7 @@ use crate::history::{Digest, DigestView, History};
 use crate::network::{Endpoint, Network};
 use crate::world::Disk;
 
-/// The first three create the cluster and the others join it. The last one may not be a controller.
+/// All simulated nodes. Nodes 1 to 3 create the cluster, and nodes 4 to 6 join later. Node 6 is only a broker, so it must never vote.
 const NODES: [NodeId; 6] = [
     NodeId(1),
     NodeId(2),
@@ -52,7 +52,7 @@ pub(crate) const EVENTS: [&str; 14] = [
     "nodes that rejoined",
 ];
 
-/// A node's disk, and its process if it runs.
+/// A simulated machine: a node's disk, and the node's process while the node is running.
 #[derive(Clone)]
 struct Host {
     disk: Disk,
@@ -183,7 +183,7 @@ impl Operated {
         }
     }
 
-    /// Starts a node unless it is running. A node without a disk gets an empty disk in the current incarnation.
+    /// Starts `node` unless it is running. On its first start, the node gets an empty disk and the cluster id of the newest quorum.
     async fn start(self: &Rc<Self>, node: NodeId) {
         let mut host = self.host(node).unwrap_or_else(|| self.empty_host());
         if host.process.is_some() {
@@ -261,7 +261,8 @@ impl Operated {
         }
     }
 
-    /// Proposes a command that names its incarnation. Returns whether it was acknowledged.
+    /// Proposes a unique command that contains `text`, and returns whether the command was acknowledged. The command starts with
+    /// `process.incarnation`, so that the final check can detect a command that has leaked across a quorum recovery.
     async fn propose(&self, process: &Process, text: &str) -> bool {
         let command = format!("{}:{}:{text}", process.incarnation, self.number()).into_bytes();
         match timeout(
@@ -299,7 +300,8 @@ impl Operated {
         }
     }
 
-    /// The leader of the present incarnation, once it has applied every earlier command.
+    /// Returns the leader of the newest quorum, provided that a test proposal to that leader succeeds. The success proves that the leader
+    /// has applied every earlier command.
     async fn confirmed_leader(&self) -> Option<Process> {
         let leaders = self
             .leaders()
@@ -325,7 +327,8 @@ impl Operated {
         }
     }
 
-    /// Ends the faults, brings every node into the present incarnation, and checks the result.
+    /// Ends the faults and makes every node join the newest quorum. Then checks that the membership converges, that all nodes reach the
+    /// same state, and that the newest quorum has lost no acknowledged command.
     async fn settle(self: &Rc<Self>) {
         self.network.heal();
         for node in NODES {

@@ -1,4 +1,4 @@
-//! Checks the timing guarantees of decision 0019 on the virtual clock.
+//! Checks on the virtual clock that failover is fast and that distant nodes keep their leader, as design decision 0019 requires.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::{each_seed, on_virtual_clock, simulate};
 
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// openraft accepts commands only if a majority has answered a call that was sent within its lease. If that lease were 240 ms, these nodes
-/// would never accept a command.
+/// An openraft leader accepts commands only if a majority has answered a call that was sent within openraft's lease. If openraft used this
+/// crate's 240 ms lease, nodes that are 300 ms apart could never commit a command.
 #[test]
 fn nodes_300_ms_apart_keep_their_leader_and_commit() {
     for seed in 0..3 {

@@ -18,7 +18,7 @@ use crate::network::{Endpoint, Network};
 
 pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// The one-way latencies from which each run picks one.
+/// One-way network latencies in milliseconds. Each simulation run picks a random element.
 const DISTANCES_MS: [u64; 8] = [0, 0, 0, 0, 5, 27, 100, 200];
 
 /// A simulated disk, and the directory id that identifies its node as a voter.
@@ -46,13 +46,14 @@ pub(crate) struct World {
     disks: RefCell<BTreeMap<NodeId, Disk>>,
     running: RefCell<BTreeMap<NodeId, Running>>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
-    /// Old processes that were left running when their node restarted with a new disk.
+    /// Extra processes that share a node id with a current process. Each was either left running when its node restarted with a new disk,
+    /// or started on a copy of a node's disk.
     stale_processes: RefCell<Vec<Running>>,
     incarnations: Cell<u64>,
     rng: RefCell<Rng>,
     /// The number of entries between snapshots. It is either small, or so large that a new node receives the log from its first entry.
     snapshot_every: u64,
-    /// Nodes that are being stopped and brought back.
+    /// The nodes that a background task is restarting. Other restarts skip these nodes.
     bouncing: RefCell<BTreeSet<NodeId>>,
     pub(crate) is_over: Cell<bool>,
 }
@@ -101,7 +102,7 @@ impl World {
         }
     }
 
-    /// Creates a cluster with a random latency. It either starts with all nodes or grows from one.
+    /// Creates a cluster with a random latency. At random, the cluster either starts with three voters or grows from a single voter.
     pub(crate) async fn begin(self: &Rc<Self>) {
         self.begin_as(true).await;
     }
@@ -150,7 +151,7 @@ impl World {
         self.start_with(node, Some(delay)).await;
     }
 
-    /// Starts a second process on a copy of a node's disk. It can call the others, but their calls reach the original.
+    /// Starts a second process on a copy of the disk of `node`. The clone can call other nodes, but calls to `node` reach the original.
     pub(crate) async fn start_clone(&self, node: NodeId) {
         let (Disk { disk, directory }, incarnation) = (self.disk(node), u64::MAX);
         let mut config = self.config(node, directory);
@@ -205,7 +206,7 @@ impl World {
         };
         config.seed = Some(self.rng(Rng::next_u64));
         if self.rng(|rng| rng.chance(20)) {
-            // Cut the power again during the recovery from the previous crash.
+            // Schedule a power failure within the next 40 disk operations, so that it may interrupt the node's startup.
             self.rng(|rng| disk.crash_in(rng.below(40), rng.next_u64()));
         }
         disk.limit_space(None);
@@ -258,7 +259,7 @@ impl World {
         }
     }
 
-    /// Records each term in which the node leads, and checks that the node never fails while its disk is healthy.
+    /// Records each term in which this process leads. Panics on a fatal error, unless the process was stopped, replaced or has lost power.
     async fn check_leadership_and_health(
         self: Rc<Self>,
         node: NodeId,
@@ -327,7 +328,7 @@ impl World {
             disk.kill();
             self.history.count(|counts| counts.kills += 1);
         }
-        // This shutdown only frees memory. The process can no longer change its disk.
+        // Shut down only to free the node's memory. The simulated disk already rejects all writes from the killed process.
         tokio::task::spawn_local(async move { running.raft.shutdown().await });
     }
 
@@ -383,7 +384,7 @@ impl World {
         }
     }
 
-    /// Makes a random disk full for a while. Either all writes fail, or only those that grow a file.
+    /// Makes a random disk full for up to five seconds. At random, either all writes fail or only the writes that grow a file.
     fn fill_a_disk(self: &Rc<Self>) {
         let disk = self
             .disk(NODES[self.rng(|rng| rng.index(NODES.len()))])
@@ -444,7 +445,7 @@ impl World {
             .await
             .is_err()
         {
-            // The full node has no room even for this one entry.
+            // The node with the full disk could not store even one more entry, so the scenario cannot be set up with this seed.
             return false;
         }
         self.stop(leader, false);
@@ -525,7 +526,7 @@ impl World {
         self.history.count(|counts| counts.partitions += 1);
     }
 
-    /// Stops nodes at once and brings each back after a while.
+    /// Kills `nodes` or cuts their power, and restarts each node after a random pause. A power cut may be delayed to interrupt a write.
     fn bounce(self: &Rc<Self>, nodes: Vec<NodeId>) {
         let is_power_cut = self.rng(|rng| rng.chance(70));
         for node in nodes {
@@ -575,7 +576,7 @@ impl World {
         while !self.bouncing.borrow().is_empty() {
             sleep(Duration::from_millis(10)).await;
         }
-        // Stop the old processes, because one of them could otherwise remain the leader indefinitely.
+        // Stop the stale processes, which share a node id with a current process. A stale process could otherwise stay the leader forever.
         for namesake in self.stale_processes.take() {
             namesake.raft.shutdown().await;
         }
@@ -601,11 +602,11 @@ impl World {
         }
     }
 
-    /// Checks the final state after all clients have stopped.
+    /// Checks that all nodes have the same state and that no acknowledged command is lost. Call this after all clients have stopped.
     pub(crate) async fn check(&self) {
         let mut states = self.states().await;
         for _ in 0..10 {
-            // A command that a client has abandoned may still have been in flight.
+            // Read the states again if their indexes differ. A proposal with an unknown outcome may have been committed between the reads.
             if states.iter().any(|state| state.last != states[0].last) {
                 states = self.states().await;
             }
@@ -624,7 +625,7 @@ impl World {
         }
     }
 
-    /// Returns the state of every node, once it has applied all entries that are committed now.
+    /// Waits until every node has applied all entries that are committed now, and returns each node's state.
     async fn states(&self) -> Vec<State> {
         let read = self.read_from_a_leader().await;
         let mut states = Vec::new();
@@ -639,7 +640,7 @@ impl World {
         states
     }
 
-    /// Returns the index of a successful barrier on any node, or `None` after twenty seconds without a leader.
+    /// Calls `Raft::barrier` on each node in turn until a call succeeds, and returns that call's index. Returns `None` after 20 seconds.
     async fn read_from_a_leader(&self) -> Option<LogIndex> {
         let begin = Instant::now();
         while begin.elapsed() < Duration::from_secs(20) {

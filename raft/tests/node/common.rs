@@ -21,7 +21,7 @@ pub(crate) const FIRST_SEGMENT: &str = "/q/log/00000000000000000001.log";
 /// A command's log index and bytes.
 pub(crate) type Command = (u64, Vec<u8>);
 
-/// Commands in the order they were applied.
+/// A state machine that records the applied commands in order.
 #[derive(Clone, Default)]
 pub(crate) struct Journal(Arc<Mutex<Vec<Command>>>);
 
@@ -136,7 +136,7 @@ pub(crate) async fn purge(raft: &Raft) {
     panic!("not purged in ten seconds");
 }
 
-/// A new quorum of one on `disk`.
+/// Creates a single-node quorum on `disk`, and waits until the node is the leader.
 pub(crate) async fn begin(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal) {
     let started = try_start(Arc::new(disk.mount()), PathBuf::from("/q"), config).await;
     let (raft, journal) = started.unwrap();
@@ -145,7 +145,7 @@ pub(crate) async fn begin(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal)
     (raft, journal)
 }
 
-/// Empties the file `durable`, as if the power had failed before it was written.
+/// Empties the file `durable`, which records how far the log was synced. A power failure can have the same effect.
 pub(crate) fn forget_durable(disk: &SimDisk) {
     disk.plant(Path::new("/q/log/durable"), Vec::new());
 }

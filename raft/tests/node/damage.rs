@@ -1,4 +1,4 @@
-//! Damage to synced files is found wherever it is, and a quorum of one either recovers every entry or refuses to start.
+//! Tests that damage to synced files is detected, and that a single-node quorum then either recovers every entry or refuses to start.
 
 use std::path::Path;
 
@@ -12,7 +12,8 @@ use ottla_sim_disk::SimDisk;
 const DIR: &str = "/q";
 const COMMAND_COUNT: u8 = 6;
 
-/// A killed node's disk. With `is_purged`, a snapshot has replaced the first half of the commands.
+/// Returns the disk of a node that committed `COMMAND_COUNT` commands and was then killed. With `is_purged`, a snapshot has replaced the
+/// first half of the commands.
 async fn disk_with_commands(is_purged: bool) -> SimDisk {
     let disk = SimDisk::new();
     let (raft, _) = begin(&disk, config()).await;
@@ -32,7 +33,8 @@ fn is_damaged(disk: &SimDisk) -> bool {
     matches!(problems[..], [StartError::Corrupt { .. }, ..])
 }
 
-/// Whether the damaged disk can be salvaged. If so it holds all commands, and otherwise the node does not start.
+/// Tries to salvage the damaged `disk`, and returns whether that succeeded. Asserts that a salvaged disk has all commands, and that the
+/// disk is still reported as damaged otherwise.
 async fn is_salvaged(disk: &SimDisk) -> bool {
     assert!(is_damaged(disk));
     assert!(matches!(
@@ -86,7 +88,7 @@ fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
     });
 }
 
-/// Regression: such a log looked like an intact shorter log, so the node started with outdated metadata.
+/// Regression: a log that had lost its end looked like an intact shorter log, so the node started with outdated metadata.
 #[test]
 fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     runtime().block_on(async {
@@ -96,7 +98,7 @@ fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
         let is_entry = |item: &Item| matches!(item, Item::Entry { .. });
         let last_entry = frames.iter().rposition(|it| is_entry(&it.item)).unwrap();
         for (at, frame) in frames.iter().enumerate() {
-            // Only the committed index follows the last entry, and the log is whole without it.
+            // A cut after the last entry loses only the committed index, so such a log can be salvaged.
             let is_whole = at > last_entry;
             let mut content = whole[..usize::try_from(frame.position).unwrap()].to_vec();
             let cut = with_segment(&disk, content.clone());
@@ -144,7 +146,7 @@ fn a_node_whose_files_are_set_aside_starts_empty() {
     });
 }
 
-/// Creates a new quorum from the readable state on the disk, and returns the remains of the old quorum.
+/// Creates a new quorum from the readable state on `disk`. Returns the description of what was read from the old quorum's files.
 fn begin_anew(disk: &SimDisk) -> std::io::Result<Remains> {
     let (fs, dir, mut journal) = (disk.mount(), Path::new(DIR), Journal::default());
     let remains = Remains::read(&fs, dir, &mut journal).unwrap();

@@ -1,4 +1,4 @@
-//! Nodes driven step by step. They share one test binary because each binary compiles openraft's generic code again.
+//! Scripted tests of one or a few nodes. The modules share one test binary, because each binary compiles openraft's generic code again.
 
 #![allow(
     clippy::unwrap_used,

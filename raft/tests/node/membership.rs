@@ -86,7 +86,7 @@ async fn start(wire: &LocalNetwork, node: u64, directory: u8) -> Node {
     start_in(wire, 7, node, directory).await
 }
 
-/// Three voters, of which one leads.
+/// Starts a quorum of three voters, and waits until it has a leader.
 async fn start_three_voters(wire: &LocalNetwork) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 1..=3 {
@@ -347,7 +347,7 @@ fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
         let (id, learner) = member(2, 2);
         raft.add_learner(id, learner).await.unwrap();
         until("it has the state", || second.journal.commands() == [[1]]).await;
-        // The next snapshot does not need the old file either.
+        // Taking the next snapshot must succeed even if the old snapshot file is missing.
         std::fs::remove_file(path).unwrap();
         raft.propose(vec![2]).await.unwrap();
         purge(&raft).await;

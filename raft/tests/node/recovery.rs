@@ -11,12 +11,12 @@ use ottla_raft::{Raft, StartError};
 use ottla_sim_disk::SimDisk;
 use ottla_sim_disk::rng::Rng;
 
-/// A disk with a log of some commands, and the log's only segment.
+/// A disk with a one-segment log, together with that segment's bytes and the commands in it.
 struct WrittenLog {
     disk: SimDisk,
     segment: Vec<u8>,
     commands: Vec<Vec<u8>>,
-    /// Where the content of each command's frame ends.
+    /// For each command, the byte position in `segment` at which its frame ends, not counting the frame's padding.
     ends: Vec<usize>,
     /// Where the last frame ends.
     end: usize,
@@ -79,8 +79,8 @@ impl WrittenLog {
     }
 }
 
-/// S6 for the quorum's log: wherever a write is torn, the log opens with all complete frames before that point. It then accepts new
-/// commands, and keeps them across another restart.
+/// Invariant S6, applied to the quorum's log: wherever a write is torn, the log opens with all complete frames before the tear. The log
+/// then accepts new commands, and keeps them across another restart.
 #[test]
 fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     runtime().block_on(async {
@@ -91,7 +91,7 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
             let mut content = written.segment.clone();
             content[cut..].fill(0);
             if cut % 3 == 0 {
-                // Not every disk leaves zeros where a write did not arrive.
+                // Put random bytes after the cut, because some disks leave garbage instead of zeros after an interrupted write.
                 let garbage = cut..(cut + 40).min(content.len());
                 content[garbage].fill_with(|| u8::try_from(rng.below(256)).unwrap());
             }
@@ -119,7 +119,8 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     });
 }
 
-/// Recovery never truncates damage in synced data. The exception is damage in the last write, which looks like a torn write.
+/// A node refuses to start if a synced frame is damaged. The exception is damage in the last write, which looks like a torn write and is
+/// cut off.
 #[test]
 fn damage_before_the_last_frames_is_refused_at_every_byte() {
     runtime().block_on(async {
@@ -142,7 +143,7 @@ fn damage_before_the_last_frames_is_refused_at_every_byte() {
                         written.commands.starts_with(&commands),
                         "damage at {position}"
                     );
-                    // Damage to a frame's padding is harmless.
+                    // The node may start only if the damaged byte is padding or belongs to the last write.
                     let is_padding = written.segment[position] == 0;
                     assert!(is_padding || position >= last_group, "damage at {position}");
                     raft.shutdown().await;
@@ -172,8 +173,8 @@ fn a_missing_segment_in_the_middle_is_refused() {
     });
 }
 
-/// Regression: if the last segment has had only one write, none of its frames records a durable position. Recovery mistook that segment
-/// for a torn tail of the previous one, and zeroed it.
+/// Regression: the first segment had lost its last frame, and the second segment held only one write, so no frame proved a later sync.
+/// Recovery mistook the whole second segment for a torn write, and zeroed it.
 #[test]
 fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
     runtime().block_on(async {

@@ -112,7 +112,8 @@ fn initial_members_without_this_directory_are_refused() {
     });
 }
 
-/// Decision 0022: on a full disk the log uses its preallocated space, and it recovers without a restart.
+/// On a full disk, the log uses its preallocated space and then refuses commands. Once space is freed, the log accepts commands again
+/// without a restart (design decision 0022).
 #[test]
 fn a_full_disk_refuses_commands_and_heals() {
     runtime().block_on(async {
@@ -158,7 +159,7 @@ fn an_idle_quorum_notices_that_its_disk_has_space_again() {
     });
 }
 
-/// openraft stops the node if a snapshot fails, so a full disk must not be reported as a failure.
+/// On a full disk, saving a snapshot must wait rather than fail, because openraft stops the node if a snapshot fails.
 #[test]
 fn a_snapshot_waits_for_space_and_the_node_lives_on() {
     runtime().block_on(async {
@@ -189,7 +190,7 @@ fn a_snapshot_waits_for_space_and_the_node_lives_on() {
     });
 }
 
-/// The node starts without a spare segment, and without the space to create one.
+/// The node starts without a preallocated next segment (`spare.log`), and the disk has no space to create that segment.
 #[tokio::test]
 async fn a_start_on_a_full_disk_refuses_commands_and_heals() {
     let disk = SimDisk::new();
@@ -303,7 +304,7 @@ fn commands_larger_than_a_segment_are_kept_and_lead_to_snapshots() {
             raft.propose(command.clone()).await.unwrap();
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        // Every third command makes a snapshot due, and the second snapshot purges what the first covers.
+        // Every third command triggers a snapshot. At the second snapshot, the log purges the entries that the first snapshot covers.
         let metrics = raft.metrics();
         assert!(metrics.purged.is_some() && metrics.purged < metrics.snapshot);
         assert!(metrics.snapshot < metrics.applied);
@@ -328,7 +329,7 @@ fn a_large_command_without_space_is_refused_and_small_ones_go_on() {
             answer.expect("the log is blocked")
         };
         disk.limit_space(Some(0));
-        // The second command would fit into the spare segment, but would leave no room for an election.
+        // The 61 KiB command would fit into the preallocated next segment, but is refused because it would leave no room for an election.
         for size in [400 << 10, 61 << 10] {
             assert!(matches!(propose(size).await, Err(ProposeError::DiskFull)));
             assert!(!raft.metrics().is_disk_full);

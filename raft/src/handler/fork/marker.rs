@@ -1,8 +1,8 @@
-//! An empty file that records a fork across restarts. The node might not detect the fork again, because the leader may have purged the
-//! conflicting entries.
+//! An empty marker file that records a fork, which is a conflict between this node's committed entries and the leader's log. Without the
+//! file, a restarted node might miss the fork, because the leader may have purged the conflicting entries.
 //!
-//! The file name contains the node's id, because an operator who chooses this node's history copies the directory to the other nodes, where
-//! the marker must not apply.
+//! An operator who chooses this node's history copies the whole directory to the other nodes. The file name contains this node's id, so
+//! that the other nodes ignore the copied marker.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,9 +45,9 @@ impl Marker {
         self.exists
     }
 
-    /// Creates and removes the file as `is_found` changes, until the node has stopped.
+    /// Creates the marker file when `is_found` becomes true, and removes the file when `is_found` becomes false. Runs until the node stops.
     pub(super) async fn persist_changes(self, mut is_found: watch::Receiver<bool>) {
-        // `None` after a failure, which may or may not have changed the directory.
+        // Whether the marker file exists on disk. `None` means unknown, because the last attempt to create or remove the file failed.
         let mut recorded = Some(self.exists);
         while is_found.changed().await.is_ok() {
             let is_forked = *is_found.borrow_and_update();
@@ -72,7 +72,7 @@ impl Marker {
         }
     }
 
-    /// Durably creates or removes the file, whatever an earlier attempt has left.
+    /// Creates the marker file if `is_forked`, and removes the file otherwise. Then syncs the directory. The call is idempotent.
     fn record(&self, is_forked: bool) -> io::Result<()> {
         let changed = if is_forked {
             self.fs.create(&self.path).and_then(|file| file.sync())

@@ -1,4 +1,5 @@
-//! Maintains the membership on the simulated leader, using the production rules. Promised and withdrawn votes are stored as commands.
+//! Maintains the membership on the simulated leader, using the production rules. Requests to promote or demote a node are stored in the log
+//! as commands such as `4=promised` and `2=withdrawn`.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -104,7 +105,8 @@ impl Operated {
         }
     }
 
-    /// Checks that the number of voters does not decrease on its own, and that no broker-only node gets a vote. Returns the event's name.
+    /// Checks that `change` promotes only eligible nodes, and removes a voter only on request, for a new disk, or with a replacement.
+    /// Returns the name in `EVENTS` under which to count the change, if any.
     fn check(&self, change: &Change, metrics: &Metrics, seating: &Seating) -> Option<&'static str> {
         let after = match change {
             Change::AddLearner(seen) => {

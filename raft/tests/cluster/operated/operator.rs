@@ -35,7 +35,8 @@ impl Operated {
     }
 
     async fn order(self: &Rc<Self>, order: Order) {
-        // For one second after a voter is wiped, the leader still considers it healthy. A real operator would not act that quickly.
+        // Skip the request while the membership still lists a wiped disk. The leader considers a wiped voter healthy for one more second,
+        // and could accept an unsafe request. A real operator would not act that quickly.
         let Some(leader) = self
             .confirmed_leader()
             .await
@@ -77,7 +78,7 @@ impl Operated {
             .all(|(node, it)| *it == self.member(*node))
     }
 
-    /// Replaces a disk, if the quorum is settled and can do without it.
+    /// Restarts the member `node` with an empty disk. Does nothing if there are fewer than three voters or a membership change is pending.
     async fn replace_disk(self: &Rc<Self>, node: NodeId) {
         let is_safe = self.confirmed_leader().await.is_some_and(|leader| {
             let (metrics, seating) = (leader.raft.metrics(), leader.seating());
@@ -125,7 +126,7 @@ impl Operated {
         };
         let applied = process.state.now().last;
         self.stop(node);
-        // The other voters go on in the meantime, if they have a majority.
+        // In about half of the cases, let the other voters keep committing for a second, so that the recovery starts from a stale disk.
         if applied % 2 == 0 {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
