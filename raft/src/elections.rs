@@ -38,7 +38,7 @@ pub(crate) use voting::ENGINE_LEASE;
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The extra election timeout of a voter that is unfit to lead, because its disk is full or it is leaving the quorum. This wait outlasts
 /// the heartbeat pause of an unfit leader, so that one unfit leader is not replaced by another.
-const UNFIT_WAIT: Duration = unfit_leader::HEARTBEAT_PAUSE.saturating_mul(2);
+const UNFIT_VOTER_EXTRA_TIMEOUT: Duration = unfit_leader::HEARTBEAT_PAUSE.saturating_mul(2);
 
 /// The number of consecutive disk writes that a winning candidate makes: its vote, its committed vote, and its first entry.
 const WRITES_PER_ELECTION: u32 = 3;
@@ -52,14 +52,17 @@ pub(crate) struct Elections {
     pub(crate) silence: ElectionTimer,
     pub(crate) log: LogStore,
     /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
-    pub(crate) is_aside: Arc<AtomicBool>,
+    pub(crate) are_heartbeats_paused: Arc<AtomicBool>,
     /// Whether this node is about to leave the quorum.
     pub(crate) is_leaving: Arc<AtomicBool>,
 }
 
 impl Elections {
     /// Returns this node's Raft role and its voter status. Reads openraft's state directly, because openraft's metrics lag slightly.
-    async fn read_state(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
+    async fn read_role_and_standing(
+        &self,
+        engine: &Engine,
+    ) -> Result<(ServerState, Standing), EngineFatal> {
         let (node, directory) = (self.node, self.directory);
         let look = engine.with_raft_state(move |state| {
             let membership = state.membership_state.effective().membership();
@@ -72,8 +75,8 @@ impl Elections {
     }
 
     /// Starts an election at once if this node is the only voter. Waiting for the timeout would only delay startup.
-    pub(crate) async fn stand_if_alone(&self, engine: &Engine) -> Result<(), EngineFatal> {
-        let (_, standing) = self.read_state(engine).await?;
+    pub(crate) async fn elect_if_sole_voter(&self, engine: &Engine) -> Result<(), EngineFatal> {
+        let (_, standing) = self.read_role_and_standing(engine).await?;
         if standing == Standing::Alone {
             engine.trigger().elect(false).await?;
         }
@@ -81,7 +84,7 @@ impl Elections {
     }
 
     /// Whether this node should avoid leading, because its disk is full or it is leaving the quorum.
-    pub(crate) fn is_unfit(&self) -> bool {
+    pub(crate) fn is_unfit_to_lead(&self) -> bool {
         self.log.is_full() || self.is_leaving.load(Ordering::Relaxed)
     }
 
@@ -90,35 +93,37 @@ impl Elections {
         let mut unfit = UnfitLeader::default();
         let mut was_busy = false;
         // This call fails only when the engine has stopped.
-        while let Ok((state, standing)) = self.read_state(&engine).await {
+        while let Ok((state, standing)) = self.read_role_and_standing(&engine).await {
             if state == ServerState::Leader {
                 self.check_leader_fitness(&engine, &mut unfit, standing)
                     .await;
                 continue;
             }
-            self.pause_heartbeats(&engine, false);
+            self.set_heartbeats_paused(&engine, false);
             let longer = || {
-                if self.is_unfit() {
-                    UNFIT_WAIT
+                if self.is_unfit_to_lead() {
+                    UNFIT_VOTER_EXTRA_TIMEOUT
                 } else {
                     Duration::ZERO
                 }
             };
             self.silence
-                .wait_for_timeout(&self.timing, longer, || self.log.writes().last())
+                .wait_for_timeout(&self.timing, longer, || {
+                    self.log.write_timer().last_duration()
+                })
                 .await;
             let asked = Instant::now();
-            let Ok((state, standing)) = self.read_state(&engine).await else {
+            let Ok((state, standing)) = self.read_role_and_standing(&engine).await else {
                 return;
             };
             if self.silence.was_restarted_since(asked) {
                 was_busy = false;
                 continue;
             }
-            // If `read_state` was slow, openraft may be processing a call from the leader, so restart the election timer. Never do so twice
-            // in a row, or a node on a permanently slow machine would never start an election.
+            // If `read_role_and_standing` was slow, openraft may be processing a call from the leader, so restart the election timer. Never
+            // do so twice in a row, or a node on a permanently slow machine would never start an election.
             let is_busy = asked.elapsed() > self.timing.heartbeat;
-            if !standing.may_stand() || (is_busy && !was_busy) {
+            if !standing.may_be_candidate() || (is_busy && !was_busy) {
                 was_busy = is_busy;
                 self.silence.restart();
             } else if state != ServerState::Leader {
@@ -139,17 +144,24 @@ impl Elections {
         unfit: &mut UnfitLeader,
         standing: Standing,
     ) {
-        let is_unfit = self.is_unfit() && standing != Standing::Alone;
-        self.pause_heartbeats(engine, unfit.steps_aside(Instant::now(), is_unfit));
-        self.silence.note_leader();
+        let is_unfit = self.is_unfit_to_lead() && standing != Standing::Alone;
+        self.set_heartbeats_paused(
+            engine,
+            unfit.should_pause_heartbeats(Instant::now(), is_unfit),
+        );
+        self.silence.note_leader_alive();
         let mut metrics = engine.server_metrics();
         drop(metrics.borrow_and_update());
         drop(timeout(LEADER_CHECK_INTERVAL, metrics.changed()).await);
     }
 
-    fn pause_heartbeats(&self, engine: &Engine, is_aside: bool) {
-        if self.is_aside.swap(is_aside, Ordering::Relaxed) != is_aside {
-            engine.runtime_config().heartbeat(!is_aside);
+    fn set_heartbeats_paused(&self, engine: &Engine, are_heartbeats_paused: bool) {
+        if self
+            .are_heartbeats_paused
+            .swap(are_heartbeats_paused, Ordering::Relaxed)
+            != are_heartbeats_paused
+        {
+            engine.runtime_config().heartbeat(!are_heartbeats_paused);
         }
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::error::Fatal;
 use crate::fs::{self, Fs};
-use crate::log::SPARE;
-use crate::node::{LOG, Raft, SNAPSHOTS};
+use crate::log::SPARE_FILE_NAME;
+use crate::node::{LOG_DIR, Raft, SNAPSHOTS_DIR};
 use crate::types::LogIndex;
 
 /// How often `erase_history` checks whether its current step has finished.
@@ -25,11 +25,11 @@ impl Raft {
     /// A directory cannot be read.
     pub fn files(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<PathBuf>> {
         let mut files = Vec::new();
-        for dir in [dir.join(LOG), dir.join(SNAPSHOTS)] {
-            let names = fs::list_if_there(fs, &dir)?.into_iter();
+        for dir in [dir.join(LOG_DIR), dir.join(SNAPSHOTS_DIR)] {
+            let names = fs::list_or_empty(fs, &dir)?.into_iter();
             files.extend(
                 names
-                    .filter(|name| name != SPARE)
+                    .filter(|name| name != SPARE_FILE_NAME)
                     .map(|name| dir.join(name)),
             );
         }
@@ -50,7 +50,7 @@ impl Raft {
         let Some(last) = log.seal().await.map_err(failed)?.map(LogIndex) else {
             return Ok(());
         };
-        while log.purged() < Some(last.0) {
+        while log.last_purged_index() < Some(last.0) {
             // Trigger the snapshot or the purge on every poll. openraft ignores a snapshot request while it builds another snapshot, and
             // postpones a purge while it is still sending the entries to a follower.
             let metrics = self.metrics();

@@ -28,11 +28,11 @@ fn check_golden(name: &str, bytes: &[u8]) -> Vec<u8> {
     golden
 }
 
-fn id(term: u64, index: u64) -> LogIdRecord {
+fn log_id(term: u64, index: u64) -> LogIdRecord {
     LogIdRecord { term, index }
 }
 
-fn membership() -> MembershipRecord {
+fn sample_membership() -> MembershipRecord {
     let member = |node: u64| MemberRecord {
         node,
         directory: [u8::try_from(node).unwrap(); 16],
@@ -44,20 +44,20 @@ fn membership() -> MembershipRecord {
     }
 }
 
-fn entries() -> Vec<EntryRecord> {
+fn sample_entries() -> Vec<EntryRecord> {
     let entry = |index, payload| EntryRecord {
-        id: id(5, index),
+        id: log_id(5, index),
         payload,
     };
     vec![
         entry(10, PayloadRecord::Blank),
         entry(11, PayloadRecord::Command(b"a command".to_vec())),
         entry(12, PayloadRecord::Command(Vec::new())),
-        entry(13, PayloadRecord::Membership(membership())),
+        entry(13, PayloadRecord::Membership(sample_membership())),
     ]
 }
 
-fn vote() -> VoteRecord {
+fn sample_vote() -> VoteRecord {
     VoteRecord {
         term: 5,
         voted_for: Some(2),
@@ -74,22 +74,22 @@ fn a_segment_matches_its_golden_file() {
     };
     let header = SegmentRecord {
         number: 7,
-        vote: Some(vote()),
-        committed: Some(id(4, 8)),
-        purged: Some(id(3, 5)),
-        last: Some(id(4, 9)),
+        vote: Some(sample_vote()),
+        committed: Some(log_id(4, 8)),
+        purged: Some(log_id(3, 5)),
+        last: Some(log_id(4, 9)),
     };
     let mut put = |kind, durable, body: &[u8]| {
         frame::encode(&mut bytes, &mut link, kind, durable, body);
     };
     put(Kind::Segment, 0, &archive::to_bytes(&header));
-    for entry in entries() {
+    for entry in sample_entries() {
         put(Kind::Entry, 0, &archive::to_bytes(&entry));
     }
-    put(Kind::Vote, 512, &archive::to_bytes(&vote()));
-    put(Kind::Committed, 512, &archive::to_bytes(&id(5, 11)));
+    put(Kind::Vote, 512, &archive::to_bytes(&sample_vote()));
+    put(Kind::Committed, 512, &archive::to_bytes(&log_id(5, 11)));
     put(Kind::Truncate, 512, &archive::to_bytes(&12_u64));
-    put(Kind::Purge, 512, &archive::to_bytes(&id(5, 10)));
+    put(Kind::Purge, 512, &archive::to_bytes(&log_id(5, 10)));
     let golden = check_golden("log-segment.v1", &bytes);
 
     let mut position = 0;
@@ -100,12 +100,16 @@ fn a_segment_matches_its_golden_file() {
         position = frame.end;
     }
     let mut expected = vec![Content::Segment(header)];
-    expected.extend(entries().iter().map(|entry| Content::Entry(entry.id)));
+    expected.extend(
+        sample_entries()
+            .iter()
+            .map(|entry| Content::Entry(entry.id)),
+    );
     expected.extend([
-        Content::Vote(vote()),
-        Content::Committed(id(5, 11)),
+        Content::Vote(sample_vote()),
+        Content::Committed(log_id(5, 11)),
         Content::Truncate(12),
-        Content::Purge(id(5, 10)),
+        Content::Purge(log_id(5, 10)),
     ]);
     assert_eq!(contents, expected);
     assert_eq!(inspect::segment(&golden).flatten().count(), expected.len());
@@ -114,9 +118,9 @@ fn a_segment_matches_its_golden_file() {
 #[test]
 fn a_snapshot_matches_its_golden_file() {
     let meta = SnapshotRecord {
-        last: Some(id(5, 13)),
-        membership_at: Some(id(5, 13)),
-        membership: membership(),
+        last: Some(log_id(5, 13)),
+        membership_at: Some(log_id(5, 13)),
+        membership: sample_membership(),
         id: "5-13".to_owned(),
     };
     let golden = check_golden("snapshot.v1", &snapshot::encode(&meta, b"the state"));
@@ -139,34 +143,34 @@ fn calls_and_answers_match_their_golden_files() {
         },
     };
     let meta = SnapshotRecord {
-        last: Some(id(5, 13)),
+        last: Some(log_id(5, 13)),
         membership_at: None,
-        membership: membership(),
+        membership: sample_membership(),
         id: "5-13".to_owned(),
     };
-    let (previous, committed) = (Some(id(4, 9)), Some(id(4, 8)));
+    let (previous, committed) = (Some(log_id(4, 9)), Some(log_id(4, 8)));
     let data = b"a piece".to_vec();
     let calls = [
         (
             "append",
             Call::Append {
-                vote: vote(),
+                vote: sample_vote(),
                 previous,
-                entries: entries(),
+                entries: sample_entries(),
                 committed,
             },
         ),
         (
             "vote",
             Call::Vote {
-                vote: vote(),
+                vote: sample_vote(),
                 last: None,
             },
         ),
         (
             "snapshot",
             Call::Snapshot {
-                vote: vote(),
+                vote: sample_vote(),
                 meta,
                 offset: 7,
                 data,
@@ -189,22 +193,27 @@ fn calls_and_answers_match_their_golden_files() {
         ("append", Answer::Append(AppendAnswer::Success)),
         (
             "append-part",
-            Answer::Append(AppendAnswer::PartialSuccess(Some(id(5, 11)))),
+            Answer::Append(AppendAnswer::PartialSuccess(Some(log_id(5, 11)))),
         ),
         ("append-conflict", Answer::Append(AppendAnswer::Conflict)),
         (
             "append-vote",
-            Answer::Append(AppendAnswer::HigherVote(vote())),
+            Answer::Append(AppendAnswer::HigherVote(sample_vote())),
         ),
         (
             "vote",
             Answer::Vote {
-                vote: vote(),
+                vote: sample_vote(),
                 is_granted: true,
-                last: Some(id(4, 9)),
+                last: Some(log_id(4, 9)),
             },
         ),
-        ("snapshot", Answer::Snapshot { vote: vote() }),
+        (
+            "snapshot",
+            Answer::Snapshot {
+                vote: sample_vote(),
+            },
+        ),
         (
             "snapshot-mismatch",
             Answer::SnapshotMismatch { expected, found },
@@ -280,7 +289,7 @@ proptest! {
 
     /// A frame is rejected if it has the wrong sequence number, or if it was written after a different predecessor.
     #[test]
-    fn a_frame_of_another_history_does_not_continue_this_one(
+    fn a_frame_with_the_wrong_sequence_or_predecessor_is_rejected(
         entry in any_entry(), sequence in 0..u64::MAX - 10, chain: u32, other: u32,
     ) {
         prop_assume!(chain != other);

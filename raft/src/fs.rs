@@ -115,7 +115,7 @@ pub(crate) fn read_all(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Lists the names in `dir`. The list is empty if the directory does not exist.
-pub(crate) fn list_if_there(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn list_or_empty(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
     match fs.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         names => names,

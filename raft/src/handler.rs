@@ -23,7 +23,7 @@ use crate::node::{Inner, Raft};
 use crate::rpc::{self, Address, Answer, AppendAnswer, Call, Identity, Refusal, Response};
 
 pub(crate) use fork::Fork;
-pub(crate) use pieces::Pieces;
+pub(crate) use pieces::SnapshotAssembler;
 
 impl Raft {
     /// Answers a peer's call. A malformed request is answered with a refusal.
@@ -40,7 +40,7 @@ impl Raft {
         let answer = match rpc::decode_request(request) {
             Ok(request) => {
                 to = request.address.from;
-                inner.answer(local, request).await
+                inner.answer_request(local, request).await
             }
             Err(refusal) => Err(refusal),
         };
@@ -58,7 +58,11 @@ impl Raft {
 }
 
 impl Inner {
-    async fn answer(&self, local: Identity, request: rpc::Request) -> Result<Answer, Refusal> {
+    async fn answer_request(
+        &self,
+        local: Identity,
+        request: rpc::Request,
+    ) -> Result<Answer, Refusal> {
         let Address { cluster, from, to } = request.address;
         if cluster != self.config.cluster.0 {
             return Err(Refusal::OtherCluster);
@@ -66,7 +70,7 @@ impl Inner {
         if to != local {
             return Err(Refusal::NotAddressed);
         }
-        self.elections.silence.note_reached();
+        self.elections.silence.note_called_by_member();
         // The log writer is blocked by a full disk. Refuse the call at once, because openraft would not answer until the disk has space.
         if *self.log.blocked().borrow() {
             return Err(Refusal::DiskFull);
@@ -74,7 +78,7 @@ impl Inner {
         if !is_well_formed(&request.call) {
             return Err(Refusal::Malformed);
         }
-        self.check_history(from.node, &request.call)?;
+        self.refuse_if_forked(from.node, &request.call)?;
         match request.call {
             Call::Append {
                 vote,
@@ -83,12 +87,12 @@ impl Inner {
                 committed,
             } => {
                 let _hearing = self.note_leader_call(&vote);
-                let size = entries.iter().map(entry_size).sum();
+                let size = entries.iter().map(estimate_entry_size).sum();
                 if !entries.is_empty() && !self.log.has_room(size).await {
                     return Err(Refusal::DiskFull);
                 }
                 let last = entries.last().map(|entry| entry.id).or(previous);
-                let covers_committed = last.map(|id| id.index) >= self.log.committed();
+                let covers_committed = last.map(|id| id.index) >= self.log.committed_index();
                 let rpc = AppendEntriesRequest::<Types> {
                     vote: vote.into(),
                     prev_log_id: previous.map(Into::into),
@@ -100,7 +104,7 @@ impl Inner {
                 if covers_committed && answer.is_ok() {
                     self.fork.clear();
                 }
-                let answer = Answer::Append(append_answer(&answer));
+                let answer = Answer::Append(to_append_answer(&answer));
                 reject_vote_for_same_id(answer, &vote, from)
             }
             Call::Vote { vote, last } => {
@@ -121,7 +125,7 @@ impl Inner {
                 Ok(Answer::PreVote { is_granted })
             }
             Call::Stand { vote } => Ok(Answer::Stand {
-                is_standing: self.stand_on_request(vote),
+                is_standing: self.start_requested_election(vote),
             }),
             Call::Snapshot {
                 vote,
@@ -156,7 +160,7 @@ impl Inner {
             .leader_id
             .term;
         let is_leader = vote.is_committed && vote.term >= term;
-        is_leader.then(|| self.elections.silence.hear_leader())
+        is_leader.then(|| self.elections.silence.begin_leader_call())
     }
 }
 
@@ -194,7 +198,7 @@ fn reject_vote_for_same_id(
     Ok(answer)
 }
 
-fn append_answer(answer: &AppendResult<Types>) -> AppendAnswer {
+fn to_append_answer(answer: &AppendResult<Types>) -> AppendAnswer {
     match answer {
         Ok(_) => AppendAnswer::Success,
         Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
@@ -203,7 +207,7 @@ fn append_answer(answer: &AppendResult<Types>) -> AppendAnswer {
 }
 
 /// Estimates the number of bytes that an entry occupies in the log.
-fn entry_size(entry: &crate::archive::EntryRecord) -> usize {
+fn estimate_entry_size(entry: &crate::archive::EntryRecord) -> usize {
     let body = match &entry.payload {
         crate::archive::PayloadRecord::Command(bytes) => bytes.len(),
         _ => 1024,

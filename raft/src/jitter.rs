@@ -14,7 +14,7 @@ pub(crate) fn seed_this_thread(seed: Option<u64>) {
 
 /// Returns a random number in `0..=max`.
 pub(crate) fn up_to(max: u64) -> u64 {
-    next() % max.saturating_add(1)
+    next_random() % max.saturating_add(1)
 }
 
 /// Returns a random number between 0 and 1.
@@ -25,7 +25,7 @@ pub(crate) fn fraction() -> f64 {
 }
 
 /// Returns a random number. Uses `SplitMix64` if this thread has a seed, and the randomness of `RandomState` otherwise.
-fn next() -> u64 {
+fn next_random() -> u64 {
     let Some(seed) = SEED.get() else {
         return RandomState::new().hash_one(());
     };

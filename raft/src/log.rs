@@ -28,7 +28,7 @@ mod room_tests;
 mod suite_tests;
 
 pub(crate) use recovery::{set_aside, verify};
-pub(crate) use salvage::{Intact, salvage};
-pub(crate) use segment::SPARE;
+pub(crate) use salvage::{IntactFrames, salvage};
+pub(crate) use segment::SPARE_FILE_NAME;
 pub(crate) use store::LogStore;
-pub(crate) use writes::SYNC_MAX;
+pub(crate) use writes::WRITE_TIME_MAX;

@@ -23,7 +23,7 @@ use crate::snapshot::Snapshots;
 use crate::types::LogIndex;
 
 /// How many bytes of commands one `apply` call processes on the async runtime. Further commands are applied on a blocking thread.
-const INLINE_SIZE_MAX: usize = 64 << 10;
+const INLINE_APPLY_SIZE_MAX: usize = 64 << 10;
 /// A snapshot is due once the commands applied since the last snapshot would fill this many segments.
 const SEGMENTS_PER_SNAPSHOT: usize = 16;
 
@@ -32,8 +32,8 @@ pub(crate) struct Machine {
     user: Arc<Mutex<Box<dyn StateMachine>>>,
     io: IoMode,
     /// The total size of the commands applied since a snapshot was last taken or requested, in bytes.
-    uncovered: usize,
-    uncovered_max: usize,
+    bytes_since_snapshot: usize,
+    bytes_since_snapshot_max: usize,
     snapshot_due: watch::Sender<()>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
@@ -65,8 +65,8 @@ impl Machine {
         Ok(Self {
             user: Arc::new(Mutex::new(user)),
             io: config.io,
-            uncovered: 0,
-            uncovered_max: segment_size.saturating_mul(SEGMENTS_PER_SNAPSHOT),
+            bytes_since_snapshot: 0,
+            bytes_since_snapshot_max: segment_size.saturating_mul(SEGMENTS_PER_SNAPSHOT),
             snapshot_due: watch::Sender::new(()),
             last_applied,
             membership,
@@ -111,7 +111,7 @@ impl Machine {
 
 impl RaftStateMachine<Types> for Machine {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = UnsavedSnapshot;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.last_applied, self.membership.clone()))
@@ -131,7 +131,7 @@ impl RaftStateMachine<Types> for Machine {
                     let index = LogIndex(entry.log_id.index);
                     size = size.saturating_add(command.0.len());
                     let apply = move |user: &mut dyn StateMachine| user.apply(index, &command.0);
-                    response.0 = self.with_machine(size > INLINE_SIZE_MAX, apply).await;
+                    response.0 = self.with_machine(size > INLINE_APPLY_SIZE_MAX, apply).await;
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
@@ -146,22 +146,22 @@ impl RaftStateMachine<Types> for Machine {
         for (responder, response) in responses {
             responder.send(response);
         }
-        self.uncovered = self.uncovered.saturating_add(size);
-        if self.uncovered > self.uncovered_max {
-            self.uncovered = 0;
+        self.bytes_since_snapshot = self.bytes_since_snapshot.saturating_add(size);
+        if self.bytes_since_snapshot > self.bytes_since_snapshot_max {
+            self.bytes_since_snapshot = 0;
             self.snapshot_due.send_replace(());
         }
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> UnsavedSnapshot {
         let meta = SnapshotMeta {
             last_log_id: self.last_applied,
             last_membership: self.membership.clone(),
         };
         let state = self.with_machine(true, |user| user.snapshot()).await;
-        self.uncovered = 0;
-        Builder {
+        self.bytes_since_snapshot = 0;
+        UnsavedSnapshot {
             meta,
             state: Arc::new(state),
             snapshots: self.snapshots.clone(),
@@ -181,7 +181,7 @@ impl RaftStateMachine<Types> for Machine {
             .with_machine(true, move |user| user.restore(index, &state))
             .await;
         restored.map_err(io::Error::other)?;
-        self.uncovered = 0;
+        self.bytes_since_snapshot = 0;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.applied
@@ -199,13 +199,13 @@ impl RaftStateMachine<Types> for Machine {
 }
 
 /// A serialized state that has yet to be saved as a snapshot.
-pub(crate) struct Builder {
+pub(crate) struct UnsavedSnapshot {
     meta: SnapshotMeta,
     state: SnapshotData,
     snapshots: Snapshots,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for UnsavedSnapshot {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {

@@ -10,7 +10,7 @@ use crate::types::NodeId;
 
 /// How long a voter counts as reachable after its last response. This must exceed the heartbeat pause with which a leader provokes an
 /// election (`HEARTBEAT_PAUSE`).
-const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(3);
+const VOTER_SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Returns the voters that have not answered recently, or `None` if a majority has answered.
 ///
@@ -18,7 +18,7 @@ const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(3);
 pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> Option<Vec<Id>> {
     let (heard, silent): (Vec<_>, Vec<_>) = voters
         .into_iter()
-        .partition(|(_, since)| since.is_some_and(|since| since < ANSWER_COUNTS_FOR));
+        .partition(|(_, since)| since.is_some_and(|since| since < VOTER_SILENCE_MAX));
     (heard.len() <= silent.len()).then(|| silent.into_iter().map(|(id, _)| id).collect())
 }
 

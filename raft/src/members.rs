@@ -98,7 +98,7 @@ pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Optio
     }
     demote_leaving_voters(metrics, seen, leaving).or_else(|| {
         seen.iter()
-            .find_map(|one| change_for(metrics, one, seen, leaving))
+            .find_map(|one| change_for_node(metrics, one, seen, leaving))
     })
 }
 
@@ -120,11 +120,11 @@ fn demote_leaving_voters(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) ->
             after.retain(|node| Some(*node) != last);
         }
     }
-    has_both_majorities(metrics, &after).then_some(Change::FewerVotes(after))
+    has_majority_before_and_after(metrics, &after).then_some(Change::FewerVotes(after))
 }
 
 /// Whether a majority answers both among the current voters and among `after`, the voters that a change would produce.
-fn has_both_majorities(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
+fn has_majority_before_and_after(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
     let healthy = |set: &BTreeSet<NodeId>| {
         set.iter()
             .filter(|node| is_healthy(metrics, **node))
@@ -148,7 +148,12 @@ fn promotable_learners(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> B
         .collect()
 }
 
-fn change_for(metrics: &Metrics, seen: &Seen, all: &[Seen], leaving: &Leaving) -> Option<Change> {
+fn change_for_node(
+    metrics: &Metrics,
+    seen: &Seen,
+    all: &[Seen],
+    leaving: &Leaving,
+) -> Option<Change> {
     let node = seen.node;
     let has_same_disk = |known: &Member| known.directory == seen.member.directory;
     let known = metrics.voters.get(&node);
@@ -163,7 +168,7 @@ fn change_for(metrics: &Metrics, seen: &Seen, all: &[Seen], leaving: &Leaving) -
     }
     if let Some(voter) = metrics.voters.get(&node) {
         let is_replaced = !has_same_disk(voter) && node != metrics.node;
-        return (is_replaced && can_do_without(metrics, node)).then(|| {
+        return (is_replaced && has_majority_without(metrics, node)).then(|| {
             let others = metrics.voters.keys().filter(|voter| **voter != node);
             Change::Voters(others.copied().collect())
         });
@@ -196,7 +201,7 @@ fn is_healthy(metrics: &Metrics, node: NodeId) -> bool {
 }
 
 /// Whether the healthy voters other than `node` are a majority of all voters.
-fn can_do_without(metrics: &Metrics, node: NodeId) -> bool {
+fn has_majority_without(metrics: &Metrics, node: NodeId) -> bool {
     let others = metrics.voters.keys().filter(|voter| **voter != node);
     let healthy = others.filter(|voter| is_healthy(metrics, **voter));
     healthy.count() > metrics.voters.len() / 2
@@ -272,11 +277,11 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
     metrics
         .voter_sets
         .iter()
-        .find_map(|set| describe_missing_of(set, voters, seen))
+        .find_map(|set| describe_missing_in_set(set, voters, seen))
 }
 
 /// Explains which voters of `set` are unreachable or have lost their disk. Returns `None` if the available voters are a majority of `set`.
-fn describe_missing_of(
+fn describe_missing_in_set(
     set: &BTreeSet<NodeId>,
     voters: &BTreeMap<NodeId, Member>,
     seen: &[Seen],
@@ -308,7 +313,7 @@ mod tests {
     use crate::metrics::Replica;
     use crate::types::{DirectoryId, LogIndex, Term};
 
-    const NOW: Option<Duration> = Some(Duration::ZERO);
+    const JUST_NOW: Option<Duration> = Some(Duration::ZERO);
 
     pub(super) fn disk(number: u8) -> Member {
         Member {
@@ -325,12 +330,12 @@ mod tests {
     }
 
     /// Returns the metrics of node 1 as the leader of voters 1 to `count`. All are healthy and caught up, and node n has disk n.
-    pub(super) fn leader_of(count: u8) -> Metrics {
+    pub(super) fn leader_metrics(count: u8) -> Metrics {
         let nodes = || (1..=count).map(|node| NodeId(u64::from(node)));
         let replica = Replica {
             log_end: Some(LogIndex(1000)),
-            since_answer: NOW,
-            since_caught_up: NOW,
+            since_answer: JUST_NOW,
+            since_caught_up: JUST_NOW,
         };
         Metrics {
             node: NodeId(1),
@@ -355,7 +360,7 @@ mod tests {
         next_change(metrics, seen, &Leaving::default())
     }
 
-    pub(super) fn silence(metrics: &mut Metrics, node: u64) {
+    pub(super) fn mark_unresponsive(metrics: &mut Metrics, node: u64) {
         let replica = metrics.replicas.get_mut(&NodeId(node)).unwrap();
         replica.since_answer = Some(HEALTH_TIMEOUT);
     }
@@ -367,16 +372,16 @@ mod tests {
     #[test]
     fn nothing_changes_while_all_directories_match() {
         let all = [seen(1, 1), seen(2, 2), seen(3, 3)];
-        assert_eq!(due_change(&leader_of(3), &all), None);
+        assert_eq!(due_change(&leader_metrics(3), &all), None);
         // Nodes that do not answer cause no change either.
-        assert_eq!(due_change(&leader_of(3), &all[..1]), None);
+        assert_eq!(due_change(&leader_metrics(3), &all[..1]), None);
     }
 
     #[test]
-    fn a_replaced_disk_leaves_follows_catches_up_and_votes_again() {
+    fn a_voter_with_a_new_disk_is_removed_then_rejoins_and_is_promoted() {
         let wiped = [seen(3, 9)];
-        let mut metrics = leader_of(3);
-        silence(&mut metrics, 3);
+        let mut metrics = leader_metrics(3);
+        mark_unresponsive(&mut metrics, 3);
         assert_eq!(due_change(&metrics, &wiped), Some(voters(&[1, 2])));
         metrics.voters.remove(&NodeId(3));
         metrics.replicas.remove(&NodeId(3));
@@ -405,25 +410,25 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_is_withdrawn_only_while_a_majority_of_all_answers() {
-        let mut metrics = leader_of(3);
-        silence(&mut metrics, 2);
+    fn a_wiped_voter_is_removed_only_if_the_other_healthy_voters_are_a_majority() {
+        let mut metrics = leader_metrics(3);
+        mark_unresponsive(&mut metrics, 2);
         assert_eq!(due_change(&metrics, &[seen(3, 9)]), None);
         // With two voters, the remaining voter alone is not a majority.
-        assert_eq!(due_change(&leader_of(2), &[seen(2, 9)]), None);
-        let mut metrics = leader_of(5);
-        silence(&mut metrics, 4);
+        assert_eq!(due_change(&leader_metrics(2), &[seen(2, 9)]), None);
+        let mut metrics = leader_metrics(5);
+        mark_unresponsive(&mut metrics, 4);
         assert_eq!(
             due_change(&metrics, &[seen(5, 9)]),
             Some(voters(&[1, 2, 3, 4]))
         );
-        silence(&mut metrics, 3);
+        mark_unresponsive(&mut metrics, 3);
         assert_eq!(due_change(&metrics, &[seen(5, 9)]), None);
     }
 
     #[test]
     fn missing_voters_are_reported_with_the_reason() {
-        let metrics = leader_of(3);
+        let metrics = leader_metrics(3);
         assert_eq!(
             describe_missing(&metrics, &[seen(1, 1), seen(2, 2), seen(3, 9)]),
             None,
@@ -434,7 +439,7 @@ mod tests {
         let missing = "node 1 runs with a new or emptied disk, node 2 does not answer.";
         assert!(said.contains(missing), "{said}");
         // A node with a wiped disk knows no voters.
-        let wiped = describe_missing(&leader_of(0), &[seen(3, 9)]).unwrap();
+        let wiped = describe_missing(&leader_metrics(0), &[seen(3, 9)]).unwrap();
         assert!(wiped.contains("new to the quorum"), "{wiped}");
     }
 
@@ -445,7 +450,7 @@ mod tests {
             seen.member.address = "elsewhere:9093".to_owned();
             seen
         };
-        let mut metrics = leader_of(3);
+        let mut metrics = leader_metrics(3);
         metrics.observers.insert(NodeId(4), disk(4));
         for number in [1, 3, 4] {
             let node = NodeId(u64::from(number));
@@ -464,10 +469,13 @@ mod tests {
     /// only nodes 1 and 2, so losing either node stopped the quorum, and no log message explained why.
     #[test]
     fn an_interrupted_change_is_completed_first() {
-        let mut metrics = leader_of(3);
+        let mut metrics = leader_metrics(3);
         let sets = [&[1, 2][..], &[1, 2, 3]].map(|set| set.iter().copied().map(NodeId).collect());
         metrics.voter_sets = sets.into();
-        assert_eq!(due_change(&metrics, &[seen(3, 9)]), Some(fewer(&[1, 2, 3])));
+        assert_eq!(
+            due_change(&metrics, &[seen(3, 9)]),
+            Some(demotion_to(&[1, 2, 3]))
+        );
         metrics.node = NodeId(4);
         let ended = due_change(&metrics, &[]);
         assert_eq!(ended, Some(voters(&[1, 2, 3])), "it leaves itself");
@@ -477,8 +485,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_grows_by_the_peers_that_answer() {
-        let metrics = leader_of(1);
+    fn a_sole_voter_adds_a_reachable_peer_as_a_learner() {
+        let metrics = leader_metrics(1);
         let add = Some(Change::AddLearner(seen(2, 2)));
         assert_eq!(due_change(&metrics, &[seen(1, 1), seen(2, 2)]), add);
     }
@@ -491,32 +499,38 @@ mod tests {
         }
     }
 
-    fn fewer(nodes: &[u64]) -> Change {
+    fn demotion_to(nodes: &[u64]) -> Change {
         Change::FewerVotes(nodes.iter().copied().map(NodeId).collect())
     }
 
     #[test]
     fn leaving_voters_are_demoted_and_the_count_stays_odd() {
         let after = |metrics: &Metrics, votes| next_change(metrics, &[], &leaving(votes, &[]));
-        assert_eq!(after(&leader_of(5), &[4, 5]), Some(fewer(&[1, 2, 3])));
-        assert_eq!(after(&leader_of(5), &[2]), Some(fewer(&[1, 3, 4])));
-        let mut metrics = leader_of(5);
-        silence(&mut metrics, 2);
-        assert_eq!(after(&metrics, &[5]), Some(fewer(&[1, 3, 4])));
-        assert_eq!(after(&leader_of(3), &[3]), Some(fewer(&[1, 2])));
-        assert_eq!(after(&leader_of(2), &[2]), Some(fewer(&[1])));
+        assert_eq!(
+            after(&leader_metrics(5), &[4, 5]),
+            Some(demotion_to(&[1, 2, 3]))
+        );
+        assert_eq!(
+            after(&leader_metrics(5), &[2]),
+            Some(demotion_to(&[1, 3, 4]))
+        );
+        let mut metrics = leader_metrics(5);
+        mark_unresponsive(&mut metrics, 2);
+        assert_eq!(after(&metrics, &[5]), Some(demotion_to(&[1, 3, 4])));
+        assert_eq!(after(&leader_metrics(3), &[3]), Some(demotion_to(&[1, 2])));
+        assert_eq!(after(&leader_metrics(2), &[2]), Some(demotion_to(&[1])));
         // The leader does not demote itself. Another node must lead first, which is impossible in a quorum of one.
-        assert_eq!(after(&leader_of(5), &[1]), None);
-        assert_eq!(after(&leader_of(1), &[1]), None);
+        assert_eq!(after(&leader_metrics(5), &[1]), None);
+        assert_eq!(after(&leader_metrics(1), &[1]), None);
         // Node 3 is not demoted, because nodes 1 and 2 would be the only voters and node 2 does not answer.
-        let mut metrics = leader_of(3);
-        silence(&mut metrics, 2);
+        let mut metrics = leader_metrics(3);
+        mark_unresponsive(&mut metrics, 2);
         assert_eq!(after(&metrics, &[3]), None);
     }
 
     #[test]
     fn a_learner_takes_the_place_of_a_voter_that_leaves() {
-        let mut metrics = leader_of(3);
+        let mut metrics = leader_metrics(3);
         let replica = metrics.replicas[&NodeId(1)];
         metrics.observers.insert(NodeId(4), disk(4));
         metrics.replicas.insert(NodeId(4), replica);
@@ -527,10 +541,10 @@ mod tests {
             "a fourth voter helps nobody"
         );
         let taken = next_change(&metrics, &seen, &leaving(&[3], &[]));
-        assert_eq!(taken, Some(fewer(&[1, 2, 4])));
+        assert_eq!(taken, Some(demotion_to(&[1, 2, 4])));
         // The learner is leaving too, so it cannot replace the voter.
         let taken = next_change(&metrics, &seen, &leaving(&[3, 4], &[]));
-        assert_eq!(taken, Some(fewer(&[1, 2])));
+        assert_eq!(taken, Some(demotion_to(&[1, 2])));
         let gone = next_change(&metrics, &seen, &leaving(&[], &[4]));
         assert_eq!(gone, Some(Change::Dismiss(NodeId(4))));
         metrics.observers.clear();
@@ -540,7 +554,7 @@ mod tests {
 
     #[test]
     fn a_fourth_and_fifth_voter_are_promoted_together() {
-        let mut metrics = leader_of(3);
+        let mut metrics = leader_metrics(3);
         let replica = metrics.replicas[&NodeId(1)];
         for number in [4, 5] {
             let node = NodeId(u64::from(number));
@@ -553,8 +567,8 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_completes_its_own_removal_reports_no_new_disk() {
-        let mut metrics = leader_of(3);
+    fn completing_the_leaders_removal_is_not_logged_as_a_disk_replacement() {
+        let mut metrics = leader_metrics(3);
         let said = describe_next(&voters(&[1, 2]), &metrics);
         assert!(said.starts_with("node 3 has a new disk"), "{said}");
         metrics.voter_sets.push([NodeId(2), NodeId(3)].into());

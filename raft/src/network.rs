@@ -34,11 +34,11 @@ use crate::types::{ClusterId, Member, NodeId, Peer};
 use line::{CallError, PeerClient};
 
 /// The backoff after a call that did not reach a voter.
-const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(20);
+const UNREACHABLE_VOTER_BACKOFF: Duration = Duration::from_millis(20);
 /// The backoff for each KiB of a failed append, because a large request is expensive to build again.
 const BACKOFF_PER_KIB: Duration = Duration::from_micros(30);
 /// The interval between heartbeats to an observer.
-const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
+const OBSERVER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// The backoff after a call that did not reach an observer.
 const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
 /// The backoff after a failed snapshot transfer. It is long because each attempt sends a large piece, and a node whose committed entries
@@ -46,10 +46,10 @@ const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
 const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a peer's answers to heartbeats are ignored after an append or a snapshot to that peer has failed. A successful retry ends
 /// this period early.
-const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(3);
+const REPLICATION_FAILURE_WINDOW: Duration = Duration::from_secs(3);
 /// The delay before a process that no member has called yet repeats a granted pre-vote. Only the second answer counts. Such a process may
 /// be running on a copy of a live node's disk, so the other voters get time to be elected first.
-const POSSIBLE_CLONE_DELAY: Duration = Duration::from_secs(2);
+const PRE_VOTE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
 
 /// The factory from which openraft gets a `Connection` for each peer.
@@ -63,7 +63,7 @@ pub(crate) struct Network {
     pub(crate) heartbeat: Duration,
     pub(crate) silence: ElectionTimer,
     /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
-    pub(crate) is_aside: Arc<AtomicBool>,
+    pub(crate) are_heartbeats_paused: Arc<AtomicBool>,
     /// The engine's metrics, which show whether a peer is a voter. This is set once the engine has started.
     pub(crate) server: Arc<OnceLock<Watch<ServerMetrics>>>,
     pub(crate) log: LogStore,
@@ -82,25 +82,25 @@ struct Contact {
 }
 
 impl Contacts {
-    pub(crate) fn last(&self, node: NodeId) -> Option<Instant> {
-        self.all().get(&node)?.answered
+    pub(crate) fn last_answered_at(&self, node: NodeId) -> Option<Instant> {
+        self.lock_contacts().get(&node)?.answered
     }
 
-    fn note(&self, node: NodeId, class: CallClass, has_answered: bool) {
-        let mut all = self.all();
+    fn record_call_result(&self, node: NodeId, class: CallClass, has_answered: bool) {
+        let mut all = self.lock_contacts();
         let contact = all.entry(node).or_default();
         if class == CallClass::Snapshot {
             contact.failed = (!has_answered).then(Instant::now);
         }
         let is_failing = contact
             .failed
-            .is_some_and(|at| at.elapsed() < FAILURE_COUNTS_FOR);
+            .is_some_and(|at| at.elapsed() < REPLICATION_FAILURE_WINDOW);
         if has_answered && !is_failing {
             contact.answered = Some(Instant::now());
         }
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<NodeId, Contact>> {
+    fn lock_contacts(&self) -> MutexGuard<'_, BTreeMap<NodeId, Contact>> {
         self.0.lock()
     }
 }
@@ -129,8 +129,13 @@ impl RaftNetworkFactory<Types> for Network {
 
 impl Network {
     /// Asks a voter to stand for election, and returns whether it agreed.
-    pub(crate) async fn ask_to_stand(&self, target: NodeId, node: &Member, vote: &Vote) -> bool {
-        let is_standing = self.connect(target, node).ask_to_stand(vote).await;
+    pub(crate) async fn ask_to_start_election(
+        &self,
+        target: NodeId,
+        node: &Member,
+        vote: &Vote,
+    ) -> bool {
+        let is_standing = self.connect(target, node).ask_to_start_election(vote).await;
         matches!(is_standing, Ok(true))
     }
 
@@ -177,7 +182,10 @@ impl Connection {
             };
             // Observers need fewer heartbeats, so delay this heartbeat unless the peer is or becomes a voter. No backlog builds up, because
             // openraft merges the heartbeats that fall due during the delay.
-            if timeout(OBSERVER_HEARTBEAT, is_voter).await.is_err() {
+            if timeout(OBSERVER_HEARTBEAT_INTERVAL, is_voter)
+                .await
+                .is_err()
+            {
                 return line.call(CallClass::Consensus, call).await;
             }
         }
@@ -215,7 +223,7 @@ impl Connection {
         }
     }
 
-    async fn ask_to_stand(&self, vote: &Vote) -> Result<bool, CallError> {
+    async fn ask_to_start_election(&self, vote: &Vote) -> Result<bool, CallError> {
         let call = Call::Stand { vote: vote.into() };
         match self.line.call(CallClass::Consensus, call).await? {
             Answer::Stand { is_standing } => Ok(is_standing),
@@ -223,7 +231,7 @@ impl Connection {
         }
     }
 
-    async fn would_vote(&self, rpc: &VoteRequest<Types>) -> Result<bool, CallError> {
+    async fn request_pre_vote(&self, rpc: &VoteRequest<Types>) -> Result<bool, CallError> {
         let call = Call::PreVote {
             vote: (&rpc.vote).into(),
             last: rpc.last_log_id.map(Into::into),
@@ -302,10 +310,10 @@ impl RaftNetworkV2<Types> for Connection {
         // be elected first. Skip the delay in a new quorum, where no node has been called yet.
         let has_had_leader = rpc.last_log_id.is_some_and(|id| id.index > 0);
         let may_be_clone = has_had_leader && !self.line.network.silence.is_reached();
-        let mut is_granted = self.would_vote(&rpc).await?;
+        let mut is_granted = self.request_pre_vote(&rpc).await?;
         if is_granted && may_be_clone {
-            sleep(POSSIBLE_CLONE_DELAY).await;
-            is_granted = self.would_vote(&rpc).await?;
+            sleep(PRE_VOTE_RECHECK_DELAY).await;
+            is_granted = self.request_pre_vote(&rpc).await?;
         }
         // A pre-vote response carries neither a vote nor a log id. Pass the lowest values, which have no effect on openraft.
         Ok(VoteResponse::new(Vote::new(0, NOBODY), None, is_granted))
@@ -348,7 +356,7 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         if *request.to_node_id() == self.line.peer.id {
             // If the successor declines, the voters hold an ordinary election.
-            self.ask_to_stand(request.from_leader()).await?;
+            self.ask_to_start_election(request.from_leader()).await?;
         }
         Ok(Ok(()))
     }
@@ -359,7 +367,7 @@ impl RaftNetworkV2<Types> for Connection {
         let least = if server.is_some_and(|server| is_observer(&server.borrow_watched(), peer)) {
             OBSERVER_BACKOFF
         } else {
-            UNREACHABLE_BACKOFF
+            UNREACHABLE_VOTER_BACKOFF
         };
         let pause = least.max(self.pause);
         Some(Backoff::new(std::iter::repeat(pause)))

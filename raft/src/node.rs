@@ -24,14 +24,14 @@ use crate::error::{
     BarrierError, Fatal, InitializeError, MembershipError, ProposeError, StartError,
 };
 use crate::fs::Fs;
-use crate::handler::{Fork, Pieces};
+use crate::handler::{Fork, SnapshotAssembler};
 use crate::jitter;
 use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::members::{Change, Seen};
 use crate::network::Network;
 use crate::ports::{StateMachine, Transport};
-use crate::progress::Progress;
+use crate::progress::CatchUpTimes;
 use crate::repair;
 use crate::rpc::Identity;
 use crate::snapshot::Snapshots;
@@ -42,8 +42,8 @@ use crate::{Applied, Metrics};
 mod tests;
 
 /// The subdirectory that holds the log.
-pub(crate) const LOG: &str = "log";
-pub(crate) const SNAPSHOTS: &str = "snapshots";
+pub(crate) const LOG_DIR: &str = "log";
+pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
 /// The maximum number of entries in one append request. [`LogStore`] separately limits the size of a request's entries in bytes.
 const APPEND_ENTRIES_MAX: u64 = 300;
 /// How long `Raft::barrier` waits for a majority to confirm this node's leadership. The confirmation can take two round trips, because
@@ -64,15 +64,15 @@ pub(crate) struct Inner {
     pub(crate) log: LogStore,
     pub(crate) elections: Elections,
     /// The received part of the snapshot that a leader is sending.
-    pub(crate) pieces: Mutex<Pieces>,
+    pub(crate) pieces: Mutex<SnapshotAssembler>,
     pub(crate) fork: Fork,
     snapshots: Snapshots,
     pub(crate) network: Network,
     /// Each proposal in progress holds this lock in shared mode. A leadership transfer takes it exclusively.
-    pub(crate) proposing: tokio::sync::RwLock<()>,
+    pub(crate) proposal_lock: tokio::sync::RwLock<()>,
     /// A proposal holds this lock while it waits for a new leader to commit its first entry. The lock keeps waiting proposals in order.
-    turn: tokio::sync::Mutex<()>,
-    progress: Progress,
+    proposal_order_lock: tokio::sync::Mutex<()>,
+    progress: CatchUpTimes,
     applied: watch::Receiver<Option<LogIndex>>,
     leadership: watch::Receiver<Leadership>,
     fatal: watch::Receiver<Option<Fatal>>,
@@ -94,7 +94,7 @@ impl Raft {
     ///
     /// The directory exists and can't be read.
     pub fn has_log(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
-        LogStore::is_begun(fs, &dir.join(LOG))
+        LogStore::exists_in(fs, &dir.join(LOG_DIR))
     }
 
     /// Opens the log and the snapshots in `dir`, restores the state machine, and rejoins the quorum that is recorded there. Must be called
@@ -142,23 +142,23 @@ impl Raft {
             path: dir.clone(),
             source,
         })?;
-        let snapshots = Snapshots::open(Arc::clone(&fs), dir.join(SNAPSHOTS), config.io)?;
+        let snapshots = Snapshots::open(Arc::clone(&fs), dir.join(SNAPSHOTS_DIR), config.io)?;
         let coverage = snapshots.coverage();
         let machine = Machine::open(machine, snapshots.clone(), &config)?;
         let (applied, snapshot_due) = (machine.applied(), machine.snapshot_due());
-        let log = LogStore::open(&fs, dir.join(LOG), &config, Some(coverage))?;
+        let log = LogStore::open(&fs, dir.join(LOG_DIR), &config, Some(coverage))?;
         let covered = machine.last_applied().map(|id| id.index);
-        repair::check_coverage(&dir, log.purged(), covered)?;
+        repair::check_snapshot_covers_purge(&dir, log.last_purged_index(), covered)?;
         if let Some(snapshot) = machine.last_applied() {
             let replaced = log.discard_if_superseded(snapshot).await;
             replaced.map_err(|source| StartError::Io {
                 action: "remove the entries that a snapshot replaces from",
-                path: dir.join(LOG),
+                path: dir.join(LOG_DIR),
                 source,
             })?;
         }
         let silence = ElectionTimer::new();
-        let is_aside = Arc::default();
+        let are_heartbeats_paused = Arc::default();
         let network = Network {
             transport,
             cluster: config.cluster,
@@ -169,7 +169,7 @@ impl Raft {
             contacts: Arc::default(),
             heartbeat: config.timing.heartbeat,
             silence: silence.clone(),
-            is_aside: Arc::clone(&is_aside),
+            are_heartbeats_paused: Arc::clone(&are_heartbeats_paused),
             server: Arc::default(),
             log: log.clone(),
         };
@@ -191,16 +191,17 @@ impl Raft {
             timing: config.timing,
             silence,
             log: log.clone(),
-            is_aside,
+            are_heartbeats_paused,
             is_leaving: Arc::default(),
         };
-        let stood = elections.stand_if_alone(&engine).await;
+        let stood = elections.elect_if_sole_voter(&engine).await;
         stood.map_err(|error| StartError::Engine(fatal(error)))?;
         tokio::spawn(elections.clone().run(engine.clone()));
         tokio::spawn(log.retry_preallocation());
         tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
-        let (leadership, fatal) = watch_engine(&engine, &log, elections.silence.leader_lost());
-        let progress = Progress::start(&engine);
+        let (leadership, fatal) =
+            spawn_status_publisher(&engine, &log, elections.silence.watch_leader_lost());
+        let progress = CatchUpTimes::start(&engine);
         let fork = Fork::open(fs, &dir, &config, leadership.clone())?;
         let inner = Inner {
             config,
@@ -211,8 +212,8 @@ impl Raft {
             fork,
             snapshots,
             network,
-            proposing: tokio::sync::RwLock::default(),
-            turn: tokio::sync::Mutex::default(),
+            proposal_lock: tokio::sync::RwLock::default(),
+            proposal_order_lock: tokio::sync::Mutex::default(),
             progress,
             applied,
             leadership,
@@ -280,17 +281,17 @@ impl Raft {
                 max,
             });
         }
-        let _proposing = inner.proposing.read().await;
+        let _proposing = inner.proposal_lock.read().await;
         let term = inner.wait_for_first_commit().await;
         let term = term.map_err(|leader| ProposeError::NotLeader { leader })?;
-        let Some(_claim) = inner.log.claim(command.len()).await else {
+        let Some(_claim) = inner.log.reserve_space(command.len()).await else {
             return Err(ProposeError::DiskFull);
         };
         let command = Command(command.into());
         let written = tokio::select! {
             biased;
             written = inner.engine.client_write(command) => written,
-            () = inner.leadership_lost(term) => return Err(ProposeError::OutcomeUnknown),
+            () = inner.wait_for_leadership_loss(term) => return Err(ProposeError::OutcomeUnknown),
         };
         match written {
             Ok(written) => Ok(Applied {
@@ -322,7 +323,11 @@ impl Raft {
             return Err(BarrierError::NotLeader { leader });
         }
         // Fail if this leader has paused its heartbeats to let another voter lead. Confirming the leadership would send heartbeats.
-        if inner.elections.is_aside.load(Ordering::Relaxed) {
+        if inner
+            .elections
+            .are_heartbeats_paused
+            .load(Ordering::Relaxed)
+        {
             return Err(BarrierError::NoQuorum);
         }
         let by_majority =
@@ -331,7 +336,7 @@ impl Raft {
             biased;
             confirmed = inner.engine.ensure_linearizable(by_majority) => confirmed,
             () = tokio::time::sleep(BARRIER_TIMEOUT) => return Err(BarrierError::NoQuorum),
-            () = inner.leadership_lost(term) => {
+            () = inner.wait_for_leadership_loss(term) => {
                 return Err(BarrierError::NotLeader { leader: inner.current_leader().1 });
             }
         };
@@ -376,12 +381,12 @@ impl Raft {
     /// Records that a member has contacted this process by other means than a Raft call. Until a member has contacted it, the process
     /// delays its elections, because it might be running on a copy of a live node's disk.
     pub fn note_reached(&self) {
-        self.inner.elections.silence.note_reached();
+        self.inner.elections.silence.note_called_by_member();
     }
 
     /// How long the current write to the log has taken so far.
     pub fn write_age(&self) -> Duration {
-        self.inner.log.writes().age()
+        self.inner.log.write_timer().current_write_age()
     }
 
     /// Whether this node refuses the leader's entries and snapshots because they contradict its own committed entries.
@@ -391,7 +396,7 @@ impl Raft {
 
     /// The shortest duration among the recent writes to the log.
     pub fn write_time(&self) -> Duration {
-        self.inner.log.writes().recent_min()
+        self.inner.log.write_timer().shortest_recent_write()
     }
 
     /// Waits until the index of the current membership entry differs from `at`. Returns `false` if the node has stopped.
@@ -422,13 +427,13 @@ impl Raft {
             .partition(|(node, _)| voters.contains(node));
         let committed = inner
             .log
-            .committed()
+            .committed_index()
             .max(engine.last_applied.map(|id| id.index));
         Metrics {
             node: inner.config.node,
             term: Term(engine.vote.leader_id.term),
             leader: inner.current_leader().1,
-            log_end: next(inner.log.last()),
+            log_end: next(inner.log.last_index()),
             high_watermark: next(committed),
             applied: *inner.applied.borrow(),
             snapshot: engine.snapshot.map(index),
@@ -437,7 +442,9 @@ impl Raft {
             voter_sets,
             observers,
             membership_at: engine.membership_config.log_id().map(index),
-            replicas: inner.progress.replicas(&engine, &inner.network.contacts),
+            replicas: inner
+                .progress
+                .replica_metrics(&engine, &inner.network.contacts),
             is_disk_full: inner.is_disk_full(),
         }
     }
@@ -543,7 +550,7 @@ impl Raft {
         let changed = tokio::select! {
             biased;
             changed = inner.engine.change_membership(change, keeps_learners) => changed,
-            () = inner.leadership_lost(term) => return Err(MembershipError::OutcomeUnknown),
+            () = inner.wait_for_leadership_loss(term) => return Err(MembershipError::OutcomeUnknown),
         };
         match changed {
             Ok(changed) => Ok(LogIndex(changed.log_id.index)),
@@ -603,8 +610,8 @@ impl Raft {
     /// Stops the node and flushes its log. Afterwards the node no longer writes to its directory. Later proposals fail, though not always
     /// with `Stopped`: a follower, for example, still returns `NotLeader`.
     pub async fn shutdown(&self) {
-        self.inner.snapshots.stop_waiting();
-        self.inner.log.stop_waiting();
+        self.inner.snapshots.stop_waiting_for_space();
+        self.inner.log.stop_waiting_for_space();
         if let Err(error) = self.inner.engine.shutdown().await {
             tracing::warn!(%error, "the consensus engine did not stop cleanly");
         }
@@ -632,15 +639,16 @@ impl Inner {
     fn current_leader(&self) -> (Term, Option<NodeId>) {
         let is_blocked = *self.log.blocked().borrow();
         let named = leadership_of(&self.engine.server_metrics().borrow_watched());
-        let is_lost = *self.elections.silence.leader_lost().borrow();
-        let leader = known_leader(self.config.node, named.leader, is_lost).filter(|_| !is_blocked);
+        let is_lost = *self.elections.silence.watch_leader_lost().borrow();
+        let leader = leader_unless_timed_out(self.config.node, named.leader, is_lost)
+            .filter(|_| !is_blocked);
         (named.term, leader)
     }
 
     /// Waits until this leader has committed an entry of its own term, because openraft refuses changes until then. Returns the term. If
     /// this node is not the leader, the error holds the current leader, if known.
     async fn wait_for_first_commit(&self) -> Result<Term, Option<NodeId>> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.proposal_order_lock.lock().await;
         let (term, leader) = self.current_leader();
         if leader != Some(self.config.node) {
             return Err(leader);
@@ -653,7 +661,7 @@ impl Inner {
         while !is_in_office(&metrics.borrow_and_update()) {
             tokio::select! {
                 biased;
-                () = self.leadership_lost(term) => return Err(None),
+                () = self.wait_for_leadership_loss(term) => return Err(None),
                 // Ignore the error that means that openraft has stopped. The branch above then completes and ends the loop.
                 _ = metrics.changed() => {}
             }
@@ -663,7 +671,7 @@ impl Inner {
 
     /// Waits until this node is no longer the leader of `term`. Also returns when a write blocks on a full disk, because the node then
     /// refuses all calls and would not notice a new leader.
-    async fn leadership_lost(&self, term: Term) {
+    async fn wait_for_leadership_loss(&self, term: Term) {
         let mut metrics = self.engine.server_metrics();
         let leader = Some(self.config.node);
         let lost = metrics.wait_until(|now| leadership_of(now) != Leadership { term, leader });
@@ -695,7 +703,7 @@ fn leadership_of(server: &ServerMetrics) -> Leadership {
 
 /// Returns `named`, the leader according to openraft. Returns `None` instead if the leader is another node and has been silent for an
 /// election timeout (`is_lost`).
-fn known_leader(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
+fn leader_unless_timed_out(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
     named.filter(|leader| *leader == me || !is_lost)
 }
 
@@ -740,7 +748,7 @@ async fn snapshot_when_due(engine: Engine, mut due: watch::Receiver<()>) {
 }
 
 /// Spawns a task that publishes leadership changes, and the first fatal error of the engine or the log.
-fn watch_engine(
+fn spawn_status_publisher(
     engine: &Engine,
     log: &LogStore,
     mut leader_lost: watch::Receiver<bool>,
@@ -762,7 +770,7 @@ fn watch_engine(
             let is_lost = *leader_lost.borrow_and_update();
             let stopped = metrics.borrow_watched().running_state.clone().err();
             let mut now = leadership_of(&server.borrow_and_update());
-            now.leader = known_leader(node, now.leader, is_lost).filter(|_| !is_blocked);
+            now.leader = leader_unless_timed_out(node, now.leader, is_lost).filter(|_| !is_blocked);
             leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
             // Ignore `Stopped` only during a shutdown. openraft also reports `Stopped` when the state machine's task has failed.

@@ -14,20 +14,20 @@ use crate::types::{LogIndex, NodeId};
 
 /// The time at which each member was last known to have the leader's whole log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Progress(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
+pub(crate) struct CatchUpTimes(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
-impl Progress {
+impl CatchUpTimes {
     /// Spawns a task that records when each member is caught up, and warns if a member loses entries. The task ends when openraft stops.
     pub(crate) fn start(engine: &Engine) -> Self {
         let progress = Self::default();
         let noted = progress.clone();
         let mut metrics = engine.metrics();
         tokio::spawn(async move {
-            let mut acknowledged = Acknowledged::default();
+            let mut acknowledged = LogLossDetector::default();
             while metrics.changed().await.is_ok() {
                 let now = metrics.borrow_and_update();
                 noted.note_caught_up_members(&now);
-                for node in acknowledged.lost_since_last(&now) {
+                for node in acknowledged.members_that_lost_entries(&now) {
                     tracing::warn!(
                         "the data directory of node {node} went back in time: it has lost metadata that it had acknowledged, \
                          and now receives it again"
@@ -52,7 +52,7 @@ impl Progress {
         }
     }
 
-    pub(crate) fn replicas(
+    pub(crate) fn replica_metrics(
         &self,
         metrics: &EngineMetrics,
         contacts: &Contacts,
@@ -65,7 +65,7 @@ impl Progress {
             let answered = if is_self {
                 Some(Instant::now())
             } else {
-                contacts.last(*node)
+                contacts.last_answered_at(*node)
             };
             // The times in `caught_up` advance only when openraft's metrics change. For a member that has the whole log now, report the
             // time of its last response instead.
@@ -89,14 +89,14 @@ impl Progress {
 /// The members that have acknowledged entries to this leader. If openraft later reports no progress for such a member under the same
 /// `vote`, the member has lost entries.
 #[derive(Default)]
-struct Acknowledged {
+struct LogLossDetector {
     vote: Option<Vote>,
     members: BTreeSet<NodeId>,
 }
 
-impl Acknowledged {
+impl LogLossDetector {
     /// Returns the members that have lost acknowledged entries since the previous call.
-    fn lost_since_last(&mut self, metrics: &EngineMetrics) -> Vec<NodeId> {
+    fn members_that_lost_entries(&mut self, metrics: &EngineMetrics) -> Vec<NodeId> {
         let Some(replication) = &metrics.replication else {
             self.members.clear();
             return Vec::new();

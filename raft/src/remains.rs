@@ -15,15 +15,15 @@ use crate::archive::{
 use crate::engine::Membership;
 use crate::error::StartError;
 use crate::fs::{self, Fs};
-use crate::log::Intact;
-use crate::node::{LOG, SNAPSHOTS};
+use crate::log::IntactFrames;
+use crate::node::{LOG_DIR, SNAPSHOTS_DIR};
 use crate::ports::StateMachine;
 use crate::repair;
 use crate::snapshot::{self, io_error};
 use crate::types::{LogIndex, Member, NodeId, Term};
 
 /// A recovered quorum starts this many terms above the last term that this node saw. The lost voters may have reached later terms.
-const TERM_MARGIN: u64 = 1_000_000;
+const RECOVERY_TERM_INCREMENT: u64 = 1_000_000;
 
 /// The state of a quorum, as far as it can be read from the files of a stopped node.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct Remains {
     pub damage: Vec<StartError>,
     /// One more than the highest entry index that the log or a snapshot is known to have reached, damaged entries included.
     end: u64,
-    log: Intact,
+    log: IntactFrames,
 }
 
 impl Remains {
@@ -61,17 +61,20 @@ impl Remains {
                 other => return Err(other),
             }
         }
-        let snapshots = dir.join(SNAPSHOTS);
+        let snapshots = dir.join(SNAPSHOTS_DIR);
         let snapshot = restore_newest_snapshot(fs, &snapshots, machine)?;
         let base = snapshot.as_ref().and_then(|snapshot| snapshot.last);
         let mut membership = snapshot.map(|snapshot| snapshot.membership);
 
-        let mut log = Intact::read(fs, &dir.join(LOG)).map_err(io_error("read the log in", dir))?;
+        let mut log =
+            IntactFrames::read(fs, &dir.join(LOG_DIR)).map_err(io_error("read the log in", dir))?;
         let names = snapshot::names(fs, &snapshots).map_err(io_error("list", &snapshots))?;
-        let covered = names.last().and_then(|name| snapshot::index_of(name));
+        let covered = names
+            .last()
+            .and_then(|name| snapshot::index_from_file_name(name));
         let mut end = log.synced_end().max(covered.map_or(0, |index| index + 1));
         let mut history = Vec::new();
-        for run in log.take_runs() {
+        for run in log.take_entry_runs() {
             let entries = run.into_values();
             let later = entries.filter(|entry| entry.id.index >= index_after(base));
             for (position, entry) in later.enumerate() {
@@ -125,7 +128,7 @@ impl Remains {
         state: &[u8],
     ) -> io::Result<(Term, LogIndex)> {
         let seen = self.log.term().max(self.last.map_or(0, |(term, _)| term.0));
-        let (term, index) = (seen.saturating_add(TERM_MARGIN), self.end);
+        let (term, index) = (seen.saturating_add(RECOVERY_TERM_INCREMENT), self.end);
         let first = Some(LogIdRecord { term, index });
         let meta = SnapshotRecord {
             last: first,
@@ -140,7 +143,7 @@ impl Remains {
             },
             id: format!("{term}-{index}"),
         };
-        let (snapshots, log) = (dir.join(SNAPSHOTS), dir.join(LOG));
+        let (snapshots, log) = (dir.join(SNAPSHOTS_DIR), dir.join(LOG_DIR));
         for dir in [dir, &snapshots, &log] {
             fs.create_dir(dir)?;
         }
@@ -158,7 +161,7 @@ fn restore_newest_snapshot(
     dir: &Path,
     machine: &mut dyn StateMachine,
 ) -> Result<Option<SnapshotRecord>, StartError> {
-    let current = match snapshot::newest(fs, dir) {
+    let current = match snapshot::read_newest(fs, dir) {
         Ok(Some(current)) => current,
         Ok(None) | Err(StartError::Corrupt { .. }) => return Ok(None),
         Err(error) => return Err(error),

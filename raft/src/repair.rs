@@ -7,18 +7,18 @@ use crate::archive::SnapshotRecord;
 use crate::error::StartError;
 use crate::fs::{self, Fs};
 use crate::log;
-use crate::node::{LOG, Raft, SNAPSHOTS};
-use crate::snapshot::{self, Current};
+use crate::node::{LOG_DIR, Raft, SNAPSHOTS_DIR};
+use crate::snapshot::{self, CurrentSnapshot};
 use crate::types::NodeId;
 
 /// Checks the log and the snapshot in `dir` without changing them, and returns the reasons for which [`Raft::start`] would
 /// refuse them. Neither a missing directory nor an incomplete last write counts as a problem.
 pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
-    let purged = log::verify(fs, &dir.join(LOG));
-    match (purged, snapshot::newest(fs, &dir.join(SNAPSHOTS))) {
+    let purged = log::verify(fs, &dir.join(LOG_DIR));
+    match (purged, snapshot::read_newest(fs, &dir.join(SNAPSHOTS_DIR))) {
         (Ok(purged), Ok(snapshot)) => {
             let covered = snapshot.and_then(|snapshot| snapshot.meta.last_log_id);
-            let checked = check_coverage(dir, purged, covered.map(|id| id.index));
+            let checked = check_snapshot_covers_purge(dir, purged, covered.map(|id| id.index));
             checked.err().into_iter().collect()
         }
         (log, snapshot) => log.err().into_iter().chain(snapshot.err()).collect(),
@@ -26,7 +26,7 @@ pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
 }
 
 /// Checks that the snapshot covers all purged entries. Without this check, a node that lost its snapshot would start with an empty state.
-pub(crate) fn check_coverage(
+pub(crate) fn check_snapshot_covers_purge(
     dir: &Path,
     purged: Option<u64>,
     covered: Option<u64>,
@@ -35,7 +35,7 @@ pub(crate) fn check_coverage(
         return Ok(());
     }
     Err(StartError::Corrupt {
-        path: dir.join(SNAPSHOTS),
+        path: dir.join(SNAPSHOTS_DIR),
         position: 0,
         reason: "the snapshot that replaces the beginning of the log is missing",
     })
@@ -49,14 +49,14 @@ impl Raft {
     ///
     /// The file system failed.
     pub fn salvage(fs: &dyn Fs, dir: &Path, node: NodeId) -> io::Result<bool> {
-        let snapshots = dir.join(SNAPSHOTS);
-        let (snapshot, damaged) = match snapshot::newest(fs, &snapshots) {
+        let snapshots = dir.join(SNAPSHOTS_DIR);
+        let (snapshot, damaged) = match snapshot::read_newest(fs, &snapshots) {
             Ok(snapshot) => (snapshot, Vec::new()),
             Err(StartError::Corrupt { .. }) => (None, snapshot::names(fs, &snapshots)?),
             Err(error) => return Err(io::Error::other(error)),
         };
-        let snapshot = snapshot.map(|Current { meta, .. }| SnapshotRecord::from(&meta));
-        if !log::salvage(fs, &dir.join(LOG), snapshot.as_ref(), node)? {
+        let snapshot = snapshot.map(|CurrentSnapshot { meta, .. }| SnapshotRecord::from(&meta));
+        if !log::salvage(fs, &dir.join(LOG_DIR), snapshot.as_ref(), node)? {
             return Ok(false);
         }
         fs::set_aside(fs, &snapshots, damaged)?;
@@ -70,8 +70,8 @@ impl Raft {
     ///
     /// The file system failed.
     pub fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        let snapshots = dir.join(SNAPSHOTS);
+        let snapshots = dir.join(SNAPSHOTS_DIR);
         fs::set_aside(fs, &snapshots, snapshot::names(fs, &snapshots)?)?;
-        log::set_aside(fs, &dir.join(LOG))
+        log::set_aside(fs, &dir.join(LOG_DIR))
     }
 }

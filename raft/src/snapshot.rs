@@ -27,7 +27,7 @@ use crate::fs::{self, Fs};
 use crate::jitter;
 
 const SUFFIX: &str = ".snapshot";
-const UNFINISHED: &str = "snapshot.unfinished";
+const TEMP_FILE_NAME: &str = "snapshot.unfinished";
 /// The delay before a snapshot is retried on a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -44,10 +44,10 @@ struct Inner {
     io: IoMode,
     /// Held while a file is written, so that there is only one writer. Production code never takes this lock on the async runtime, where
     /// waiting for the disk would stop the heartbeats.
-    writing: Mutex<Writing>,
+    writing: Mutex<WriterState>,
     /// The newest durable snapshot. This lock is never held during I/O, so async code may take it.
-    current: Mutex<Option<Current>>,
-    coverage: watch::Sender<Coverage>,
+    current: Mutex<Option<CurrentSnapshot>>,
+    coverage: watch::Sender<SnapshotCoverage>,
     /// Whether a snapshot is waiting for disk space.
     is_full: AtomicBool,
     /// Set at shutdown. Saving on a full disk then fails instead of waiting.
@@ -55,27 +55,27 @@ struct Inner {
 }
 
 #[derive(Debug, Default)]
-struct Writing {
+struct WriterState {
     /// Set at shutdown to forbid further writes, because a restarted node may already be using the directory.
     is_closed: bool,
 }
 
 /// The index of the last entry that a durable snapshot covers, and whether saving a snapshot has failed. Purges of the log wait on this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Coverage {
+pub(crate) struct SnapshotCoverage {
     pub(crate) last: Option<u64>,
     pub(crate) has_failed: bool,
 }
 
 /// The newest snapshot.
 #[derive(Clone, Debug)]
-pub(crate) struct Current {
+pub(crate) struct CurrentSnapshot {
     pub(crate) meta: SnapshotMeta,
     pub(crate) path: PathBuf,
     pub(crate) state: Arc<Vec<u8>>,
 }
 
-impl Current {
+impl CurrentSnapshot {
     /// The serialized state of the state machine.
     pub(crate) fn state(&self) -> &[u8] {
         &self.state
@@ -84,20 +84,20 @@ impl Current {
 
 /// Lists the snapshot files in `dir`, oldest first. Each name starts with a zero-padded log index, so the names sort by age.
 pub(crate) fn names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
-    let mut names = fs::list_if_there(fs, dir)?;
+    let mut names = fs::list_or_empty(fs, dir)?;
     names.retain(|name| name.ends_with(SUFFIX));
     Ok(names)
 }
 
 /// Reads and checks the newest snapshot in `dir`, and changes nothing.
-pub(crate) fn newest(fs: &dyn Fs, dir: &Path) -> Result<Option<Current>, StartError> {
+pub(crate) fn read_newest(fs: &dyn Fs, dir: &Path) -> Result<Option<CurrentSnapshot>, StartError> {
     let Some(newest) = names(fs, dir).map_err(io_error("list", dir))?.pop() else {
         return Ok(None);
     };
     let path = dir.join(newest);
     let content = fs::read_all(fs, &path).map_err(io_error("read snapshot", &path))?;
     match decode(&content) {
-        Ok(view) => Ok(Some(Current {
+        Ok(view) => Ok(Some(CurrentSnapshot {
             meta: view.meta.into(),
             path,
             state: Arc::new(view.state.to_vec()),
@@ -116,7 +116,7 @@ pub(crate) fn newest(fs: &dyn Fs, dir: &Path) -> Result<Option<Current>, StartEr
 }
 
 /// Parses a snapshot's file name, and returns the index of the last entry that the snapshot covers.
-pub(crate) fn index_of(name: &str) -> Option<u64> {
+pub(crate) fn index_from_file_name(name: &str) -> Option<u64> {
     name.strip_suffix(SUFFIX)?.parse().ok()
 }
 
@@ -129,8 +129,8 @@ pub(crate) fn store(
 ) -> io::Result<PathBuf> {
     let index = meta.last.map_or(0, |id| id.index);
     let path = dir.join(format!("{index:020}{SUFFIX}"));
-    let unfinished = dir.join(UNFINISHED);
-    if let Err(error) = write(fs, &unfinished, &encode(meta, state)) {
+    let unfinished = dir.join(TEMP_FILE_NAME);
+    if let Err(error) = write_and_sync(fs, &unfinished, &encode(meta, state)) {
         // Free the space in case the disk is full. If the removal fails too, the next snapshot removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
@@ -140,15 +140,15 @@ pub(crate) fn store(
     Ok(path)
 }
 
-fn remove_if_there(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+fn remove_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     match fs.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-fn write(fs: &dyn Fs, path: &Path, content: &[u8]) -> io::Result<()> {
-    remove_if_there(fs, path)?;
+fn write_and_sync(fs: &dyn Fs, path: &Path, content: &[u8]) -> io::Result<()> {
+    remove_if_exists(fs, path)?;
     let file = fs.create(path)?;
     file.write_at(0, content)?;
     file.sync()
@@ -179,18 +179,18 @@ impl Snapshots {
             is_full: AtomicBool::new(false),
             is_closing: watch::Sender::new(false),
         };
-        let current = inner.load()?;
+        let current = inner.load_newest_and_remove_older()?;
         inner.publish_coverage(current.as_ref());
         *inner.current() = current;
         Ok(Self(Arc::new(inner)))
     }
 
-    pub(crate) fn current(&self) -> Option<Current> {
+    pub(crate) fn current(&self) -> Option<CurrentSnapshot> {
         self.0.current().clone()
     }
 
     /// Returns a receiver that is notified when a snapshot has become durable, or when saving it has failed.
-    pub(crate) fn coverage(&self) -> watch::Receiver<Coverage> {
+    pub(crate) fn coverage(&self) -> watch::Receiver<SnapshotCoverage> {
         self.0.coverage.subscribe()
     }
 
@@ -198,7 +198,7 @@ impl Snapshots {
     pub(crate) async fn close(&self) {
         let inner = Arc::clone(&self.0);
         // Use a blocking thread, because taking the lock may have to wait until a whole snapshot has been written.
-        let closed = tokio::task::spawn_blocking(move || inner.writing().is_closed = true);
+        let closed = tokio::task::spawn_blocking(move || inner.lock_writer().is_closed = true);
         drop(closed.await);
     }
 
@@ -208,7 +208,7 @@ impl Snapshots {
     }
 
     /// Makes saving on a full disk fail from now on, so that the node can shut down.
-    pub(crate) fn stop_waiting(&self) {
+    pub(crate) fn stop_waiting_for_space(&self) {
         self.0.is_closing.send_replace(true);
     }
 
@@ -259,15 +259,15 @@ impl Snapshots {
 }
 
 impl Inner {
-    fn writing(&self) -> MutexGuard<'_, Writing> {
+    fn lock_writer(&self) -> MutexGuard<'_, WriterState> {
         self.writing.lock()
     }
 
-    fn current(&self) -> MutexGuard<'_, Option<Current>> {
+    fn current(&self) -> MutexGuard<'_, Option<CurrentSnapshot>> {
         self.current.lock()
     }
 
-    fn load(&self) -> Result<Option<Current>, StartError> {
+    fn load_newest_and_remove_older(&self) -> Result<Option<CurrentSnapshot>, StartError> {
         self.fs
             .create_dir(&self.dir)
             .map_err(io_error("create directory", &self.dir))?;
@@ -275,7 +275,7 @@ impl Inner {
         self.fs
             .sync_dir(&self.dir)
             .map_err(io_error("sync directory", &self.dir))?;
-        let current = newest(&*self.fs, &self.dir)?;
+        let current = read_newest(&*self.fs, &self.dir)?;
         let mut older = names(&*self.fs, &self.dir).map_err(io_error("list", &self.dir))?;
         older.pop();
         for older in older {
@@ -286,7 +286,7 @@ impl Inner {
     }
 
     fn save(&self, meta: SnapshotMeta, state: Arc<Vec<u8>>) -> io::Result<()> {
-        let writing = self.writing();
+        let writing = self.lock_writer();
         if writing.is_closed {
             return Err(io::Error::other("the node has stopped"));
         }
@@ -298,18 +298,18 @@ impl Inner {
             return Ok(());
         }
         let path = store(&*self.fs, &self.dir, &SnapshotRecord::from(&meta), &state)?;
-        let new = Current { meta, path, state };
+        let new = CurrentSnapshot { meta, path, state };
         self.publish_coverage(Some(&new));
         let path = new.path.clone();
         let old = self.current().replace(new);
         if let Some(old) = old.filter(|old| old.path != path) {
-            remove_if_there(&*self.fs, &old.path)?;
+            remove_if_exists(&*self.fs, &old.path)?;
         }
         drop(writing);
         Ok(())
     }
 
-    fn publish_coverage(&self, current: Option<&Current>) {
+    fn publish_coverage(&self, current: Option<&CurrentSnapshot>) {
         let last = current
             .and_then(|current| current.meta.last_log_id)
             .map(|id| id.index);

@@ -18,7 +18,7 @@ use crate::node::{Inner, Raft};
 use crate::types::NodeId;
 
 /// The timeout for a leadership transfer. It also limits how long the leader holds back new commands.
-const TRANSFER_WITHIN: Duration = Duration::from_secs(3);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Raft {
     /// Transfers the leadership to the voter `to`, and returns once that voter is the leader.
@@ -26,11 +26,11 @@ impl Raft {
     /// # Errors
     /// This node is not the leader, or `to` is not a voter or was not elected in time.
     pub async fn transfer(&self, to: NodeId) -> Result<(), OrderError> {
-        let transferred = timeout(TRANSFER_WITHIN, self.hand_over(to)).await;
+        let transferred = timeout(TRANSFER_TIMEOUT, self.transfer_without_timeout(to)).await;
         transferred.unwrap_or(Err(OrderError::OutcomeUnknown))
     }
 
-    async fn hand_over(&self, to: NodeId) -> Result<(), OrderError> {
+    async fn transfer_without_timeout(&self, to: NodeId) -> Result<(), OrderError> {
         let inner = &*self.inner;
         // A newly elected leader refuses all candidates, including `to`, until `timing.lease` has passed. Wait for the rest of that time.
         let elected = inner
@@ -42,7 +42,7 @@ impl Raft {
         {
             sleep(inner.config.timing.lease.saturating_sub(elected.elapsed())).await;
         }
-        let _no_commands = inner.proposing.write().await;
+        let _no_commands = inner.proposal_lock.write().await;
         let is_leader = |leader| leader == Some(inner.config.node);
         let mut metrics = inner.engine.metrics();
         let caught_up = metrics.wait_until(|now| {
@@ -58,7 +58,11 @@ impl Raft {
         }
         let member = self.metrics().voters.remove(&to);
         let member = member.ok_or(OrderError::NotAVoter(to))?;
-        if !inner.network.ask_to_stand(to, &member, &vote).await {
+        if !inner
+            .network
+            .ask_to_start_election(to, &member, &vote)
+            .await
+        {
             return Err(OrderError::OutcomeUnknown);
         }
         let mut leadership = self.leadership();
@@ -72,9 +76,9 @@ impl Raft {
 impl Inner {
     /// Starts an election because the leader, identified by `vote`, has asked for it. Returns `false` instead if `vote` is not this node's
     /// current vote, or if this node is not a voter, has a full disk or is leaving the quorum.
-    pub(crate) fn stand_on_request(&self, vote: VoteRecord) -> bool {
+    pub(crate) fn start_requested_election(&self, vote: VoteRecord) -> bool {
         let is_current = self.engine.server_metrics().borrow_watched().vote == vote.into();
-        if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
+        if !is_current || !self.standing().may_be_candidate() || self.elections.is_unfit_to_lead() {
             return false;
         }
         self.elections.silence.restart();

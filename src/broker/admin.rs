@@ -30,9 +30,9 @@ use super::partitions::is_advertised;
 const CONTROLLER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const CONTROLLER_TIMEOUT_MAX: Duration = Duration::from_mins(5);
 /// The timeout for allocating a block of producer ids. It is short, because a producer is waiting and will retry.
-const PRODUCER_IDS_WITHIN: Duration = Duration::from_secs(5);
+const PRODUCER_ID_ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a request that is forwarded to the controller. It equals Kafka's default `request.timeout.ms`.
-const FORWARD_WITHIN: Duration = Duration::from_secs(30);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a response may wait for this broker to apply the change that the request made.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -188,7 +188,11 @@ impl Broker {
             broker_id: self.id.get(),
             broker_epoch: epoch.get(),
         };
-        let answered = self.admin.channel.ask(&request, PRODUCER_IDS_WITHIN).await;
+        let answered = self
+            .admin
+            .channel
+            .ask(&request, PRODUCER_ID_ALLOCATION_TIMEOUT)
+            .await;
         let body = answered.map_err(ControllerError::from)?.body;
         let version = AllocateProducerIdsRequest::API.served().max;
         let response = AllocateProducerIdsResponse::decode(&mut Reader::new(&body), version);
@@ -218,7 +222,7 @@ impl Broker {
             client: connection.peer.to_string(),
             frame: frame.to_vec(),
         };
-        match self.admin.channel.forward(request, FORWARD_WITHIN).await {
+        match self.admin.channel.forward(request, FORWARD_TIMEOUT).await {
             Ok(answered) => {
                 self.metadata.reached(answered.version, APPLY_TIMEOUT).await;
                 self.wait_until_applied().await;

@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep_until};
 use super::WRITES_PER_ELECTION;
 use crate::config::Timing;
 use crate::jitter;
-use crate::log::SYNC_MAX;
+use crate::log::WRITE_TIME_MAX;
 
 /// The maximum number of times that the backoff between failed elections doubles.
-const DOUBLINGS_MAX: u32 = 3;
+const BACKOFF_DOUBLINGS_MAX: u32 = 3;
 
 /// The number of consecutive failed elections that split votes can explain. After more failures a voter is probably slow, so the election
 /// timeout grows with each further failure.
@@ -63,7 +63,7 @@ impl TimerState {
             LastEvent::Vote | LastEvent::LongerLog => (timing.lease + beyond) * 2,
             LastEvent::ShorterLog => timing.spread.mul_f64(0.2 * draw),
             LastEvent::Candidacy(count) => {
-                beyond * (1 << count.saturating_sub(1).min(DOUBLINGS_MAX))
+                beyond * (1 << count.saturating_sub(1).min(BACKOFF_DOUBLINGS_MAX))
             }
         }
     }
@@ -74,8 +74,9 @@ impl LastEvent {
     /// number of failed elections.
     fn extra_timeout(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
         let for_disks = match self {
-            // A leader keeps sending heartbeats until a write has taken `SYNC_MAX`, so only the time beyond `SYNC_MAX` is added.
-            Self::Leader => (write * 2).saturating_sub(SYNC_MAX),
+            // A leader keeps sending heartbeats until a write has taken `WRITE_TIME_MAX`, so only the time beyond `WRITE_TIME_MAX` is
+            // added.
+            Self::Leader => (write * 2).saturating_sub(WRITE_TIME_MAX),
             _ => write * WRITES_PER_ELECTION,
         };
         let doublings = elections.checked_sub(SPLIT_VOTES_MAX + 1);
@@ -86,10 +87,10 @@ impl LastEvent {
 
 /// A node's election timer. Clones share the same state.
 #[derive(Clone, Debug)]
-pub(crate) struct ElectionTimer(Arc<Shared>);
+pub(crate) struct ElectionTimer(Arc<SharedTimer>);
 
 #[derive(Debug)]
-struct Shared {
+struct SharedTimer {
     lasting: Mutex<TimerState>,
     /// The number of calls from a leader that openraft is processing. The election timer cannot expire while this number is above zero.
     calls: AtomicUsize,
@@ -119,7 +120,7 @@ impl ElectionTimer {
             since: Instant::now(),
             last: LastEvent::Leader,
         };
-        Self(Arc::new(Shared {
+        Self(Arc::new(SharedTimer {
             lasting: Mutex::new(lasting),
             calls: AtomicUsize::new(0),
             heard: Mutex::default(),
@@ -131,15 +132,15 @@ impl ElectionTimer {
     }
 
     /// Records a call from the leader of this node's term or of a later term.
-    pub(crate) fn hear_leader(&self) -> LeaderCallGuard {
+    pub(crate) fn begin_leader_call(&self) -> LeaderCallGuard {
         self.0.calls.fetch_add(1, Relaxed);
-        self.note_leader();
+        self.note_leader_alive();
         *self.last_leader_call() = Some(Instant::now());
         LeaderCallGuard(self.clone())
     }
 
     /// Resets the timer and the count of failed elections, because this node is the leader or has heard from the leader.
-    pub(super) fn note_leader(&self) {
+    pub(super) fn note_leader_alive(&self) {
         self.restart();
         self.0.elections.store(0, Relaxed);
         self.0.is_leader_lost.send_if_modified(std::mem::take);
@@ -147,7 +148,7 @@ impl ElectionTimer {
 
     /// Returns a watch that is true from the start of a pre-vote until this node leads or hears from a leader. openraft keeps reporting the
     /// old leader during a pre-vote, because the term has not changed.
-    pub(crate) fn leader_lost(&self) -> watch::Receiver<bool> {
+    pub(crate) fn watch_leader_lost(&self) -> watch::Receiver<bool> {
         self.0.is_leader_lost.subscribe()
     }
 
@@ -156,7 +157,7 @@ impl ElectionTimer {
         self.0.heard.lock()
     }
 
-    pub(crate) fn note_reached(&self) {
+    pub(crate) fn note_called_by_member(&self) {
         self.0.is_reached.store(true, Relaxed);
     }
 
@@ -274,7 +275,7 @@ mod tests {
         assert!(limit(LastEvent::Leader, 0.0) > timing.lease);
         assert!(limit(LastEvent::Leader, 1.0) > limit(LastEvent::Leader, 0.0));
         assert!(limit(LastEvent::Vote, 0.0) > limit(LastEvent::Leader, 1.0));
-        for count in 1..=DOUBLINGS_MAX {
+        for count in 1..=BACKOFF_DOUBLINGS_MAX {
             let (before, after) = (LastEvent::Candidacy(count), LastEvent::Candidacy(count + 1));
             assert_eq!(limit(before, 0.5) * 2, limit(after, 0.5));
         }
@@ -299,14 +300,14 @@ mod tests {
         assert!(wait().await < more);
         silence.note_vote_refused(Ordering::Less);
         assert!(wait().await < timing.lease);
-        drop(silence.hear_leader());
+        drop(silence.begin_leader_call());
         assert!(wait().await > more);
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_timer_does_not_expire_during_a_leaders_call() {
         let (silence, timing) = (ElectionTimer::new(), Timing::default());
-        let call = silence.hear_leader();
+        let call = silence.begin_leader_call();
         let waited = |within| {
             tokio::time::timeout(
                 within,

@@ -42,7 +42,7 @@ impl Standing {
     }
 
     /// Whether the node may stand for election.
-    pub(crate) fn may_stand(self) -> bool {
+    pub(crate) fn may_be_candidate(self) -> bool {
         matches!(self, Self::Voter | Self::Alone)
     }
 }
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_an_id_with_its_directory() {
+    fn a_member_must_match_both_node_id_and_directory_id() {
         let standing =
             |membership: &Membership| Standing::of(NodeId(1), DirectoryId([1; 16]), membership);
         let all = [(1, 1), (2, 2), (3, 3)];

@@ -6,8 +6,8 @@ use tokio::time::Instant;
 
 /// How long a leader that is leaving or has a full disk waits before it pauses its heartbeats. The wait doubles after each pause in which
 /// no other voter was elected, because pauses are useless while no other voter can lead.
-const STEP_ASIDE_DELAY: Duration = Duration::from_secs(1);
-const STEP_ASIDE_DELAY_MAX: Duration = Duration::from_hours(1);
+const HEARTBEAT_PAUSE_DELAY: Duration = Duration::from_secs(1);
+const HEARTBEAT_PAUSE_DELAY_MAX: Duration = Duration::from_hours(1);
 /// How long the leader pauses its heartbeats so that the other voters can hold an election.
 pub(super) const HEARTBEAT_PAUSE: Duration = Duration::from_secs(2);
 
@@ -22,7 +22,7 @@ impl Default for UnfitLeader {
     fn default() -> Self {
         Self {
             since: None,
-            wait: STEP_ASIDE_DELAY,
+            wait: HEARTBEAT_PAUSE_DELAY,
         }
     }
 }
@@ -30,7 +30,7 @@ impl Default for UnfitLeader {
 impl UnfitLeader {
     /// Whether the leader's heartbeats should be paused at `now`. `is_unfit` means that the leader has a full disk or is leaving. Each
     /// pause that ends without a new leader doubles the delay before the next pause.
-    pub(super) fn steps_aside(&mut self, now: Instant, is_unfit: bool) -> bool {
+    pub(super) fn should_pause_heartbeats(&mut self, now: Instant, is_unfit: bool) -> bool {
         if !is_unfit {
             *self = Self::default();
             return false;
@@ -39,7 +39,7 @@ impl UnfitLeader {
         let is_over = lasted >= self.wait + HEARTBEAT_PAUSE;
         if is_over {
             self.since = Some(now);
-            self.wait = (self.wait * 2).min(STEP_ASIDE_DELAY_MAX);
+            self.wait = (self.wait * 2).min(HEARTBEAT_PAUSE_DELAY_MAX);
         }
         lasted >= self.wait && !is_over
     }
@@ -50,10 +50,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unfit_leader_steps_aside_for_a_while_and_ever_less_often() {
+    fn an_unfit_leader_pauses_heartbeats_with_exponential_backoff() {
         let (mut leader, begin) = (UnfitLeader::default(), Instant::now());
-        let mut at =
-            |seconds, is_unfit| leader.steps_aside(begin + Duration::from_secs(seconds), is_unfit);
+        let mut at = |seconds, is_unfit| {
+            leader.should_pause_heartbeats(begin + Duration::from_secs(seconds), is_unfit)
+        };
         assert!(!at(0, true));
         assert!(at(1, true) && at(2, true));
         // The pause ends without a new leader, so the delay before the next pause doubles to 2 s.

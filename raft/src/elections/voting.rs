@@ -47,7 +47,7 @@ struct VoterState {
 }
 
 impl VoterState {
-    fn is_younger_than(&self, limit: Duration) -> bool {
+    fn has_voted_within(&self, limit: Duration) -> bool {
         self.vote_age.is_some_and(|age| age <= limit)
     }
 }
@@ -89,7 +89,8 @@ impl Inner {
     pub(crate) async fn would_vote(&self, last: Option<LogId>) -> Result<bool, EngineFatal> {
         let own = self.voter_state().await?;
         // Refuse the pre-vote if this node voted so recently that the winner of that election may still be writing to a slow disk.
-        let awaits_election = own.is_younger_than(self.log.writes().last() * WRITES_PER_ELECTION);
+        let awaits_election =
+            own.has_voted_within(self.log.write_timer().last_duration() * WRITES_PER_ELECTION);
         let is_free = !awaits_election && !self.is_within_lease(&own);
         Ok(is_free && self.is_open_to_candidates() && last >= own.last)
     }
@@ -107,23 +108,23 @@ impl Inner {
     }
 
     fn is_within_lease(&self, own: &VoterState) -> bool {
-        own.vote.committed && own.is_younger_than(self.config.timing.lease)
+        own.vote.committed && own.has_voted_within(self.config.timing.lease)
     }
 
     fn is_open_to_candidates(&self) -> bool {
-        self.standing().may_vote() && !self.leads_a_majority()
+        self.standing().may_vote() && !self.is_leader_with_live_majority()
     }
 
     /// Whether this node is the leader, is not handing its leadership over, and has recently heard from a majority.
-    fn leads_a_majority(&self) -> bool {
+    fn is_leader_with_live_majority(&self) -> bool {
         let (me, metrics) = (self.config.node, self.engine.server_metrics());
         let metrics = metrics.borrow_watched();
         let answers = |voter| {
-            let last = self.network.contacts.last(voter);
+            let last = self.network.contacts.last_answered_at(voter);
             voter == me || last.is_some_and(|at| at.elapsed() < self.config.timing.lease)
         };
-        let hands_over =
-            self.proposing.try_read().is_err() || self.elections.is_aside.load(Ordering::Relaxed);
+        let hands_over = self.proposal_lock.try_read().is_err()
+            || self.elections.are_heartbeats_paused.load(Ordering::Relaxed);
         metrics.state.is_leader()
             && !hands_over
             && is_majority(metrics.membership_config.membership(), answers)

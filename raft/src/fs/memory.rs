@@ -10,7 +10,7 @@ use super::{File, Fs, Mapping};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory {
-    files: Arc<Mutex<BTreeMap<PathBuf, Content>>>,
+    files: Arc<Mutex<BTreeMap<PathBuf, MemoryFile>>>,
     /// Every sync of a file takes this lock. A test holds the lock to simulate a slow disk.
     pub(crate) syncing: Arc<Mutex<()>>,
     /// Every file creation takes this lock, so a test can hold it to delay the creation.
@@ -20,7 +20,7 @@ pub(crate) struct Memory {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Content {
+pub(crate) struct MemoryFile {
     bytes: Arc<Mutex<Vec<u8>>>,
     syncing: Arc<Mutex<()>>,
     fails_next_sync: Arc<AtomicBool>,
@@ -33,10 +33,10 @@ impl Fs for Memory {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         drop(self.creating.lock().unwrap());
-        let file = Content {
+        let file = MemoryFile {
             syncing: Arc::clone(&self.syncing),
             fails_next_sync: Arc::clone(&self.fails_next_sync),
-            ..Content::default()
+            ..MemoryFile::default()
         };
         self.files
             .lock()
@@ -79,7 +79,7 @@ impl Fs for Memory {
     }
 }
 
-impl File for Content {
+impl File for MemoryFile {
     fn size(&self) -> io::Result<u64> {
         Ok(self.bytes.lock().unwrap().len() as u64)
     }

@@ -20,9 +20,9 @@ use crate::fs::Fs;
 use crate::node::Inner;
 use crate::rpc::{Call, Refusal};
 use crate::types::{Leadership, NodeId};
-use marker::Marker;
+use marker::ForkMarker;
 
-const REPORT_EVERY: Duration = Duration::from_secs(10);
+const FORK_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Whether this node has found that the leader's log contradicts entries that are committed here. The flag survives a restart.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Fork {
         config: &RaftConfig,
         leadership: watch::Receiver<Leadership>,
     ) -> Result<Self, StartError> {
-        let marker = Marker::open(fs, dir, config)?;
+        let marker = ForkMarker::open(fs, dir, config)?;
         let is_found = watch::Sender::new(marker.exists());
         tokio::spawn(marker.persist_changes(is_found.subscribe()));
         tokio::spawn(clear_fork_when_leading(
@@ -66,7 +66,7 @@ impl Fork {
             .is_found
             .send_if_modified(|it| !std::mem::replace(it, true));
         let mut reported = self.reported.lock();
-        if !is_new && reported.is_some_and(|at| at.elapsed() < REPORT_EVERY) {
+        if !is_new && reported.is_some_and(|at| at.elapsed() < FORK_LOG_INTERVAL) {
             return;
         }
         *reported = Some(Instant::now());
@@ -98,15 +98,15 @@ async fn clear_fork_when_leading(
 
 impl Inner {
     /// Refuses a call that would replace this node's committed entries with a different history.
-    pub(super) fn check_history(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
-        if self.is_of_another_history(call) {
+    pub(super) fn refuse_if_forked(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
+        if self.conflicts_with_local_history(call) {
             self.fork.record_and_report(caller);
             return Err(Refusal::UnknownSender);
         }
         Ok(())
     }
 
-    fn is_of_another_history(&self, call: &Call) -> bool {
+    fn conflicts_with_local_history(&self, call: &Call) -> bool {
         let (ids, committed): (Vec<LogIdRecord>, _) = match call {
             Call::Append {
                 previous,
@@ -129,7 +129,7 @@ impl Inner {
         // Read this node's vote after its log, so that the vote's term is at least the term of the committed entries compared above.
         let own = self.log.vote();
         let vote = call.vote();
-        if own.is_some_and(|own| vote.is_rival_of(own)) {
+        if own.is_some_and(|own| vote.names_other_leader_in_same_term(own)) {
             return true;
         }
         let Some(index) = contradiction else {

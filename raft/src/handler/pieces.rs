@@ -6,14 +6,14 @@ const SNAPSHOT_SIZE_MAX: usize = 1 << 30;
 
 /// The part of a snapshot that has been received so far.
 #[derive(Default)]
-pub(crate) struct Pieces {
+pub(crate) struct SnapshotAssembler {
     snapshot: String,
     state: Vec<u8>,
 }
 
 /// The reason why a piece of a snapshot was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Misplaced {
+pub(super) enum PieceError {
     /// An earlier piece is missing. Only `received` bytes have arrived.
     Gap {
         received: u64,
@@ -21,14 +21,14 @@ pub(super) enum Misplaced {
     TooLarge,
 }
 
-impl Pieces {
+impl SnapshotAssembler {
     /// Stores `data` at `offset` of the snapshot whose id is `snapshot`. Discards any bytes that were received earlier from `offset` on.
     pub(super) fn add(
         &mut self,
         snapshot: &str,
         offset: u64,
         data: &[u8],
-    ) -> Result<(), Misplaced> {
+    ) -> Result<(), PieceError> {
         let is_same = self.snapshot == snapshot;
         let received = if is_same { self.state.len() } else { 0 };
         let start = check_piece_position(received, offset, data.len())?;
@@ -46,14 +46,14 @@ impl Pieces {
 
 /// Checks that a piece of `size` bytes at `offset` leaves no gap after the `received` bytes, and ends within `SNAPSHOT_SIZE_MAX`. Returns
 /// `offset` as a `usize`.
-fn check_piece_position(received: usize, offset: u64, size: usize) -> Result<usize, Misplaced> {
+fn check_piece_position(received: usize, offset: u64, size: usize) -> Result<usize, PieceError> {
     let start = usize::try_from(offset).ok();
     let Some(start) = start.filter(|start| *start <= received) else {
         let received = received as u64;
-        return Err(Misplaced::Gap { received });
+        return Err(PieceError::Gap { received });
     };
     if start.saturating_add(size) > SNAPSHOT_SIZE_MAX {
-        return Err(Misplaced::TooLarge);
+        return Err(PieceError::TooLarge);
     }
     Ok(start)
 }
@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn a_piece_is_accepted_unless_it_leaves_a_gap() {
-        let gap = |received| Err(Misplaced::Gap { received });
-        let mut pieces = Pieces::default();
+        let gap = |received| Err(PieceError::Gap { received });
+        let mut pieces = SnapshotAssembler::default();
         assert_eq!(pieces.add("a", 1, b"bc"), gap(0));
         assert_eq!(pieces.add("a", 0, b"ab"), Ok(()));
         assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn another_snapshot_replaces_the_one_that_was_arriving() {
-        let mut pieces = Pieces::default();
+        let mut pieces = SnapshotAssembler::default();
         assert_eq!(pieces.add("a", 0, b"abc"), Ok(()));
         assert_eq!(pieces.add("b", 0, b"x"), Ok(()));
         assert_eq!(pieces.take(), b"x");
@@ -94,7 +94,7 @@ mod tests {
         );
         assert_eq!(
             check_piece_position(SNAPSHOT_SIZE_MAX, end, 1),
-            Err(Misplaced::TooLarge)
+            Err(PieceError::TooLarge)
         );
     }
 }

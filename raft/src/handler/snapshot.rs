@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver as _;
 
-use super::pieces::Misplaced;
+use super::pieces::PieceError;
 use crate::archive::SnapshotRecord;
 use crate::engine::{Snapshot, Vote};
 use crate::node::Inner;
@@ -39,13 +39,13 @@ impl Inner {
                 Ok(()) if is_last => pieces.take(),
                 Ok(()) => return Ok(own_vote),
                 // This response makes the sender restart the transfer.
-                Err(Misplaced::Gap { received }) => {
+                Err(PieceError::Gap { received }) => {
                     return Ok(Answer::SnapshotMismatch {
                         expected: (meta.id.clone(), received),
                         found: (meta.id, offset),
                     });
                 }
-                Err(Misplaced::TooLarge) => return Err(Refusal::Malformed),
+                Err(PieceError::TooLarge) => return Err(Refusal::Malformed),
             }
         };
         let snapshot = Snapshot {

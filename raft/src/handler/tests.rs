@@ -42,7 +42,7 @@ impl Transport for NoNetwork {
     }
 }
 
-const LEADER: VoteRecord = VoteRecord {
+const LEADER_VOTE: VoteRecord = VoteRecord {
     term: 5,
     voted_for: Some(2),
     is_committed: true,
@@ -83,7 +83,7 @@ async fn append(raft: &Raft, ids: &[(u64, u64)]) -> Answer {
         payload: PayloadRecord::Blank,
     });
     let append = Call::Append {
-        vote: LEADER,
+        vote: LEADER_VOTE,
         previous: None,
         entries: entries.collect(),
         committed: None,
@@ -106,7 +106,7 @@ async fn an_append_with_a_hole_or_a_falling_term_is_refused_and_changes_nothing(
 }
 
 async fn send_piece(raft: &Raft, offset: u64, is_last: bool) -> Answer {
-    call(raft, snapshot(LEADER, (4, 9), offset, is_last)).await
+    call(raft, snapshot(LEADER_VOTE, (4, 9), offset, is_last)).await
 }
 
 fn snapshot(vote: VoteRecord, (term, index): (u64, u64), offset: u64, is_last: bool) -> Call {
@@ -134,7 +134,7 @@ fn snapshot(vote: VoteRecord, (term, index): (u64, u64), offset: u64, is_last: b
 
 /// Regression (invariant W1): the receive buffer grew up to the offset of a piece, however large that offset was.
 #[tokio::test]
-async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
+async fn a_snapshot_piece_that_leaves_a_gap_is_refused() {
     let raft = start().await;
     let mismatch = |received, offset| Answer::SnapshotMismatch {
         expected: ("4-9".to_owned(), received),
@@ -142,7 +142,7 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     };
     // Make the leader's vote known to the node first, so that its responses carry that vote.
     append(&raft, &[]).await;
-    let taken = Answer::Snapshot { vote: LEADER };
+    let taken = Answer::Snapshot { vote: LEADER_VOTE };
     assert_eq!(send_piece(&raft, 0, false).await, taken);
     assert_eq!(
         send_piece(&raft, 1 << 40, false).await,
@@ -169,7 +169,7 @@ async fn a_vote_that_cannot_exist_is_refused() {
         let vote = VoteRecord {
             term,
             voted_for,
-            ..LEADER
+            ..LEADER_VOTE
         };
         let heartbeat = Call::Append {
             vote,
@@ -188,12 +188,12 @@ async fn a_vote_that_cannot_exist_is_refused() {
 /// Regression (invariant W1): openraft orders log ids by term first. It therefore accepted a commit id with a lower term but an index
 /// beyond the end of the log, and tried to apply entries that did not exist.
 #[tokio::test]
-async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
+async fn a_commit_id_with_an_older_term_but_a_higher_index_is_refused() {
     let raft = start().await;
     append(&raft, &[(5, 0)]).await;
     let id = |term, index| Some(LogIdRecord { term, index });
     let bad = Call::Append {
-        vote: LEADER,
+        vote: LEADER_VOTE,
         previous: id(5, 0),
         entries: Vec::new(),
         committed: id(4, 100),
@@ -201,11 +201,11 @@ async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
     assert_eq!(call(&raft, bad).await, Answer::Refused(Refusal::Malformed));
 }
 
-const FORKED: Answer = Answer::Refused(Refusal::UnknownSender);
+const REFUSED_AS_FORK: Answer = Answer::Refused(Refusal::UnknownSender);
 const ACCEPTED: Answer = Answer::Append(AppendAnswer::Success);
 
 /// Returns the vote of the leader of `term`. Each term has a different leader.
-fn leader_of(term: u64) -> VoteRecord {
+fn leader_vote(term: u64) -> VoteRecord {
     VoteRecord {
         term,
         voted_for: Some(term),
@@ -214,7 +214,7 @@ fn leader_of(term: u64) -> VoteRecord {
 }
 
 /// Builds an append from the leader of `term`, with one entry for each of `terms`. The first `committed` entries are committed.
-fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
+fn append_call(term: u64, terms: &[u64], committed: usize) -> Call {
     let ids = terms.iter().zip(0..);
     let ids = ids.map(|(&term, index)| LogIdRecord { term, index });
     let entries = ids.clone().map(|id| EntryRecord {
@@ -222,7 +222,7 @@ fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
         payload: PayloadRecord::Blank,
     });
     Call::Append {
-        vote: leader_of(term),
+        vote: leader_vote(term),
         previous: None,
         entries: entries.collect(),
         committed: ids.take(committed).last(),
@@ -232,7 +232,7 @@ fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
 /// Starts a node and commits three entries on it, with the terms 1, 5 and 5.
 async fn start_with_history() -> Raft {
     let raft = start().await;
-    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, ACCEPTED);
+    assert_eq!(call(&raft, append_call(5, &[1, 5, 5], 3)).await, ACCEPTED);
     let mut applied = raft.applied();
     let all = applied.wait_for(|applied| *applied == Some(LogIndex(2)));
     all.await.unwrap();
@@ -241,28 +241,34 @@ async fn start_with_history() -> Raft {
 
 /// Regression: a node refused entries that contradicted its committed log (a fork), but later accepted a snapshot of the conflicting log.
 #[tokio::test]
-async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_history() {
+async fn a_forked_node_refuses_snapshots_until_a_leader_has_its_committed_entries() {
     let raft = start_with_history().await;
-    assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
+    assert_eq!(
+        call(&raft, append_call(6, &[1, 6], 2)).await,
+        REFUSED_AS_FORK
+    );
     for term in [6, 7] {
         // The node's log and the leader's log share their first entry. Accepting this entry must not clear the fork flag.
-        assert_eq!(call(&raft, whole_log(term, &[1], 1)).await, ACCEPTED);
-        let other = snapshot(leader_of(term), (6, 9), 0, true);
-        assert_eq!(call(&raft, other).await, FORKED);
+        assert_eq!(call(&raft, append_call(term, &[1], 1)).await, ACCEPTED);
+        let other = snapshot(leader_vote(term), (6, 9), 0, true);
+        assert_eq!(call(&raft, other).await, REFUSED_AS_FORK);
     }
     assert!(raft.is_forked());
     assert_eq!(*raft.applied().borrow(), Some(LogIndex(2)));
 
-    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, ACCEPTED);
+    assert_eq!(
+        call(&raft, append_call(8, &[1, 5, 5, 8], 3)).await,
+        ACCEPTED
+    );
     assert!(!raft.is_forked());
-    let vote = leader_of(8);
+    let vote = leader_vote(8);
     let answer = call(&raft, snapshot(vote, (8, 9), 0, true)).await;
     assert_eq!(answer, Answer::Snapshot { vote });
 }
 
 /// Regression: after a restart, the node accepted the snapshot of a leader that had purged the conflicting entries.
 #[tokio::test]
-async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
+async fn the_fork_marker_survives_a_restart_and_is_removed_when_the_logs_agree() {
     let fs = Memory::default();
     let until_marked = async |is_marked| {
         while fs.open("/q/forked-1".as_ref()).is_ok() != is_marked {
@@ -271,17 +277,23 @@ async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
     };
     let patience = Duration::from_secs(30);
     let raft = start_on(&fs).await;
-    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, ACCEPTED);
+    assert_eq!(call(&raft, append_call(5, &[1, 5, 5], 3)).await, ACCEPTED);
     let mut applied = raft.applied();
     applied.wait_for(Option::is_some).await.unwrap();
-    assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
+    assert_eq!(
+        call(&raft, append_call(6, &[1, 6], 2)).await,
+        REFUSED_AS_FORK
+    );
     timeout(patience, until_marked(true)).await.unwrap();
     raft.shutdown().await;
 
     let raft = start_on(&fs).await;
-    let other = snapshot(leader_of(7), (6, 9), 0, true);
-    assert_eq!(call(&raft, other).await, FORKED);
-    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, ACCEPTED);
+    let other = snapshot(leader_vote(7), (6, 9), 0, true);
+    assert_eq!(call(&raft, other).await, REFUSED_AS_FORK);
+    assert_eq!(
+        call(&raft, append_call(8, &[1, 5, 5, 8], 3)).await,
+        ACCEPTED
+    );
     timeout(patience, until_marked(false)).await.unwrap();
 }
 
@@ -290,19 +302,22 @@ async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
 async fn a_snapshot_that_contradicts_what_is_committed_is_a_fork() {
     for last in [(6, 1), (4, 9)] {
         let raft = start_with_history().await;
-        let other = snapshot(leader_of(6), last, 0, true);
-        assert_eq!(call(&raft, other).await, FORKED, "{last:?}");
+        let other = snapshot(leader_vote(6), last, 0, true);
+        assert_eq!(call(&raft, other).await, REFUSED_AS_FORK, "{last:?}");
         assert!(raft.is_forked());
     }
 }
 
 #[tokio::test]
-async fn a_leader_of_an_earlier_term_is_a_fork_only_if_it_has_committed_other_entries() {
+async fn conflicting_entries_from_a_deposed_leader_are_a_fork_only_if_committed() {
     let raft = start_with_history().await;
-    let answer = call(&raft, whole_log(4, &[1, 4], 1)).await;
-    let term_is_over = AppendAnswer::HigherVote(leader_of(5));
+    let answer = call(&raft, append_call(4, &[1, 4], 1)).await;
+    let term_is_over = AppendAnswer::HigherVote(leader_vote(5));
     assert_eq!(answer, Answer::Append(term_is_over));
     assert!(!raft.is_forked());
-    assert_eq!(call(&raft, whole_log(4, &[1, 4], 2)).await, FORKED);
+    assert_eq!(
+        call(&raft, append_call(4, &[1, 4], 2)).await,
+        REFUSED_AS_FORK
+    );
     assert!(raft.is_forked());
 }

@@ -14,19 +14,19 @@ use crate::fs::{File, Fs};
 
 pub(super) const FILE: &str = "durable";
 /// The first bytes of the file: the magic number, the format version and three bytes of padding.
-const PREFIX: [u8; 8] = *b"OTRD\x01\0\0\0";
-const SIZE: usize = 28;
+const FILE_HEADER: [u8; 8] = *b"OTRD\x01\0\0\0";
+const FILE_SIZE: usize = 28;
 
 /// A point up to which the log has been synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Durable {
+pub(super) struct SyncedEnd {
     /// The sequence number of the next frame.
     pub(super) sequence: u64,
     /// The index of the next entry.
     pub(super) log_end: u64,
 }
 
-impl Durable {
+impl SyncedEnd {
     pub(super) fn new(sequence: u64, last: Option<LogIdRecord>) -> Self {
         let log_end = last.map_or(0, |id| id.index + 1);
         Self { sequence, log_end }
@@ -34,12 +34,12 @@ impl Durable {
 
     pub(super) fn read(fs: &dyn Fs, dir: &Path) -> Option<Self> {
         let file = fs.open_to_read(&dir.join(FILE)).ok()?;
-        if file.size().ok()? < SIZE as u64 {
+        if file.size().ok()? < FILE_SIZE as u64 {
             return None;
         }
-        let mut bytes = [0; SIZE];
+        let mut bytes = [0; FILE_SIZE];
         file.read_at(0, &mut bytes).ok()?;
-        let mut cursor = Cursor::new(bytes.get(PREFIX.len()..)?);
+        let mut cursor = Cursor::new(bytes.get(FILE_HEADER.len()..)?);
         let (sequence, log_end) = (cursor.u64()?, cursor.u64()?);
         let read = Self { sequence, log_end };
         (read.encode() == bytes).then_some(read)
@@ -47,7 +47,7 @@ impl Durable {
 
     fn encode(self) -> Vec<u8> {
         let fields = [
-            PREFIX,
+            FILE_HEADER,
             self.sequence.to_le_bytes(),
             self.log_end.to_le_bytes(),
         ];
@@ -71,7 +71,7 @@ impl DurableFile {
         Self(file.ok())
     }
 
-    pub(super) fn write(&self, durable: Durable) {
+    pub(super) fn write(&self, durable: SyncedEnd) {
         if let Some(file) = &self.0 {
             let _ = file.write_at(0, &durable.encode());
         }
@@ -92,7 +92,7 @@ mod tests {
     /// Checks each byte against docs/formats/raft-log.md.
     #[test]
     fn the_encoding_matches_the_docs_and_a_damaged_file_is_ignored() {
-        let durable = Durable::new(3, Some(LogIdRecord { term: 9, index: 1 }));
+        let durable = SyncedEnd::new(3, Some(LogIdRecord { term: 9, index: 1 }));
         let bytes = durable.encode();
         let fields = b"OTRD\x01\0\0\0\x03\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";
         let checksum = crc32fast::hash(fields).to_le_bytes();
@@ -100,10 +100,10 @@ mod tests {
         let (fs, dir) = (Memory::default(), Path::new("/log"));
         for (position, byte) in (0..).zip(bytes) {
             DurableFile::open(&fs, dir).write(durable);
-            assert_eq!(Durable::read(&fs, dir), Some(durable));
+            assert_eq!(SyncedEnd::read(&fs, dir), Some(durable));
             let file = fs.open(&dir.join(FILE)).unwrap();
             file.write_at(position, &[byte ^ 1]).unwrap();
-            assert_eq!(Durable::read(&fs, dir), None);
+            assert_eq!(SyncedEnd::read(&fs, dir), None);
         }
     }
 }

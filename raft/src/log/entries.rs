@@ -12,7 +12,7 @@ use crate::archive::LogIdRecord;
 
 /// An entry's term and its serialized bytes, which are on the heap or in a mapped segment.
 #[derive(Clone, Debug)]
-pub(super) struct Slot {
+pub(super) struct StoredEntry {
     pub(super) term: u64,
     pub(super) archive: Bytes,
     /// The checksum of `archive`. Each read verifies it, because a mapped file can be damaged after it was written.
@@ -24,7 +24,7 @@ pub(super) struct Entries {
     purged: Option<LogIdRecord>,
     /// The log index of the first entry in `slots`. The value has no meaning while `slots` is empty.
     first: u64,
-    slots: VecDeque<Slot>,
+    slots: VecDeque<StoredEntry>,
 }
 
 /// Whether the entry at an index has been purged (`Purged`), is in the log (`Held`), or has not been appended yet (`Free`).
@@ -38,7 +38,7 @@ pub(super) enum IndexState {
 /// The error for an appended entry whose index is not the log's next index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {found} does not follow {expected}")]
-pub(super) struct Gap {
+pub(super) struct IndexGap {
     expected: u64,
     found: u64,
 }
@@ -66,23 +66,23 @@ impl Entries {
         })
     }
 
-    pub(super) fn append(&mut self, id: LogIdRecord, archive: Bytes) -> Result<(), Gap> {
+    pub(super) fn append(&mut self, id: LogIdRecord, archive: Bytes) -> Result<(), IndexGap> {
         if self.slots.is_empty() {
             let after = self.purged.map_or(id.index, |purged| purged.index + 1);
             if id.index != after {
-                return Err(Gap {
+                return Err(IndexGap {
                     expected: after,
                     found: id.index,
                 });
             }
             self.first = id.index;
         } else if id.index != self.end() {
-            return Err(Gap {
+            return Err(IndexGap {
                 expected: self.end(),
                 found: id.index,
             });
         }
-        self.slots.push_back(Slot {
+        self.slots.push_back(StoredEntry {
             term: id.term,
             checksum: crc32fast::hash(&archive),
             archive,
@@ -154,7 +154,7 @@ impl Entries {
 
     /// Whether an entry with `id` conflicts with this log's entries up to `committed`. Terms never decrease within a log, so they can
     /// reveal a conflict even at an index that is purged or uncommitted.
-    pub(super) fn contradicts(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {
+    pub(super) fn contradicts_committed(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {
         if id.index > committed.index {
             return id.term < committed.term;
         }
@@ -169,7 +169,7 @@ impl Entries {
     }
 
     /// Iterates over the entries whose indexes are in `range`. Indexes that the log does not hold are skipped.
-    pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &Slot> {
+    pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &StoredEntry> {
         let at = |index: u64| {
             let offset = index.saturating_sub(self.first);
             usize::try_from(offset)
@@ -181,7 +181,7 @@ impl Entries {
     }
 
     /// Replaces the stored bytes of entry `id` with `archive`, which is an identical copy. Does nothing if the log no longer holds `id`.
-    pub(super) fn relocate(&mut self, id: LogIdRecord, archive: Bytes) {
+    pub(super) fn replace_entry_bytes(&mut self, id: LogIdRecord, archive: Bytes) {
         let Some(offset) = id.index.checked_sub(self.first) else {
             return;
         };
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_contradicts_by_its_term_also_where_the_entry_is_unknown() {
+    fn terms_reveal_a_conflict_even_at_purged_or_uncommitted_indexes() {
         let id = |term, index| LogIdRecord { term, index };
         let mut entries = Entries::starting_after(Some(id(3, 10)));
         for held in [id(3, 11), id(5, 12), id(5, 13)] {
@@ -224,7 +224,7 @@ mod tests {
             (id(4, 13), true),
             (id(4, 99), true),
         ] {
-            let found = entries.contradicts(other, id(5, 12));
+            let found = entries.contradicts_committed(other, id(5, 12));
             assert_eq!(found, contradicts, "{other:?}");
         }
     }

@@ -25,7 +25,7 @@ enum Step {
     /// Drop this many entries at the front.
     Purge(usize),
     /// Purge the whole log, as installing a snapshot does. The snapshot ends this many entries after the log's next index.
-    Leap(u64),
+    PurgeBeyondEnd(u64),
     Vote(u64),
     Commit(usize),
     Seal,
@@ -38,7 +38,7 @@ fn any_step() -> impl Strategy<Value = Step> {
             .prop_map(|(sizes, rise)| Step::Append(sizes, rise)),
         2 => (0..6_usize).prop_map(Step::Truncate),
         2 => (0..12_usize).prop_map(Step::Purge),
-        1 => (0..5_u64).prop_map(Step::Leap),
+        1 => (0..5_u64).prop_map(Step::PurgeBeyondEnd),
         1 => (1..4_u64).prop_map(Step::Vote),
         1 => (0..4_usize).prop_map(Step::Commit),
         1 => Just(Step::Seal),
@@ -77,7 +77,7 @@ fn open(fs: &Memory) -> LogStore {
     LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap()
 }
 
-async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
+async fn apply_step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
     match step {
         Step::Append(sizes, rise) => {
             model.term += rise;
@@ -122,7 +122,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
                 log.purge(id.into()).await.unwrap();
             }
         }
-        Step::Leap(distance) => {
+        Step::PurgeBeyondEnd(distance) => {
             let id = LogIdRecord {
                 term: model.term,
                 index: model.next_index() + distance,
@@ -162,7 +162,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
     }
 }
 
-async fn check(log: &mut LogStore, model: &Model) {
+async fn assert_matches_model(log: &mut LogStore, model: &Model) {
     let state = log.get_log_state().await.unwrap();
     assert_eq!(
         state.last_purged_log_id.map(LogIdRecord::from),
@@ -229,7 +229,7 @@ async fn an_entry_is_sent_at_once_and_applied_only_when_it_is_durable() {
 
 proptest! {
     #[test]
-    fn the_log_is_the_model_after_every_step_and_restart(
+    fn the_log_matches_the_model_after_every_step_and_restart(
         steps in prop::collection::vec(any_step(), 1..40),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
@@ -238,11 +238,11 @@ proptest! {
             let mut log = open(&fs);
             let mut model = Model::default();
             for next in steps {
-                step(&mut log, &fs, &mut model, next).await;
-                check(&mut log, &model).await;
+                apply_step(&mut log, &fs, &mut model, next).await;
+                assert_matches_model(&mut log, &model).await;
             }
-            step(&mut log, &fs, &mut model, Step::Reopen).await;
-            check(&mut log, &model).await;
+            apply_step(&mut log, &fs, &mut model, Step::Reopen).await;
+            assert_matches_model(&mut log, &model).await;
         });
     }
 }

@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::durable::{self, Durable, DurableFile};
+use super::durable::{self, DurableFile, SyncedEnd};
 use super::entries::Entries;
 use super::frame::{self, ALIGNMENT, Content, Frame, FrameError, Link, SegmentRecord};
 use super::segment;
-use super::writer::{Active, Sealed};
+use super::writer::{ActiveSegment, Sealed};
 use crate::archive::{LogIdRecord, VoteRecord};
 use crate::error::StartError;
 use crate::fs::{self, File, Fs};
@@ -27,7 +27,7 @@ pub(super) struct Recovered {
     pub(super) committed: Option<LogIdRecord>,
     pub(super) link: Link,
     pub(super) sealed: Vec<Sealed>,
-    pub(super) active: Active,
+    pub(super) active: ActiveSegment,
     pub(super) has_spare: bool,
     pub(super) durable: DurableFile,
 }
@@ -44,7 +44,7 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
     fs.sync_dir(dir).map_err(io_error("sync directory", dir))?;
     let names = fs.list(dir).map_err(io_error("list", dir))?;
     let (leftover, numbers) = split_at_last_gap(&names);
-    let has_spare = names.iter().any(|name| name == segment::SPARE);
+    let has_spare = names.iter().any(|name| name == segment::SPARE_FILE_NAME);
     let (replay, tail) = replay_segments(fs, dir, &numbers)?;
     let active = if let Some(tail) = tail {
         tail.repair(fs, dir)?
@@ -53,7 +53,7 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
         let size = segment_size.min(FIRST_SEGMENT_SIZE);
         let file = segment::create_blank(fs, dir, &name, size)
             .map_err(io_error("create segment", &dir.join(name)))?;
-        Active::blank(1, file, size)
+        ActiveSegment::blank(1, file, size)
     };
     for number in leftover {
         let path = dir.join(segment::name(number));
@@ -64,7 +64,7 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
 
 /// Checks the log in `dir` as [`open`] does, without changing it. Returns the index of the last purged entry.
 pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError> {
-    let names = fs::list_if_there(fs, dir).map_err(io_error("list", dir))?;
+    let names = fs::list_or_empty(fs, dir).map_err(io_error("list", dir))?;
     let (replay, _) = replay_segments(fs, dir, &split_at_last_gap(&names).1)?;
     Ok(replay.entries.purged().map(|id| id.index))
 }
@@ -72,7 +72,7 @@ pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError>
 /// Renames the log's files to `NAME.aside`, so that the node no longer loads them. The file `durable` is renamed last: if a crash
 /// interrupts the renames, that file lets the next start detect that segments are missing.
 pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    let names = fs::list_if_there(fs, dir)?;
+    let names = fs::list_or_empty(fs, dir)?;
     let segments = segment::numbers(&names)
         .into_iter()
         .rev()
@@ -86,10 +86,10 @@ fn replay_segments(
     fs: &dyn Fs,
     dir: &Path,
     numbers: &[u64],
-) -> Result<(Replay, Option<Tail>), StartError> {
+) -> Result<(Replay, Option<LastSegment>), StartError> {
     let (mut replay, mut tail) = (Replay::new(), None);
     // Read the file `durable` before the segments. If a running node appended between the reads, the other order would report lost frames.
-    let durable = Durable::read(fs, dir);
+    let durable = SyncedEnd::read(fs, dir);
     if let Some((last, sealed)) = numbers.split_last() {
         for number in sealed {
             replay_sealed(fs, dir, *number, &mut replay)?;
@@ -101,7 +101,7 @@ fn replay_segments(
         return Err(match tail {
             Some(tail) => StartError::Corrupt {
                 path: dir.join(segment::name(tail.number)),
-                position: position64(tail.end),
+                position: position_as_u64(tail.end),
                 reason: "the log ends here, although later entries had been synced to disk",
             },
             None => StartError::Corrupt {
@@ -136,13 +136,13 @@ fn replay_sealed(
         .map_err(io_error("open segment", &path))?;
     let content = Bytes::from_owner(file.map().map_err(io_error("map segment", &path))?);
     let mut segment = SegmentReplay::new(number, &path, &content);
-    match segment.run(replay)? {
+    match segment.replay_frames(replay)? {
         FrameError::Empty => {}
         FrameError::Newer(found) => return Err(newer_format_error(&path, found)),
-        FrameError::Invalid(reason) => return Err(segment.corrupt(reason)),
+        FrameError::Invalid(reason) => return Err(segment.corruption_error(reason)),
     }
     if segment.position == 0 {
-        return Err(segment.corrupt("a segment is blank although later segments exist"));
+        return Err(segment.corruption_error("a segment is blank although later segments exist"));
     }
     replay.sealed.push(Sealed {
         number,
@@ -156,7 +156,7 @@ fn replay_active(
     dir: &Path,
     number: u64,
     replay: &mut Replay,
-) -> Result<Tail, StartError> {
+) -> Result<LastSegment, StartError> {
     let path = dir.join(segment::name(number));
     let content = fs::read_all(fs, &path).map_err(io_error("read segment", &path))?;
     let content = Bytes::from(content);
@@ -166,19 +166,19 @@ fn replay_active(
         reason: "the segment is too large",
     })?;
     let mut segment = SegmentReplay::new(number, &path, &content);
-    match segment.run(replay)? {
+    match segment.replay_frames(replay)? {
         FrameError::Newer(found) => return Err(newer_format_error(&path, found)),
-        FrameError::Invalid(reason) if segment.was_durable(replay.link) => {
-            return Err(segment.corrupt(reason));
+        FrameError::Invalid(reason) if segment.stopped_in_synced_range(replay.link) => {
+            return Err(segment.corruption_error(reason));
         }
-        FrameError::Empty if segment.was_durable(replay.link) => {
-            return Err(segment.corrupt("a frame is missing"));
+        FrameError::Empty if segment.stopped_in_synced_range(replay.link) => {
+            return Err(segment.corruption_error("a frame is missing"));
         }
         FrameError::Empty | FrameError::Invalid(_) => {}
     }
     let end = segment.position;
     let rest = content.get(end..).unwrap_or_default();
-    Ok(Tail {
+    Ok(LastSegment {
         number,
         size,
         end,
@@ -192,7 +192,7 @@ fn replay_active(
 }
 
 /// The log's last segment as recovery found it, before any torn write is removed.
-struct Tail {
+struct LastSegment {
     number: u64,
     size: u32,
     /// The position after the last valid frame.
@@ -203,9 +203,9 @@ struct Tail {
     last_index: Option<u64>,
 }
 
-impl Tail {
+impl LastSegment {
     /// Zeroes the torn write, and opens the segment for the writer.
-    fn repair(self, fs: &dyn Fs, dir: &Path) -> Result<Active, StartError> {
+    fn repair(self, fs: &dyn Fs, dir: &Path) -> Result<ActiveSegment, StartError> {
         let path = dir.join(segment::name(self.number));
         let file = fs.open(&path).map_err(io_error("open segment", &path))?;
         if self.torn_size > 0 {
@@ -215,12 +215,12 @@ impl Tail {
                 bytes = self.torn_size,
                 "removed an incomplete write (a torn tail) from the end of the quorum log, which is normal after a crash"
             );
-            file.write_at(position64(self.end), &vec![0; self.torn_size])
+            file.write_at(position_as_u64(self.end), &vec![0; self.torn_size])
                 .map_err(io_error("repair segment", &path))?;
         }
         // The replay may include frames that a killed process wrote but never synced. Make them durable before the node relies on them.
         file.sync().map_err(io_error("sync segment", &path))?;
-        Ok(Active {
+        Ok(ActiveSegment {
             number: self.number,
             file,
             size: self.size,
@@ -240,7 +240,7 @@ struct Replay {
     link: Link,
     has_begun: bool,
     /// The last entry before the first segment.
-    front: Option<LogIdRecord>,
+    last_before_first_segment: Option<LogIdRecord>,
     sealed: Vec<Sealed>,
 }
 
@@ -253,7 +253,7 @@ impl Replay {
             purged: None,
             link: Link::FIRST,
             has_begun: false,
-            front: None,
+            last_before_first_segment: None,
             sealed: Vec::new(),
         }
     }
@@ -262,7 +262,7 @@ impl Replay {
         if std::mem::replace(&mut self.has_begun, true) {
             return;
         }
-        self.front = header.last;
+        self.last_before_first_segment = header.last;
         self.entries = Entries::starting_after(header.last);
         self.vote = header.vote;
         self.committed = header.committed;
@@ -290,8 +290,8 @@ impl Replay {
 
     /// Checks that all entries before the first segment were purged. Otherwise segments are missing.
     fn check_no_missing_prefix(&self, path: &Path) -> Result<(), StartError> {
-        let front = self.front.map(|id| id.index);
-        if front <= self.purged.map(|id| id.index) {
+        let last_before_first_segment = self.last_before_first_segment.map(|id| id.index);
+        if last_before_first_segment <= self.purged.map(|id| id.index) {
             return Ok(());
         }
         let reason = "segments before the first one are missing";
@@ -302,9 +302,9 @@ impl Replay {
         })
     }
 
-    fn finish(self, active: Active, has_spare: bool, durable: DurableFile) -> Recovered {
+    fn finish(self, active: ActiveSegment, has_spare: bool, durable: DurableFile) -> Recovered {
         let last = self.entries.last();
-        durable.write(Durable::new(self.link.sequence, last));
+        durable.write(SyncedEnd::new(self.link.sequence, last));
         let committed = self
             .committed
             .filter(|id| Some(id.index) <= last.map(|last| last.index));
@@ -345,10 +345,10 @@ impl<'a> SegmentReplay<'a> {
 
     /// Applies the segment's frames to `replay` until decoding fails, and returns the decoding error. `FrameError::Empty` is the normal
     /// end.
-    fn run(&mut self, replay: &mut Replay) -> Result<FrameError, StartError> {
+    fn replay_frames(&mut self, replay: &mut Replay) -> Result<FrameError, StartError> {
         loop {
             let link_before = replay.link;
-            let frame = match self.next(replay) {
+            let frame = match self.decode_next_frame(replay) {
                 Ok(frame) => frame,
                 Err(end) => {
                     replay.link = link_before;
@@ -357,17 +357,19 @@ impl<'a> SegmentReplay<'a> {
             };
             let is_header = matches!(frame.content, Content::Segment(_));
             if is_header != (self.position == 0) {
-                return Err(self.corrupt("a segment's header is missing or misplaced"));
+                return Err(self.corruption_error("a segment's header is missing or misplaced"));
             }
             if let Content::Segment(header) = &frame.content
                 && header.number != self.number
             {
-                return Err(self.corrupt("the segment's header does not match its file name"));
+                return Err(
+                    self.corruption_error("the segment's header does not match its file name")
+                );
             }
             let archive = self.content.slice(frame.body.clone());
             replay
                 .apply(&frame.content, archive)
-                .map_err(|reason| self.corrupt(reason))?;
+                .map_err(|reason| self.corruption_error(reason))?;
             if let Content::Entry(id) = frame.content {
                 self.held.push((id, frame.body));
                 self.last_index = self.last_index.max(Some(id.index));
@@ -376,7 +378,7 @@ impl<'a> SegmentReplay<'a> {
         }
     }
 
-    fn next(&self, replay: &mut Replay) -> Result<Frame, FrameError> {
+    fn decode_next_frame(&self, replay: &mut Replay) -> Result<Frame, FrameError> {
         if replay.has_begun {
             return frame::decode_next(self.content, self.position, &mut replay.link);
         }
@@ -390,8 +392,8 @@ impl<'a> SegmentReplay<'a> {
     }
 
     /// Whether a later frame proves that the log had been synced beyond the position at which the replay stopped.
-    fn was_durable(&self, link: Link) -> bool {
-        if self.skips_frames(link) {
+    fn stopped_in_synced_range(&self, link: Link) -> bool {
+        if self.starts_after_sequence_gap(link) {
             return true;
         }
         let positions = (self.position..self.content.len())
@@ -410,13 +412,13 @@ impl<'a> SegmentReplay<'a> {
     /// Whether the replay stopped at this segment's first frame, and that frame's sequence number is higher than `link` expects. The
     /// previous segment has then lost synced frames, because a segment is fully synced before the next is started. The `durable` fields of
     /// this segment's frames may not reveal the loss, because they are 0 throughout a segment's first write.
-    fn skips_frames(&self, link: Link) -> bool {
+    fn starts_after_sequence_gap(&self, link: Link) -> bool {
         let first = frame::decode(self.content, self.position);
         self.position == 0 && first.is_ok_and(|first| first.sequence > link.sequence)
     }
 
-    fn corrupt(&self, reason: &'static str) -> StartError {
-        let position = position64(self.position);
+    fn corruption_error(&self, reason: &'static str) -> StartError {
+        let position = position_as_u64(self.position);
         StartError::Corrupt {
             path: self.path.to_owned(),
             position,
@@ -433,7 +435,7 @@ fn newer_format_error(path: &Path, found: u8) -> StartError {
     }
 }
 
-fn position64(position: usize) -> u64 {
+fn position_as_u64(position: usize) -> u64 {
     u64::try_from(position).unwrap_or(u64::MAX)
 }
 
@@ -446,7 +448,7 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Star
     }
 }
 
-impl Active {
+impl ActiveSegment {
     pub(super) fn blank(number: u64, file: Arc<dyn File>, size: u32) -> Self {
         Self {
             number,

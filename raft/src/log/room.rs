@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use tokio::sync::watch;
 
 /// The number of bytes of the active segment that commands may not use. Votes and the first entries of new leaders need this space.
-const RESERVE: usize = 64 << 10;
+const ELECTION_RESERVE_SIZE: usize = 64 << 10;
 /// The approximate overhead of the frame around a command, in bytes.
-const FRAME_SIZE: usize = 128;
+const FRAME_OVERHEAD: usize = 128;
 
 /// The state of the next segment's preallocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +43,12 @@ impl Room {
         }
     }
 
-    pub(super) fn set_left(&self, left: u32) {
+    pub(super) fn set_bytes_left(&self, left: u32) {
         self.left.store(left, Ordering::Relaxed);
     }
 
     /// Sets the state of the next segment, and returns the previous state.
-    pub(super) fn set_next(&self, next: SpareState) -> SpareState {
+    pub(super) fn set_spare_state(&self, next: SpareState) -> SpareState {
         self.next.send_replace(next)
     }
 
@@ -65,7 +65,7 @@ impl Room {
         self.is_blocked.subscribe()
     }
 
-    pub(super) fn next(&self) -> watch::Receiver<SpareState> {
+    pub(super) fn watch_spare_state(&self) -> watch::Receiver<SpareState> {
         self.next.subscribe()
     }
 
@@ -73,14 +73,16 @@ impl Room {
         *self.next.borrow() == SpareState::Full || *self.is_blocked.borrow()
     }
 
-    pub(super) fn claimed(&self) -> usize {
+    pub(super) fn claimed_bytes(&self) -> usize {
         self.claimed.load(Ordering::Relaxed)
     }
 
     /// Whether `size` more bytes fit into the active segment, in addition to the reserved bytes of pending proposals and of elections.
     pub(super) fn fits_in_active(&self, size: usize) -> bool {
         let left = usize::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
-        size.saturating_add(self.claimed()).saturating_add(RESERVE) <= left
+        size.saturating_add(self.claimed_bytes())
+            .saturating_add(ELECTION_RESERVE_SIZE)
+            <= left
     }
 
     /// Whether the log can accept `size` more bytes: no write is blocked, and either the bytes fit into the active segment or the next
@@ -110,20 +112,20 @@ impl Room {
 }
 
 /// A reservation of log space for a proposal in progress. Dropping it releases the space.
-pub(crate) struct Claim {
+pub(crate) struct SpaceReservation {
     shared: std::sync::Arc<super::store::Shared>,
     size: usize,
 }
 
-impl Claim {
+impl SpaceReservation {
     pub(super) fn new(shared: std::sync::Arc<super::store::Shared>, size: usize) -> Self {
-        let size = size.saturating_add(FRAME_SIZE);
+        let size = size.saturating_add(FRAME_OVERHEAD);
         shared.room.claim(size);
         Self { shared, size }
     }
 }
 
-impl Drop for Claim {
+impl Drop for SpaceReservation {
     fn drop(&mut self) {
         self.shared.room.release(self.size);
     }

@@ -32,7 +32,7 @@ fn open(memory: &Memory) -> LogStore {
     clippy::await_holding_lock,
     reason = "the disk is slow until the test lets go"
 )]
-async fn commands_beyond_the_active_segment_wait_for_the_next() {
+async fn a_command_that_overflows_the_active_segment_waits_for_preallocation() {
     let memory = Memory::default();
     let spare = Path::new("/log/spare.log");
     let log = open(&memory);
@@ -49,11 +49,11 @@ async fn commands_beyond_the_active_segment_wait_for_the_next() {
     assert!(!log.is_full());
     assert!(at_once(5 << 10).await.is_err());
     // Space that a pending proposal has claimed counts as used.
-    let claim = log.claim(3 << 10).await.unwrap();
+    let claim = log.reserve_space(3 << 10).await.unwrap();
     assert!(at_once(1 << 10).await.is_err());
     drop(claim);
     assert_eq!(at_once(1 << 10).await, Ok(true));
-    let waiting = log.claim(5 << 10);
+    let waiting = log.reserve_space(5 << 10);
     drop(creating);
     assert!(waiting.await.is_some());
     assert_eq!(at_once(5 << 10).await, Ok(true));
@@ -61,7 +61,7 @@ async fn commands_beyond_the_active_segment_wait_for_the_next() {
 
 /// A follower calls `has_room` before it accepts entries. That call must preallocate a segment that is large enough for the entries.
 #[tokio::test]
-async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken() {
+async fn space_for_a_large_entry_is_preallocated_before_the_entry_is_accepted() {
     let memory = Memory::default();
     let mut log = open(&memory);
     assert!(log.has_room(400 << 10).await);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use super::durable::Durable;
+use super::durable::SyncedEnd;
 use super::frame::{self, ALIGNMENT, Content, Kind, Link, SegmentRecord};
 use super::segment;
 use crate::archive::{
@@ -21,10 +21,10 @@ const FREE_TAIL_SIZE: usize = 256 << 10;
 
 /// The state collected from the intact frames of a log that may be damaged.
 #[derive(Debug, Default)]
-pub(crate) struct Intact {
+pub(crate) struct IntactFrames {
     /// The numbers of the segment files that were scanned.
     numbers: Vec<u64>,
-    durable: Option<Durable>,
+    durable: Option<SyncedEnd>,
     entries: BTreeMap<u64, EntryRecord>,
     /// The entries that were found before `entries`, in groups called runs. A new run starts wherever two or more consecutive frames are
     /// lost.
@@ -45,12 +45,14 @@ pub(crate) fn salvage(
     snapshot: Option<&SnapshotRecord>,
     node: NodeId,
 ) -> io::Result<bool> {
-    let mut intact = Intact::read(fs, dir)?;
+    let mut intact = IntactFrames::read(fs, dir)?;
     let base = snapshot.and_then(|snapshot| snapshot.last);
     intact
         .entries
         .retain(|index, _| Some(*index) > base.map(|id| id.index));
-    let membership = intact.membership().or_else(|| Some(&snapshot?.membership));
+    let membership = intact
+        .last_membership()
+        .or_else(|| Some(&snapshot?.membership));
     let is_alone =
         membership.is_some_and(|it| matches!(&it.members[..], [one] if one.node == node.0));
     if !is_alone || !intact.is_complete(base) {
@@ -60,15 +62,15 @@ pub(crate) fn salvage(
     Ok(true)
 }
 
-impl Intact {
+impl IntactFrames {
     pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Self> {
-        let numbers = segment::numbers(&fs::list_if_there(fs, dir)?);
+        let numbers = segment::numbers(&fs::list_or_empty(fs, dir)?);
         let mut intact = Self::default();
         for number in &numbers {
-            intact.scan(&fs::read_all(fs, &dir.join(segment::name(*number)))?);
+            intact.scan_segment(&fs::read_all(fs, &dir.join(segment::name(*number)))?);
         }
         intact.numbers = numbers;
-        intact.durable = Durable::read(fs, dir);
+        intact.durable = SyncedEnd::read(fs, dir);
         if let Some(durable) = intact.durable {
             intact.note_lost_frames_before(durable.sequence);
         }
@@ -85,7 +87,7 @@ impl Intact {
     ) -> io::Result<()> {
         // Skip one segment number. Recovery ignores all segments before a gap in the numbering, so the replacement is atomic.
         let number = self.numbers.last().map_or(1, |last| last + 2);
-        let frames = self.encode(number, base, node);
+        let frames = self.encode_segment(number, base, node);
         let size = u32::try_from(frames.len() + FREE_TAIL_SIZE)
             .map_err(|_| io::ErrorKind::FileTooLarge)?;
         segment::create(fs, dir, &segment::name(number), size, &frames)?;
@@ -94,7 +96,7 @@ impl Intact {
 
     /// Takes all entries, in the order in which they were written. They are split into runs wherever two or more consecutive frames are
     /// lost, because the lost frames may have replaced the last entries of the earlier run.
-    pub(crate) fn take_runs(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
+    pub(crate) fn take_entry_runs(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
         let mut runs = std::mem::take(&mut self.earlier);
         runs.push(std::mem::take(&mut self.entries));
         runs
@@ -110,7 +112,7 @@ impl Intact {
         self.durable.map_or(0, |durable| durable.log_end)
     }
 
-    fn scan(&mut self, segment: &[u8]) {
+    fn scan_segment(&mut self, segment: &[u8]) {
         let mut position = 0;
         while position < segment.len() {
             let frame = frame::decode(segment, position).ok();
@@ -148,7 +150,7 @@ impl Intact {
         }
     }
 
-    fn membership(&self) -> Option<&MembershipRecord> {
+    fn last_membership(&self) -> Option<&MembershipRecord> {
         let mut entries = self.entries.values().rev();
         entries.find_map(|entry| match &entry.payload {
             PayloadRecord::Membership(membership) => Some(membership),
@@ -166,11 +168,11 @@ impl Intact {
             (term, log_end) = (id.term, log_end + 1);
         }
         let proves_the_end =
-            |durable: Durable| durable.sequence > self.last_lost && durable.log_end == log_end;
+            |durable: SyncedEnd| durable.sequence > self.last_lost && durable.log_end == log_end;
         self.last_entry > self.last_lost || self.durable.is_some_and(proves_the_end)
     }
 
-    fn encode(&self, number: u64, base: Option<LogIdRecord>, node: NodeId) -> Vec<u8> {
+    fn encode_segment(&self, number: u64, base: Option<LogIdRecord>, node: NodeId) -> Vec<u8> {
         let vote = VoteRecord {
             term: self.term.max(base.map_or(0, |id| id.term)),
             voted_for: Some(node.0),

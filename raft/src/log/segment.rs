@@ -10,8 +10,8 @@ use std::sync::Arc;
 use crate::fs::{File, Fs};
 
 /// The file name of the *spare*, a preallocated segment that becomes the next active segment.
-pub(crate) const SPARE: &str = "spare.log";
-const UNFINISHED: &str = "unfinished.log";
+pub(crate) const SPARE_FILE_NAME: &str = "spare.log";
+const TEMP_FILE_NAME: &str = "unfinished.log";
 const ZERO_FILL_SIZE: usize = 256 << 10;
 
 pub(super) fn name(number: u64) -> String {
@@ -49,10 +49,10 @@ pub(super) fn create(
     size: u32,
     frames: &[u8],
 ) -> io::Result<Arc<dyn File>> {
-    let unfinished = dir.join(UNFINISHED);
-    remove_if_there(fs, &unfinished)?;
+    let unfinished = dir.join(TEMP_FILE_NAME);
+    remove_if_exists(fs, &unfinished)?;
     let file = fs.create(&unfinished)?;
-    if let Err(error) = fill(&*file, size, frames) {
+    if let Err(error) = fill_and_sync(&*file, size, frames) {
         // Free the space in case the disk is full. If the removal fails too, the next startup removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
@@ -62,7 +62,7 @@ pub(super) fn create(
     Ok(file)
 }
 
-fn fill(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
+fn fill_and_sync(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
     let zeros = vec![0; ZERO_FILL_SIZE];
     let mut position = 0;
     while position < u64::from(size) {
@@ -77,7 +77,7 @@ fn fill(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
     file.sync()
 }
 
-pub(super) fn remove_if_there(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+pub(super) fn remove_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     match fs.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -85,5 +85,5 @@ pub(super) fn remove_if_there(fs: &dyn Fs, path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn remove_unfinished(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    remove_if_there(fs, &dir.join(UNFINISHED))
+    remove_if_exists(fs, &dir.join(TEMP_FILE_NAME))
 }

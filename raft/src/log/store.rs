@@ -15,27 +15,27 @@ use ottla_platform::sync::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::entries::{Entries, Gap, IndexState, Slot};
+use super::entries::{Entries, IndexGap, IndexState, StoredEntry};
 use super::recovery;
-use super::room::{Claim, Room, SpareState};
+use super::room::{Room, SpaceReservation, SpareState};
 use super::segment;
-use super::writer::{Done, Job, Op, Writer};
+use super::writer::{Completion, Job, Op, Writer};
 use super::writes::WriteTimer;
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::config::RaftConfig;
 use crate::convert;
 use crate::engine::{Entry, Flushed, LogId, Types, Vote};
 use crate::error::{Fatal, StartError};
-use crate::fs::{Fs, is_full, list_if_there};
-use crate::snapshot::Coverage;
+use crate::fs::{Fs, is_full, list_or_empty};
+use crate::snapshot::SnapshotCoverage;
 
 /// How often the log retries the preallocation of a segment on a full disk. The interval is long because each attempt briefly uses up the
 /// disk's remaining space.
-const SPACE_CHECK_EVERY: Duration = Duration::from_secs(5);
+const PREALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum size of the entries in one call to a follower, in bytes. A single larger entry is still sent.
-const READ_SIZE_MAX: usize = 1 << 20;
+const REPLICATION_BATCH_SIZE_MAX: usize = 1 << 20;
 /// How long the log delays writing a new committed index, in the hope that the index can share a sync with another write.
-const COMMITTED_DELAY: Duration = Duration::from_millis(50);
+const COMMIT_INDEX_FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// The capacity of the writer's job queue. openraft blocks while the queue is full.
 pub(super) const QUEUE_MAX: usize = 256;
 /// How long the log rejects large entries without a new allocation attempt, after an attempt has failed on a full disk. A leader resends
@@ -49,14 +49,14 @@ pub(crate) struct LogStore {
     queue: mpsc::Sender<Job>,
     is_flush_due: Arc<AtomicBool>,
     /// Reports the last entry that a durable snapshot covers. A purge waits until its entries are covered. With `None`, purges do not wait.
-    coverage: Option<watch::Receiver<Coverage>>,
+    coverage: Option<watch::Receiver<SnapshotCoverage>>,
     /// A proposal holds this lock while it reserves space in the log, which keeps proposals in order.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    reservation_lock: Arc<tokio::sync::Mutex<()>>,
     /// The most bytes of entries that a segment of the configured size accepts at once; the rest is kept for votes and elections. For more
     /// bytes, the log may first have to enlarge its preallocated next segment.
     ordinary_size_max: usize,
     /// The time and the requested size of the last attempt to enlarge the preallocated next segment. `None` unless that attempt failed.
-    refused: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
+    failed_enlargement: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
 }
 
 pub(super) struct Shared {
@@ -147,7 +147,7 @@ impl Shared {
         }
     }
 
-    fn append(&self, id: LogIdRecord, archive: Bytes, ops: &mut Vec<Op>) -> Result<(), Gap> {
+    fn append(&self, id: LogIdRecord, archive: Bytes, ops: &mut Vec<Op>) -> Result<(), IndexGap> {
         self.with_state(|state| {
             match state.entries.index_state(id.index) {
                 // A snapshot already covers this entry, so it is committed and will never be read from the log.
@@ -166,13 +166,13 @@ impl Shared {
     pub(super) fn note_preallocation(&self, made: &io::Result<()>) {
         match made {
             Ok(()) => {
-                if self.room.set_next(SpareState::Ready) == SpareState::Full {
+                if self.room.set_spare_state(SpareState::Ready) == SpareState::Full {
                     tracing::info!("the quorum log has space again");
                 }
             }
             // A full disk is not fatal. The log rejects new commands, and the active segment still has room for elections.
             Err(error) if is_full(error) => {
-                if self.room.set_next(SpareState::Full) != SpareState::Full {
+                if self.room.set_spare_state(SpareState::Full) != SpareState::Full {
                     tracing::warn!(
                         "disk full: there is no space for the quorum log, so metadata changes are rejected until you free some space"
                     );
@@ -183,7 +183,7 @@ impl Shared {
     }
 
     /// Records that a write failed on a full disk. Returns whether to retry the write, which is true unless the node is shutting down.
-    pub(super) fn waits_for_space(&self) -> bool {
+    pub(super) fn note_write_blocked(&self) -> bool {
         if !self.room.set_blocked(true) {
             tracing::warn!(
                 "disk full: there is no space to write the quorum log, so this node cannot take part in the quorum until \
@@ -210,17 +210,17 @@ fn wake_writer(queue: &mpsc::Sender<Job>) {
     // If the queue is full, the writer is already awake.
     let _ = queue.try_send(Job {
         ops: Vec::new(),
-        done: Done::Nobody,
+        done: Completion::Nobody,
     });
 }
 
 impl LogStore {
     /// Whether `dir` contains at least one log segment.
-    pub(crate) fn is_begun(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
-        Ok(!segment::numbers(&list_if_there(fs, dir)?).is_empty())
+    pub(crate) fn exists_in(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
+        Ok(!segment::numbers(&list_or_empty(fs, dir)?).is_empty())
     }
 
-    pub(crate) fn writes(&self) -> &WriteTimer {
+    pub(crate) fn write_timer(&self) -> &WriteTimer {
         &self.shared.writes
     }
 
@@ -229,7 +229,7 @@ impl LogStore {
         fs: &Arc<dyn Fs>,
         dir: PathBuf,
         config: &RaftConfig,
-        coverage: Option<watch::Receiver<Coverage>>,
+        coverage: Option<watch::Receiver<SnapshotCoverage>>,
     ) -> Result<Self, StartError> {
         let recovered = recovery::open(&**fs, &dir, config.segment_size)?;
         let active = &recovered.active;
@@ -263,9 +263,9 @@ impl LogStore {
             queue,
             is_flush_due: Arc::default(),
             coverage,
-            turn: Arc::default(),
+            reservation_lock: Arc::default(),
             ordinary_size_max: usize::try_from(size / 4 * 3).unwrap_or(usize::MAX),
-            refused: Arc::default(),
+            failed_enlargement: Arc::default(),
         })
     }
 
@@ -280,18 +280,18 @@ impl LogStore {
     }
 
     /// Makes writes on a full disk fail from now on, instead of waiting for space.
-    pub(crate) fn stop_waiting(&self) {
+    pub(crate) fn stop_waiting_for_space(&self) {
         self.shared.is_closing.store(true, Ordering::Relaxed);
     }
 
     /// Whether the log has preallocated space for `size` bytes of entries. The call may wait for a preallocation to finish. On a full disk,
     /// it wakes the writer to retry the preallocation. A failed log may return true, and then reports its error at the next write.
     pub(crate) async fn has_room(&self, size: usize) -> bool {
-        self.has_ordinary_room(size).await
+        self.has_room_without_enlarging(size).await
             && (size <= self.ordinary_size_max || self.make_room(size).await)
     }
 
-    async fn has_ordinary_room(&self, size: usize) -> bool {
+    async fn has_room_without_enlarging(&self, size: usize) -> bool {
         let room = &self.shared.room;
         if !room.fits(size) {
             let mut failure = self.failure();
@@ -314,32 +314,34 @@ impl LogStore {
         if self.shared.room.fits_in_active(size) {
             return true;
         }
-        let size = size.saturating_add(self.shared.room.claimed());
-        let mut refused = self.refused.lock().await;
-        if refused.is_some_and(|(at, least)| size >= least && at.elapsed() < ENLARGE_BACKOFF) {
+        let size = size.saturating_add(self.shared.room.claimed_bytes());
+        let mut failed_enlargement = self.failed_enlargement.lock().await;
+        if failed_enlargement
+            .is_some_and(|(at, least)| size >= least && at.elapsed() < ENLARGE_BACKOFF)
+        {
             return false;
         }
         let (reply, answer) = oneshot::channel();
         // If the writer has stopped, the next write will report the error.
-        drop(self.submit(Vec::new(), Done::Room(size, reply)).await);
+        drop(self.submit(Vec::new(), Completion::Room(size, reply)).await);
         let mut blocked = self.blocked();
         let is_made = tokio::select! {
             answer = answer => answer.unwrap_or(true),
             _ = blocked.wait_for(|is_blocked| *is_blocked) => false,
         };
-        if !is_made && refused.is_none() {
+        if !is_made && failed_enlargement.is_none() {
             tracing::warn!(
                 "the quorum log refused {size} bytes of entries because its disk has no space for them: free some space"
             );
         }
-        *refused = (!is_made).then(|| (Instant::now(), size));
+        *failed_enlargement = (!is_made).then(|| (Instant::now(), size));
         is_made
     }
 
     /// Reserves log space for a command of `size` bytes, until the returned guard is dropped. Returns `None` if the disk lacks the space.
-    pub(crate) async fn claim(&self, size: usize) -> Option<Claim> {
+    pub(crate) async fn reserve_space(&self, size: usize) -> Option<SpaceReservation> {
         // Handle one proposal at a time, so that a small command cannot overtake a large command that is waiting for a preallocation.
-        let _turn = self.turn.lock().await;
+        let _turn = self.reservation_lock.lock().await;
         if self.is_full() {
             self.wake_writer();
             return None;
@@ -347,8 +349,8 @@ impl LogStore {
         if size > self.ordinary_size_max && !self.make_room(size).await {
             return None;
         }
-        let claim = Claim::new(Arc::clone(&self.shared), size);
-        self.has_ordinary_room(0).await.then_some(claim)
+        let claim = SpaceReservation::new(Arc::clone(&self.shared), size);
+        self.has_room_without_enlarging(0).await.then_some(claim)
     }
 
     /// Wakes the writer, which then retries the preallocation of the next segment.
@@ -359,14 +361,14 @@ impl LogStore {
     /// Periodically retries the preallocation while the disk is full, so that an idle quorum recovers too. The future completes when the
     /// log is dropped.
     pub(crate) fn retry_preallocation(&self) -> impl Future<Output = ()> + use<> {
-        let (mut next, queue) = (self.shared.room.next(), self.queue.downgrade());
+        let (mut next, queue) = (self.shared.room.watch_spare_state(), self.queue.downgrade());
         async move {
             while next
                 .wait_for(|next| *next == SpareState::Full)
                 .await
                 .is_ok()
             {
-                tokio::time::sleep(SPACE_CHECK_EVERY).await;
+                tokio::time::sleep(PREALLOCATION_RETRY_INTERVAL).await;
                 let Some(queue) = queue.upgrade() else { return };
                 wake_writer(&queue);
             }
@@ -384,7 +386,7 @@ impl LogStore {
     }
 
     /// Whether this node's stored vote has a higher term than `vote`.
-    pub(crate) fn has_voted_after(&self, vote: &Vote) -> bool {
+    pub(crate) fn has_vote_of_later_term(&self, vote: &Vote) -> bool {
         self.vote()
             .is_some_and(|own| own.term > vote.leader_id.term)
     }
@@ -412,7 +414,7 @@ impl LogStore {
         // write that replaces the truncated entries.
         let job = Job {
             ops: vec![Op::Seal],
-            done: Done::Sealed(reply),
+            done: Completion::Sealed(reply),
         };
         drop(self.queue.send(job).await);
         done.await
@@ -422,7 +424,7 @@ impl LogStore {
     /// Whether the next segment has been preallocated and no write is blocked. Waits for a running preallocation, and wakes the writer to
     /// retry a failed preallocation.
     pub(crate) async fn has_spare(&self) -> bool {
-        self.has_ordinary_room(usize::MAX).await
+        self.has_room_without_enlarging(usize::MAX).await
     }
 
     /// Discards all entries unless the log holds or has purged the entry `snapshot`, which is the last entry in the current snapshot.
@@ -455,31 +457,31 @@ impl LogStore {
             let committed = state.last_committed()?;
             let contradictions = ids
                 .into_iter()
-                .filter(|id| state.entries.contradicts(*id, committed));
+                .filter(|id| state.entries.contradicts_committed(*id, committed));
             contradictions.map(|id| id.index).min()
         })
     }
 
-    pub(crate) fn last(&self) -> Option<u64> {
+    pub(crate) fn last_index(&self) -> Option<u64> {
         self.shared
             .with_state(|state| state.entries.last())
             .map(|id| id.index)
     }
 
     /// The index of the last entry that was purged from the front of the log.
-    pub(crate) fn purged(&self) -> Option<u64> {
+    pub(crate) fn last_purged_index(&self) -> Option<u64> {
         self.shared
             .with_state(|state| state.entries.purged())
             .map(|id| id.index)
     }
 
-    pub(crate) fn committed(&self) -> Option<u64> {
+    pub(crate) fn committed_index(&self) -> Option<u64> {
         self.shared
             .with_state(|state| state.last_committed())
             .map(|id| id.index)
     }
 
-    async fn submit(&self, mut ops: Vec<Op>, done: Done) -> io::Result<()> {
+    async fn submit(&self, mut ops: Vec<Op>, done: Completion) -> io::Result<()> {
         self.shared.failure()?;
         if !ops.is_empty() {
             let truncations = self
@@ -496,12 +498,12 @@ impl LogStore {
 
     async fn submit_and_wait(&self, ops: Vec<Op>) -> io::Result<()> {
         let (reply, done) = oneshot::channel();
-        self.submit(ops, Done::Reply(reply)).await?;
+        self.submit(ops, Completion::Reply(reply)).await?;
         done.await
             .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))?
     }
 
-    async fn wait_for_coverage(&mut self, index: u64) -> io::Result<()> {
+    async fn wait_for_snapshot_covering(&mut self, index: u64) -> io::Result<()> {
         let Some(coverage) = &mut self.coverage else {
             return Ok(());
         };
@@ -539,21 +541,21 @@ impl LogStore {
         let queue = self.queue.downgrade();
         let is_due = Arc::clone(&self.is_flush_due);
         tokio::spawn(async move {
-            tokio::time::sleep(COMMITTED_DELAY).await;
+            tokio::time::sleep(COMMIT_INDEX_FLUSH_DELAY).await;
             is_due.store(false, Ordering::Relaxed);
             if let Some(queue) = queue.upgrade() {
                 let _ = queue
                     .send(Job {
                         ops: Vec::new(),
-                        done: Done::Nobody,
+                        done: Completion::Nobody,
                     })
                     .await;
             }
         });
     }
 
-    fn read(&self, start: u64, end: u64, size_max: usize) -> io::Result<Vec<Entry>> {
-        let slots: Vec<Slot> = self.shared.with_state(|state| {
+    fn read_entries(&self, start: u64, end: u64, size_max: usize) -> io::Result<Vec<Entry>> {
+        let slots: Vec<StoredEntry> = self.shared.with_state(|state| {
             let mut size = 0;
             let slots = state.entries.range(start..end);
             slots
@@ -593,7 +595,7 @@ impl RaftLogReader<Types> for LogStore {
             Bound::Unbounded => u64::MAX,
         };
         self.wait_until_durable(start..end).await?;
-        self.read(start, end, usize::MAX)
+        self.read_entries(start, end, usize::MAX)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -602,7 +604,7 @@ impl RaftLogReader<Types> for LogStore {
 
     /// openraft calls this to read the entries to replicate. They need not be durable on this node yet.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end, READ_SIZE_MAX)
+        self.read_entries(start, end, REPLICATION_BATCH_SIZE_MAX)
     }
 }
 
@@ -655,7 +657,7 @@ impl RaftLogStorage<Types> for LogStore {
             let appended = self.shared.append(record.id, archive, &mut ops);
             appended.map_err(io::Error::other)?;
         }
-        self.submit(ops, Done::Append(callback)).await
+        self.submit(ops, Completion::Append(callback)).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
@@ -672,8 +674,8 @@ impl RaftLogStorage<Types> for LogStore {
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let upto = LogIdRecord::from(upto);
         // openraft may purge before a received snapshot is durable, so wait for the snapshot.
-        self.wait_for_coverage(upto.index).await?;
+        self.wait_for_snapshot_covering(upto.index).await?;
         self.shared.with_state(|state| state.entries.purge(upto));
-        self.submit(vec![Op::Purge(upto)], Done::Nobody).await
+        self.submit(vec![Op::Purge(upto)], Completion::Nobody).await
     }
 }

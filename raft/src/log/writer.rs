@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use super::durable::{Durable, DurableFile};
+use super::durable::{DurableFile, SyncedEnd};
 use super::frame::{self, Kind, Link, SegmentRecord};
 use super::recovery::Recovered;
 use super::room::SpareState;
@@ -30,7 +30,7 @@ use crate::jitter;
 /// Operations that are written together and reported as complete together.
 pub(super) struct Job {
     pub(super) ops: Vec<Op>,
-    pub(super) done: Done,
+    pub(super) done: Completion,
 }
 
 /// One change of the log.
@@ -51,7 +51,7 @@ pub(super) enum Op {
 }
 
 /// How the writer reports that a job is complete.
-pub(super) enum Done {
+pub(super) enum Completion {
     Nobody,
     Append(Flushed),
     Reply(oneshot::Sender<io::Result<()>>),
@@ -71,17 +71,17 @@ pub(super) struct Sealed {
 
 /// Jobs that are written and synced together.
 #[derive(Default)]
-struct Group {
+struct WriteGroup {
     ops: VecDeque<Op>,
     /// The ids of all entries in the group, in write order.
     entries: Vec<LogIdRecord>,
     /// The total size of the entries, in bytes.
     size: usize,
-    waiting: Vec<Done>,
+    waiting: Vec<Completion>,
 }
 
-impl Group {
-    fn of(jobs: Vec<Job>) -> Self {
+impl WriteGroup {
+    fn from_jobs(jobs: Vec<Job>) -> Self {
         let mut group = Self::default();
         for job in jobs {
             group.ops.extend(job.ops);
@@ -99,7 +99,7 @@ impl Group {
 
 /// The segment that receives new frames. While no write is in progress, everything before `position` is durable.
 #[derive(Debug)]
-pub(super) struct Active {
+pub(super) struct ActiveSegment {
     pub(super) number: u64,
     pub(super) file: Arc<dyn File>,
     pub(super) size: u32,
@@ -125,7 +125,7 @@ pub(super) struct Writer {
     dir: PathBuf,
     segment_size: u32,
     shared: Arc<Shared>,
-    active: Active,
+    active: ActiveSegment,
     sealed: VecDeque<Sealed>,
     link: Link,
     /// The log's current state, for the header of the next segment. `number` is filled in when the header is written.
@@ -208,8 +208,8 @@ impl Writer {
     fn run_on_thread(mut self, mut queue: mpsc::Receiver<Job>) {
         self.maintain_segments();
         while let Some(first) = queue.blocking_recv() {
-            let mut group = self.begin_group(first, &mut queue);
-            while !self.run_group(&mut group) {
+            let mut group = self.collect_group(first, &mut queue);
+            while !self.persist_group(&mut group) {
                 #[expect(
                     clippy::disallowed_methods,
                     reason = "nothing tells that a disk has space again"
@@ -223,10 +223,10 @@ impl Writer {
     async fn run_on_runtime(mut self, mut queue: mpsc::Receiver<Job>, delay_us_max: u64) {
         self.maintain_segments();
         while let Some(first) = queue.recv().await {
-            let mut group = self.begin_group(first, &mut queue);
+            let mut group = self.collect_group(first, &mut queue);
             let delay = Duration::from_micros(jitter::up_to(delay_us_max));
             tokio::time::sleep(delay).await;
-            while !self.run_group(&mut group) {
+            while !self.persist_group(&mut group) {
                 tokio::time::sleep(DISK_FULL_RETRY_DELAY).await;
             }
             self.maintain_segments();
@@ -239,22 +239,22 @@ impl Writer {
     /// A majority can commit an entry that is still in this queue. The committed index must not reach the disk before that entry, so the
     /// index is read before the queue is drained and is written last. Otherwise, after a power failure, the node could apply a stale entry
     /// that the committed entry was about to replace (invariant Q1).
-    fn begin_group(&self, first: Job, queue: &mut mpsc::Receiver<Job>) -> Group {
+    fn collect_group(&self, first: Job, queue: &mut mpsc::Receiver<Job>) -> WriteGroup {
         let committed = self.shared.with_state(State::take_pending_committed);
         let mut jobs = vec![first];
         let waiting = std::iter::from_fn(|| queue.try_recv().ok());
         jobs.extend(waiting.take(QUEUE_MAX));
-        let mut group = Group::of(jobs);
+        let mut group = WriteGroup::from_jobs(jobs);
         group.ops.extend(committed.map(Op::Committed));
         self.shared.writes.begin(group.size);
         group
     }
 
     /// Writes the group and notifies its waiters. Returns `false` if the disk is full and the group must be retried.
-    fn run_group(&mut self, group: &mut Group) -> bool {
+    fn persist_group(&mut self, group: &mut WriteGroup) -> bool {
         let result = self.write(&mut group.ops);
         self.shared.writes.end();
-        if result.as_ref().is_err_and(is_full) && self.shared.waits_for_space() {
+        if result.as_ref().is_err_and(is_full) && self.shared.note_write_blocked() {
             return false;
         }
         self.shared.room.set_blocked(false);
@@ -265,15 +265,15 @@ impl Writer {
         for done in group.waiting.drain(..) {
             let result = result.as_ref().copied().map_err(clone_error);
             match done {
-                Done::Nobody => {}
-                Done::Append(callback) => callback.io_completed(result),
+                Completion::Nobody => {}
+                Completion::Append(callback) => callback.io_completed(result),
                 // Ignore a send error, which only means that the caller has stopped waiting.
-                Done::Reply(sender) => drop(sender.send(result)),
-                Done::Sealed(sender) => {
+                Completion::Reply(sender) => drop(sender.send(result)),
+                Completion::Sealed(sender) => {
                     let last = self.sealed.iter().filter_map(|it| it.last_index).max();
                     drop(sender.send(result.map(|()| last)));
                 }
-                Done::Room(size, sender) => {
+                Completion::Room(size, sender) => {
                     let shared = Arc::clone(&self.shared);
                     let enlarge = || result.and_then(|()| self.enlarge_spare(size));
                     let made = shared.writes.track_other_work(size, enlarge);
@@ -292,11 +292,11 @@ impl Writer {
     fn write(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
         self.shared.failure()?;
         while let Some(op) = ops.front() {
-            self.push_op(op)?;
+            self.buffer_op(op)?;
             ops.pop_front();
         }
         self.flush()?;
-        self.check_files()?;
+        self.check_log_not_deleted()?;
         // During a shutdown, finish all file operations before this write is acknowledged. The log may be reopened right afterwards.
         if self.shared.is_closing() {
             self.durable.sync();
@@ -308,8 +308,8 @@ impl Writer {
 
     /// Fails if the log's directory no longer contains any segment. Writes to a deleted file succeed, but would be lost at the next startup
     /// (invariant Q4).
-    fn check_files(&self) -> io::Result<()> {
-        if matches!(super::LogStore::is_begun(&*self.fs, &self.dir), Ok(false)) {
+    fn check_log_not_deleted(&self) -> io::Result<()> {
+        if matches!(super::LogStore::exists_in(&*self.fs, &self.dir), Ok(false)) {
             return Err(io::Error::other(format!(
                 "the quorum's log in {} was removed while the node was running: start the node \
                  again, and it copies the log from the other voters",
@@ -319,22 +319,22 @@ impl Writer {
         Ok(())
     }
 
-    fn push_op(&mut self, op: &Op) -> io::Result<()> {
+    fn buffer_op(&mut self, op: &Op) -> io::Result<()> {
         match *op {
             Op::Entry { id, ref archive } => {
-                self.push(Kind::Entry, archive, Some(id))?;
+                self.buffer_frame(Kind::Entry, archive, Some(id))?;
                 self.state.last = Some(id);
             }
             Op::Vote(vote) => {
-                self.push(Kind::Vote, &archive::to_bytes(&vote), None)?;
+                self.buffer_frame(Kind::Vote, &archive::to_bytes(&vote), None)?;
                 self.state.vote = Some(vote);
             }
             Op::Committed(id) => {
-                self.push(Kind::Committed, &archive::to_bytes(&id), None)?;
+                self.buffer_frame(Kind::Committed, &archive::to_bytes(&id), None)?;
                 self.state.committed = Some(id);
             }
             Op::Truncate { since, last } => {
-                self.push(Kind::Truncate, &archive::to_bytes(&since), None)?;
+                self.buffer_frame(Kind::Truncate, &archive::to_bytes(&since), None)?;
                 self.state.last = last;
             }
             Op::Seal => {
@@ -342,10 +342,10 @@ impl Writer {
                     self.flush()?;
                     self.roll(0)?;
                 }
-                self.push_header_if_blank();
+                self.buffer_header_if_blank();
             }
             Op::Purge(upto) => {
-                self.push(Kind::Purge, &archive::to_bytes(&upto), None)?;
+                self.buffer_frame(Kind::Purge, &archive::to_bytes(&upto), None)?;
                 self.state.purged = Some(upto);
                 if self.state.last.is_none_or(|last| last.index < upto.index) {
                     self.state.last = Some(upto);
@@ -355,15 +355,20 @@ impl Writer {
         Ok(())
     }
 
-    fn push(&mut self, kind: Kind, body: &[u8], entry: Option<LogIdRecord>) -> io::Result<()> {
+    fn buffer_frame(
+        &mut self,
+        kind: Kind,
+        body: &[u8],
+        entry: Option<LogIdRecord>,
+    ) -> io::Result<()> {
         let size = frame::size_of(body.len());
-        self.push_header_if_blank();
-        if self.end() + size > to_usize(self.active.size) {
+        self.buffer_header_if_blank();
+        if self.buffered_end() + size > to_usize(self.active.size) {
             self.flush()?;
             self.roll(size)?;
-            self.push_header_if_blank();
+            self.buffer_header_if_blank();
         }
-        let start = self.end() + frame::HEADER_SIZE;
+        let start = self.buffered_end() + frame::HEADER_SIZE;
         let durable = self.active.position;
         frame::encode(&mut self.buffer, &mut self.link, kind, durable, body);
         if let Some(id) = entry {
@@ -373,8 +378,8 @@ impl Writer {
         Ok(())
     }
 
-    fn push_header_if_blank(&mut self) {
-        if self.end() == 0 {
+    fn buffer_header_if_blank(&mut self) {
+        if self.buffered_end() == 0 {
             let header = SegmentRecord {
                 number: self.active.number,
                 ..self.state
@@ -384,7 +389,7 @@ impl Writer {
         }
     }
 
-    fn end(&self) -> usize {
+    fn buffered_end(&self) -> usize {
         to_usize(self.active.position) + self.buffer.len()
     }
 
@@ -395,14 +400,15 @@ impl Writer {
         self.active
             .file
             .write_at(u64::from(self.active.position), &self.buffer)?;
-        self.active.file.sync().map_err(failed_sync)?;
-        self.active.position = u32::try_from(self.end()).map_err(|_| too_large())?;
+        self.active.file.sync().map_err(into_fatal_sync_error)?;
+        self.active.position =
+            u32::try_from(self.buffered_end()).map_err(|_| file_too_large_error())?;
         self.buffer.clear();
         self.buffer.shrink_to(to_usize(self.segment_size));
         self.durable
-            .write(Durable::new(self.link.sequence, self.state.last));
+            .write(SyncedEnd::new(self.link.sequence, self.state.last));
         let left = self.active.size.saturating_sub(self.active.position);
-        self.shared.room.set_left(left);
+        self.shared.room.set_bytes_left(left);
         Ok(())
     }
 
@@ -411,27 +417,29 @@ impl Writer {
         let number = self.active.number + 1;
         let name = segment::name(number);
         // Add ample room for the segment's header frame.
-        let needed = u32::try_from(needed.saturating_add(4096)).map_err(|_| too_large())?;
-        let file = if self.has_spare_of(needed)? {
+        let needed =
+            u32::try_from(needed.saturating_add(4096)).map_err(|_| file_too_large_error())?;
+        let file = if self.has_spare_of_size(needed)? {
             let path = self.dir.join(&name);
-            self.fs.rename(&self.dir.join(segment::SPARE), &path)?;
+            self.fs
+                .rename(&self.dir.join(segment::SPARE_FILE_NAME), &path)?;
             self.spare = Spare::Missing;
-            self.shared.room.set_next(SpareState::Unknown);
-            self.fs.sync_dir(&self.dir).map_err(failed_sync)?;
+            self.shared.room.set_spare_state(SpareState::Unknown);
+            self.fs.sync_dir(&self.dir).map_err(into_fatal_sync_error)?;
             self.fs.open(&path)?
         } else {
             segment::create_blank(&*self.fs, &self.dir, &name, needed.max(self.segment_size))?
         };
-        let size = u32::try_from(file.size()?).map_err(|_| too_large())?;
+        let size = u32::try_from(file.size()?).map_err(|_| file_too_large_error())?;
         self.seal()?;
-        self.active = Active::blank(number, file, size);
+        self.active = ActiveSegment::blank(number, file, size);
         Ok(())
     }
 
     /// Whether the next segment is preallocated and has at least `size` bytes. Waits for a preallocation that is in progress.
-    fn has_spare_of(&mut self, size: u32) -> io::Result<bool> {
+    fn has_spare_of_size(&mut self, size: u32) -> io::Result<bool> {
         self.wait_for_spare()?;
-        let path = self.dir.join(segment::SPARE);
+        let path = self.dir.join(segment::SPARE_FILE_NAME);
         Ok(matches!(self.spare, Spare::Ready)
             && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
     }
@@ -439,9 +447,9 @@ impl Writer {
     /// Ensures that the preallocated next segment has at least `segment_size + extra` bytes. On a full disk, the smaller file is kept.
     fn enlarge_spare(&mut self, extra: usize) -> io::Result<()> {
         let size = extra.saturating_add(to_usize(self.segment_size));
-        let size = u32::try_from(size).map_err(|_| too_large())?;
-        if !self.has_spare_of(size)? {
-            segment::create_blank(&*self.fs, &self.dir, segment::SPARE, size)?;
+        let size = u32::try_from(size).map_err(|_| file_too_large_error())?;
+        if !self.has_spare_of_size(size)? {
+            segment::create_blank(&*self.fs, &self.dir, segment::SPARE_FILE_NAME, size)?;
             self.spare = Spare::Ready;
         }
         Ok(())
@@ -453,7 +461,7 @@ impl Writer {
         let held = std::mem::take(&mut self.active.held);
         self.shared.with_state(|state| {
             for (id, range) in held {
-                state.entries.relocate(id, content.slice(range));
+                state.entries.replace_entry_bytes(id, content.slice(range));
             }
         });
         let (number, last_index) = (self.active.number, self.active.last_index);
@@ -467,7 +475,9 @@ impl Writer {
         if self.shared.failure().is_err() {
             return;
         }
-        let result = self.remove_purged().and_then(|()| self.prepare_spare());
+        let result = self
+            .remove_purged_segments()
+            .and_then(|()| self.prepare_spare());
         // Tolerate a full disk: on a copy-on-write file system, even deleting a file needs space. The next call retries the deletion.
         if let Err(error) = result
             && !is_full(&error)
@@ -476,7 +486,7 @@ impl Writer {
         }
     }
 
-    fn remove_purged(&mut self) -> io::Result<()> {
+    fn remove_purged_segments(&mut self) -> io::Result<()> {
         let Some(purged) = self.state.purged else {
             return Ok(());
         };
@@ -487,10 +497,10 @@ impl Writer {
         {
             let path = self.dir.join(segment::name(front.number));
             self.shared.writes.track_other_work(0, || {
-                segment::remove_if_there(&*self.fs, &path)?;
+                segment::remove_if_exists(&*self.fs, &path)?;
                 // Sync after each deletion, so that a crash leaves no gap in the segment numbers. Recovery discards all segments before a
                 // gap.
-                self.fs.sync_dir(&self.dir).map_err(failed_sync)
+                self.fs.sync_dir(&self.dir).map_err(into_fatal_sync_error)
             })?;
             self.sealed.pop_front();
         }
@@ -509,7 +519,8 @@ impl Writer {
         let (fs, dir, size) = (Arc::clone(&self.fs), self.dir.clone(), self.segment_size);
         let shared = Arc::clone(&self.shared);
         let create = move || {
-            let made = segment::create_blank(&*fs, &dir, segment::SPARE, size).map(|_file| ());
+            let made =
+                segment::create_blank(&*fs, &dir, segment::SPARE_FILE_NAME, size).map(|_file| ());
             // Publish the result at once. The writer joins this thread only when it gets another job, but the proposal that would submit
             // that job may itself be waiting for the result.
             shared.note_preallocation(&made);
@@ -520,7 +531,7 @@ impl Writer {
             self.spare = Spare::Pending(builder.spawn(create)?);
             return Ok(());
         }
-        self.note_spare(create())
+        self.note_spare_result(create())
     }
 
     /// Waits for the preallocation of the spare segment, if one is in progress.
@@ -530,7 +541,7 @@ impl Writer {
                 let panicked =
                     |_| io::Error::other("the thread that creates the spare segment panicked");
                 let created = thread.join().map_err(panicked)?;
-                self.note_spare(created)
+                self.note_spare_result(created)
             }
             settled => {
                 self.spare = settled;
@@ -539,7 +550,7 @@ impl Writer {
         }
     }
 
-    fn note_spare(&mut self, created: io::Result<()>) -> io::Result<()> {
+    fn note_spare_result(&mut self, created: io::Result<()>) -> io::Result<()> {
         match created {
             Ok(()) => self.spare = Spare::Ready,
             // A full disk is not fatal here. The writer retries the preallocation after its next job.
@@ -552,7 +563,7 @@ impl Writer {
 
 /// Hides the "disk full" kind of a sync error, so that the writer does not retry the sync. The kernel may have dropped the data, and a
 /// second sync would not report that.
-fn failed_sync(error: io::Error) -> io::Error {
+fn into_fatal_sync_error(error: io::Error) -> io::Error {
     if is_full(&error) {
         io::Error::other(error)
     } else {
@@ -560,7 +571,7 @@ fn failed_sync(error: io::Error) -> io::Error {
     }
 }
 
-fn too_large() -> io::Error {
+fn file_too_large_error() -> io::Error {
     io::ErrorKind::FileTooLarge.into()
 }
 

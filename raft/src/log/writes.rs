@@ -9,15 +9,16 @@ use tokio::time::Instant;
 /// How long the recorded write durations stay valid after the last write. Without this limit, an idle log could report a slow disk forever.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(30);
 /// How long a write may take before a leader stops sending heartbeats. A hung disk should cause an election, but a slow sync should not.
-pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
-/// The time that a write may take in addition to `SYNC_MAX`, per KiB written. This rate tolerates a disk as slow as about 4 MiB per second.
-const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
+pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(1);
+/// The time that a write may take in addition to `WRITE_TIME_MAX`, per KiB written. This rate tolerates a disk as slow as about 4 MiB per
+/// second.
+const WRITE_TIME_PER_KIB_MAX: Duration = Duration::from_micros(250);
 
 #[derive(Debug, Default)]
-pub(crate) struct WriteTimer(Mutex<Times>);
+pub(crate) struct WriteTimer(Mutex<WriteTimes>);
 
 #[derive(Debug, Default)]
-struct Times {
+struct WriteTimes {
     begun: Option<Instant>,
     /// The size of the entries in the current write, in bytes.
     size: usize,
@@ -52,34 +53,37 @@ impl WriteTimer {
     }
 
     /// How long the write that is under way has taken so far.
-    pub(crate) fn age(&self) -> Duration {
+    pub(crate) fn current_write_age(&self) -> Duration {
         self.times().begun.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     /// Whether the current write has exceeded the time allowed for its size.
     pub(super) fn is_overdue(&self) -> bool {
         let kib = u32::try_from(self.times().size >> 10).unwrap_or(u32::MAX);
-        self.age() > SYNC_MAX + KIB_SYNC_MAX * kib
+        self.current_write_age() > WRITE_TIME_MAX + WRITE_TIME_PER_KIB_MAX * kib
     }
 
     /// The duration of the last write or the age of the current write, whichever is greater. A write that ended more than
     /// `MEASUREMENT_LIFETIME` ago counts as zero.
-    pub(crate) fn last(&self) -> Duration {
-        self.recent()[0].max(self.age())
+    pub(crate) fn last_duration(&self) -> Duration {
+        self.recent_durations()[0].max(self.current_write_age())
     }
 
     /// The shortest duration among the recent writes, so that a single slow sync does not affect the result.
-    pub(crate) fn recent_min(&self) -> Duration {
-        self.recent().into_iter().min().unwrap_or_default()
+    pub(crate) fn shortest_recent_write(&self) -> Duration {
+        self.recent_durations()
+            .into_iter()
+            .min()
+            .unwrap_or_default()
     }
 
-    fn recent(&self) -> [Duration; 3] {
+    fn recent_durations(&self) -> [Duration; 3] {
         let times = self.times();
         let ended = times.ended.filter(|at| at.elapsed() < MEASUREMENT_LIFETIME);
         ended.map(|_| times.durations).unwrap_or_default()
     }
 
-    fn times(&self) -> MutexGuard<'_, Times> {
+    fn times(&self) -> MutexGuard<'_, WriteTimes> {
         self.0.lock()
     }
 }

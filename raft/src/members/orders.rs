@@ -1,7 +1,7 @@
 //! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure.
 
 use super::seats::voters;
-use super::{Seating, has_both_majorities, is_caught_up, is_healthy};
+use super::{Seating, has_majority_before_and_after, is_caught_up, is_healthy};
 use crate::metrics::Metrics;
 use crate::types::{DirectoryId, NodeId};
 
@@ -133,7 +133,7 @@ impl Order {
             }
         }
         refuse_if(
-            !has_both_majorities(metrics, &after),
+            !has_majority_before_and_after(metrics, &after),
             OrderError::CostsMajority,
         )?;
         let needs_successor = !after.contains(&metrics.node);
@@ -148,14 +148,14 @@ impl Order {
 #[cfg(test)]
 mod tests {
     use super::super::seats::tests::{cluster, nodes};
-    use super::super::tests::silence;
+    use super::super::tests::mark_unresponsive;
     use super::*;
 
     #[test]
     fn orders_that_would_harm_the_quorum_are_refused() {
         let (mut metrics, mut seating) = cluster(3, 6);
-        silence(&mut metrics, 3);
-        silence(&mut metrics, 5);
+        mark_unresponsive(&mut metrics, 3);
+        mark_unresponsive(&mut metrics, 5);
         seating.brokers_only = nodes(&[6]);
         let directory = None;
         let add = |id| Order::Add {

@@ -10,7 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Change, Leaving, Seen, has_both_majorities, is_caught_up, is_healthy, next_change};
+use super::{
+    Change, Leaving, Seen, has_majority_before_and_after, is_caught_up, is_healthy, next_change,
+};
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
@@ -85,7 +87,8 @@ impl Seating {
     /// voters. `metrics` must come from the current leader.
     pub fn successor(&self, metrics: &Metrics) -> Option<NodeId> {
         let others = metrics.voters.keys().copied();
-        let fit = others.filter(|node| *node != metrics.node && self.is_fit(metrics, *node));
+        let fit =
+            others.filter(|node| *node != metrics.node && self.is_ready_to_vote(metrics, *node));
         fit.max_by_key(|node| metrics.replicas.get(node).map(|replica| replica.log_end))
     }
 
@@ -97,15 +100,15 @@ impl Seating {
         self.may_be_controller(node) && !self.withdrawn.contains(&node)
     }
 
-    fn is_fit(&self, metrics: &Metrics, node: NodeId) -> bool {
+    fn is_ready_to_vote(&self, metrics: &Metrics, node: NodeId) -> bool {
         self.may_vote(node) && is_healthy(metrics, node) && is_caught_up(metrics, node)
     }
 
     /// Chooses an observer to add to `voters`, preferring the rack that has the fewest voters.
     fn best_observer(&self, metrics: &Metrics, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
         let observers = metrics.observers.keys().copied();
-        let fit =
-            observers.filter(|node| self.is_fit(metrics, *node) && !self.promised.contains(node));
+        let fit = observers
+            .filter(|node| self.is_ready_to_vote(metrics, *node) && !self.promised.contains(node));
         fit.min_by_key(|node| {
             let rack = self.racks.get(node);
             let neighbours = voters.iter().filter(|voter| self.racks.get(voter) == rack);
@@ -153,14 +156,16 @@ impl Seating {
     fn next_removal_step(&self, metrics: &Metrics) -> Option<Step> {
         self.withdrawn.iter().find_map(|node| {
             let mut after = voters(metrics);
-            after.remove(node).then(|| self.change_to(metrics, after))?
+            after
+                .remove(node)
+                .then(|| self.step_towards_voters(metrics, after))?
         })
     }
 
     fn next_promotion_step(&self, metrics: &Metrics) -> Option<Step> {
         let mut after = voters(metrics);
         let mut waiting = self.promised.difference(&after).copied();
-        let promised = waiting.find(|node| self.is_fit(metrics, *node));
+        let promised = waiting.find(|node| self.is_ready_to_vote(metrics, *node));
         let is_short = after.union(&self.promised).count() < VOTERS_MIN;
         let joined = || {
             self.best_observer(metrics, &after)
@@ -168,7 +173,8 @@ impl Seating {
         };
         let node = promised.or_else(joined)?;
         after.insert(node);
-        has_both_majorities(metrics, &after).then_some(Step::Change(Change::Voters(after)))
+        has_majority_before_and_after(metrics, &after)
+            .then_some(Step::Change(Change::Voters(after)))
     }
 
     fn next_replacement_step(&self, metrics: &Metrics) -> Option<Step> {
@@ -192,12 +198,12 @@ impl Seating {
             let mut after = voters(metrics);
             after.remove(node);
             after.insert(self.best_observer(metrics, &after)?);
-            self.change_to(metrics, after)
+            self.step_towards_voters(metrics, after)
         })
     }
 
-    fn change_to(&self, metrics: &Metrics, after: BTreeSet<NodeId>) -> Option<Step> {
-        if !has_both_majorities(metrics, &after) {
+    fn step_towards_voters(&self, metrics: &Metrics, after: BTreeSet<NodeId>) -> Option<Step> {
+        if !has_majority_before_and_after(metrics, &after) {
             None
         } else if after.contains(&metrics.node) {
             Some(Step::Change(Change::FewerVotes(after)))
@@ -219,7 +225,7 @@ pub(super) fn voters(metrics: &Metrics) -> BTreeSet<NodeId> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::tests::{leader_of, seen, silence};
+    use super::super::tests::{leader_metrics, mark_unresponsive, seen};
     use super::*;
 
     pub(crate) fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
@@ -229,7 +235,7 @@ pub(super) mod tests {
     /// Builds a cluster of `count` healthy nodes, led by node 1. The first `voter_count` nodes are voters. The other nodes are observers
     /// that were added with `--join`.
     pub(crate) fn cluster(voter_count: u64, count: u8) -> (Metrics, Seating) {
-        let mut metrics = leader_of(count);
+        let mut metrics = leader_metrics(count);
         metrics.observers = metrics.voters.split_off(&NodeId(voter_count + 1));
         metrics.voter_sets = vec![voters(&metrics)];
         let seating = Seating {
@@ -255,8 +261,8 @@ pub(super) mod tests {
         let (mut metrics, mut seating) = cluster(5, 7);
         let racks = ["a", "b", "a", "c", "b", "a", "c"].map(str::to_owned);
         seating.racks = (1..).map(NodeId).zip(racks).collect();
-        silence(&mut metrics, 4);
-        silence(&mut metrics, 5);
+        mark_unresponsive(&mut metrics, 4);
+        mark_unresponsive(&mut metrics, 5);
         assert_eq!(seating.next_step(&metrics, &[]), None);
         seating.dead = nodes(&[4, 5]);
         let replaced = Step::Change(Change::FewerVotes(nodes(&[1, 2, 3, 5, 7])));
@@ -266,9 +272,9 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_leader_hands_over_before_it_loses_its_vote() {
+    fn a_leader_transfers_leadership_before_it_is_demoted() {
         let (mut metrics, mut seating) = cluster(4, 4);
-        silence(&mut metrics, 4);
+        mark_unresponsive(&mut metrics, 4);
         seating.withdrawn = nodes(&[1]);
         assert_eq!(
             seating.next_step(&metrics, &[]),
@@ -277,7 +283,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_vote_of_a_replaced_disk_is_kept_for_its_node() {
+    fn a_node_with_a_new_disk_keeps_a_reserved_voter_place_until_it_is_dead() {
         let (metrics, mut seating) = cluster(3, 4);
         let (from, to) = (None, Some(NodeId(3)));
         assert_eq!(
@@ -286,7 +292,7 @@ pub(super) mod tests {
         );
         seating.promised = nodes(&[3]);
         let (mut metrics, _) = cluster(2, 4);
-        silence(&mut metrics, 3);
+        mark_unresponsive(&mut metrics, 3);
         assert_eq!(seating.next_step(&metrics, &[]), None);
         seating.dead = nodes(&[3]);
         let (from, to) = (to, Some(NodeId(4)));

@@ -27,7 +27,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_PER_KIB: Duration = Duration::from_millis(1);
 /// The maximum number of unanswered heartbeats that `repeat_heartbeats` may have in flight to one peer. The value must stay below the
 /// transport's limit on concurrent calls per connection.
-const HEARTBEATS_MAX: usize = 12;
+const HEARTBEATS_IN_FLIGHT_MAX: usize = 12;
 
 /// The reason why a call returned no valid response.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +89,7 @@ impl PeerClient {
         };
         self.network
             .contacts
-            .note(self.peer.id, class, answer.is_ok());
+            .record_call_result(self.peer.id, class, answer.is_ok());
         answer
     }
 
@@ -104,9 +104,9 @@ impl PeerClient {
             sleep(network.heartbeat).await;
             while heartbeats.try_join_next().is_some() {}
             // Send nothing if this node has paused its heartbeats or has seen a later term. Heartbeats would delay the next election.
-            let is_over =
-                network.is_aside.load(Ordering::Relaxed) || network.log.has_voted_after(vote);
-            if heartbeats.len() < HEARTBEATS_MAX && !is_over {
+            let is_over = network.are_heartbeats_paused.load(Ordering::Relaxed)
+                || network.log.has_vote_of_later_term(vote);
+            if heartbeats.len() < HEARTBEATS_IN_FLIGHT_MAX && !is_over {
                 let heartbeat = Call::Append {
                     vote: vote.into(),
                     previous: None,
@@ -148,7 +148,9 @@ impl PeerClient {
         | Answer::Snapshot { vote } = response.answer
         {
             let mut known = self.network.log.vote().into_iter().chain([sent]);
-            if !vote.is_well_formed() || known.any(|known| vote.is_rival_of(known)) {
+            if !vote.is_well_formed()
+                || known.any(|known| vote.names_other_leader_in_same_term(known))
+            {
                 return Err(CallError::ImpossibleVote);
             }
         }

@@ -32,7 +32,7 @@ async fn connect(transport: Arc<dyn Transport>) -> (Connection, LogStore) {
         contacts: Arc::default(),
         heartbeat: config.timing.heartbeat,
         silence: ElectionTimer::new(),
-        is_aside: Arc::default(),
+        are_heartbeats_paused: Arc::default(),
         server: Arc::default(),
         log: log.clone(),
     };
@@ -52,13 +52,13 @@ fn heartbeat() -> AppendEntriesRequest<Types> {
     }
 }
 
-async fn is_answered(connection: &mut Connection) -> bool {
+async fn is_heartbeat_answered(connection: &mut Connection) -> bool {
     let option = RPCOption::new(Duration::ZERO);
     connection.append_entries(heartbeat(), option).await.is_ok()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_calls_for_longer_during_a_large_write_but_not_for_ever() {
+async fn heartbeats_stop_once_a_write_exceeds_the_time_allowed_for_its_size() {
     for (size, seconds) in [(100, 1), (8 << 20, 3)] {
         let peer = Arc::new(FixedAnswerPeer(Answer::Append(AppendAnswer::Success)));
         let (mut connection, mut log) = connect(peer).await;
@@ -68,9 +68,9 @@ async fn a_leader_calls_for_longer_during_a_large_write_but_not_for_ever() {
         };
         log.append([entry], Flushed::noop()).await.unwrap();
         sleep(Duration::from_secs(seconds).mul_f64(0.9)).await;
-        assert!(is_answered(&mut connection).await, "{size}");
+        assert!(is_heartbeat_answered(&mut connection).await, "{size}");
         sleep(Duration::from_millis(500)).await;
-        assert!(!is_answered(&mut connection).await, "{size}");
+        assert!(!is_heartbeat_answered(&mut connection).await, "{size}");
     }
 }
 
@@ -89,7 +89,7 @@ impl Transport for FixedAnswerPeer {
 
 /// Invariant W1: responses that no correct peer can send must be rejected before they reach openraft, which would panic on them.
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
+async fn an_impossible_response_is_rejected_before_it_reaches_openraft() {
     let leader = |term, voted_for| {
         AppendAnswer::HigherVote(VoteRecord {
             term,
@@ -109,7 +109,7 @@ async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
         let peer = Arc::new(FixedAnswerPeer(Answer::Append(answer.clone())));
         let (mut connection, _) = connect(peer).await;
         assert_eq!(
-            is_answered(&mut connection).await,
+            is_heartbeat_answered(&mut connection).await,
             is_accepted,
             "{answer:?}"
         );
@@ -122,14 +122,14 @@ async fn heartbeats_count_as_contact_only_while_the_peer_takes_entries() {
     let (contacts, peer) = (Contacts::default(), NodeId(2));
     let is_heard = async || {
         sleep(Duration::from_secs(2)).await;
-        contacts.note(peer, CallClass::Consensus, true);
-        contacts.last(peer) == Some(Instant::now())
+        contacts.record_call_result(peer, CallClass::Consensus, true);
+        contacts.last_answered_at(peer) == Some(Instant::now())
     };
     assert!(is_heard().await);
-    contacts.note(peer, CallClass::Snapshot, false);
+    contacts.record_call_result(peer, CallClass::Snapshot, false);
     assert!(!is_heard().await);
     assert!(is_heard().await, "the call was not repeated");
-    contacts.note(peer, CallClass::Snapshot, false);
-    contacts.note(peer, CallClass::Snapshot, true);
+    contacts.record_call_result(peer, CallClass::Snapshot, false);
+    contacts.record_call_result(peer, CallClass::Snapshot, true);
     assert!(is_heard().await);
 }

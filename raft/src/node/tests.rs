@@ -41,7 +41,7 @@ fn config() -> RaftConfig {
     RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default())
 }
 
-fn id(term: u64, index: u64) -> LogId {
+fn log_id(term: u64, index: u64) -> LogId {
     LogIdRecord { term, index }.into()
 }
 
@@ -65,23 +65,23 @@ fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
 /// its voters from a stale membership entry beyond the snapshot's index.
 #[tokio::test]
 async fn a_log_older_than_the_snapshot_is_dropped_before_its_membership_is_read() {
-    start_with_a_replaced_log(1).await;
+    assert_startup_discards_stale_log(1).await;
 }
 
 /// A new leader can commit entries of an old term, and thereby replace uncommitted entries that have a higher term.
 #[tokio::test]
 async fn a_log_that_conflicts_with_the_snapshot_is_dropped_even_if_its_term_is_later() {
-    start_with_a_replaced_log(4).await;
+    assert_startup_discards_stale_log(4).await;
 }
 
 /// Starts a node whose log has entries of `term` and whose snapshot ends with a conflicting entry of term 3. Checks that the node discards
 /// the log and takes its voters from the snapshot.
-async fn start_with_a_replaced_log(term: u64) {
+async fn assert_startup_discards_stale_log(term: u64) {
     let fs: Arc<dyn Fs> = Arc::new(Memory::default());
     let mut log = open_log(&fs);
     let mut entries: Vec<Entry> = (0..8)
         .map(|index| Entry {
-            log_id: id(term, index),
+            log_id: log_id(term, index),
             payload: EntryPayload::Blank,
         })
         .collect();
@@ -93,8 +93,8 @@ async fn start_with_a_replaced_log(term: u64) {
     drop(log);
     let snapshots = Snapshots::open(Arc::clone(&fs), PathBuf::from("/q/snapshots"), config().io);
     let meta = SnapshotMeta {
-        last_log_id: Some(id(3, 5)),
-        last_membership: StoredMembership::new(Some(id(1, 0)), membership([1, 2, 3])),
+        last_log_id: Some(log_id(3, 5)),
+        last_membership: StoredMembership::new(Some(log_id(1, 0)), membership([1, 2, 3])),
     };
     snapshots.unwrap().save(meta, Arc::default()).await.unwrap();
 
@@ -109,8 +109,8 @@ async fn start_with_a_replaced_log(term: u64) {
     drop(raft);
 
     let state = open_log(&fs).get_log_state().await.unwrap();
-    assert_eq!(state.last_purged_log_id, Some(id(3, 5)));
-    assert_eq!(state.last_log_id, Some(id(3, 5)));
+    assert_eq!(state.last_purged_log_id, Some(log_id(3, 5)));
+    assert_eq!(state.last_log_id, Some(log_id(3, 5)));
 }
 
 struct PanickingMachine;

@@ -10,7 +10,7 @@ const HEADER_SIZE: usize = 24;
 
 /// A decoded snapshot that borrows its state from the file's bytes.
 #[derive(Debug)]
-pub(crate) struct View<'a> {
+pub(crate) struct SnapshotView<'a> {
     pub(crate) meta: SnapshotRecord,
     pub(crate) state: &'a [u8],
 }
@@ -40,7 +40,7 @@ pub(crate) fn encode(meta: &SnapshotRecord, state: &[u8]) -> Vec<u8> {
 }
 
 /// Validates and decodes the output of [`encode`], without copying the state.
-pub(crate) fn decode(bytes: &[u8]) -> Result<View<'_>, DecodeError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<SnapshotView<'_>, DecodeError> {
     use DecodeError::Invalid;
 
     let mut cursor = Cursor::new(bytes);
@@ -74,5 +74,5 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<View<'_>, DecodeError> {
         return Err(Invalid("the recorded sizes do not match the file"));
     }
     let meta = archive::from_bytes(meta).ok_or(Invalid("the snapshot's metadata is damaged"))?;
-    Ok(View { meta, state })
+    Ok(SnapshotView { meta, state })
 }

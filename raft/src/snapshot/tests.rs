@@ -17,7 +17,7 @@ fn meta(index: u64) -> SnapshotMeta {
 /// Regression: reading the current snapshot blocked the quorum's async runtime until the next snapshot was synced. A sync can take seconds,
 /// during which the leader sent no heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_newest_snapshot_is_there_while_the_next_is_synced() {
+async fn reading_the_current_snapshot_does_not_wait_for_the_next_snapshots_sync() {
     let memory = Memory::default();
     let fs = Arc::new(memory.clone());
     let snapshots = Snapshots::open(fs, PathBuf::from("/s"), IoMode::Thread).unwrap();

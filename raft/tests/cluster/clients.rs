@@ -48,7 +48,7 @@ impl World {
 
     /// Checks invariant Q3 until the run ends: when `Raft::barrier` succeeds, the node has applied every command acknowledged before the
     /// call.
-    pub(crate) async fn read_forever(self: Rc<Self>) {
+    pub(crate) async fn check_reads_forever(self: Rc<Self>) {
         while !self.is_over.get() {
             sleep(Duration::from_micros(self.rng(|rng| rng.below(40_000)))).await;
             let Some(running) = self.random_node() else {
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// While this process is the leader, updates the membership to match the reachable nodes and their current disks.
-    pub(crate) async fn keep_members(self: Rc<Self>, node: NodeId, own: Member, raft: Raft) {
+    pub(crate) async fn maintain_membership(self: Rc<Self>, node: NodeId, own: Member, raft: Raft) {
         loop {
             sleep(Duration::from_millis(500)).await;
             let metrics = raft.metrics();
@@ -83,7 +83,8 @@ impl World {
                 continue;
             }
             let is_seen = |other: &NodeId| {
-                *other == node || self.is_running(*other) && self.network.connects(node, *other)
+                *other == node
+                    || self.is_running(*other) && self.network.are_connected(node, *other)
             };
             let seen = NODES.into_iter().filter(is_seen);
             let seen: Vec<_> = seen

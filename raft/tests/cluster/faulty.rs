@@ -20,21 +20,21 @@ pub(crate) const FAULTS: [&str; 9] = [
     "elections with only slow disks",
 ];
 /// The maximum duration of a write to a slow disk. The mean is half as long.
-const SLOW_WRITE: Duration = Duration::from_millis(1400);
+const SLOW_WRITE_DELAY_MAX: Duration = Duration::from_millis(1400);
 
 /// Injects the fault `FAULTS[fault]`, and checks that the quorum still commits.
-pub(crate) async fn live(world: Rc<World>, fault: usize) {
-    world.begin_as(false).await;
-    world.network.set_distance(Duration::from_millis(
+pub(crate) async fn simulate_fault(world: Rc<World>, fault: usize) {
+    world.create_cluster_with(false).await;
+    world.network.set_min_latency(Duration::from_millis(
         world.rng(|rng| [0, 5, 27][rng.index(3)]),
     ));
     sleep(Duration::from_secs(5)).await;
-    let before = commit(&world, "before", Duration::from_secs(15)).await;
+    let before = propose_until_committed(&world, "before", Duration::from_secs(15)).await;
     let at = world.rng(|rng| rng.index(NODES.len()));
     let (node, network) = (NODES[at], &world.network);
     let (mut within, mut keeps_leader) = (Duration::from_secs(15), node != before.0);
     match FAULTS[fault] {
-        name if name.contains("calls") => network.close(
+        name if name.contains("calls") => network.add_firewall_rule(
             node,
             name.starts_with("incoming"),
             name.ends_with("refused"),
@@ -44,7 +44,7 @@ pub(crate) async fn live(world: Rc<World>, fault: usize) {
             network.cut(node, other);
             network.cut(other, node);
         }
-        "limping processes" => network.limp(node),
+        "limping processes" => network.freeze_periodically(node),
         "clones" => {
             world.start_clone(node).await;
             if node != before.0 {
@@ -53,17 +53,23 @@ pub(crate) async fn live(world: Rc<World>, fault: usize) {
                 keeps_leader = false;
             }
         }
-        "slow disks" => world.restart_with_delay(node, SLOW_WRITE).await,
+        "slow disks" => {
+            world
+                .restart_with_write_delay(node, SLOW_WRITE_DELAY_MAX)
+                .await
+        }
         _ => {
             (within, keeps_leader) = (Duration::from_secs(50), false);
             for node in NODES {
-                world.restart_with_delay(node, SLOW_WRITE).await;
+                world
+                    .restart_with_write_delay(node, SLOW_WRITE_DELAY_MAX)
+                    .await;
             }
             world.stop(node, false);
         }
     }
     sleep(Duration::from_secs(3)).await;
-    let after = commit(&world, "during", within).await;
+    let after = propose_until_committed(&world, "during", within).await;
     assert!(
         !keeps_leader || after == before,
         "{}: follower {node} has replaced the leader {before:?} by {after:?}",
@@ -72,19 +78,23 @@ pub(crate) async fn live(world: Rc<World>, fault: usize) {
     if FAULTS[fault].contains("slow") {
         for node in NODES {
             world
-                .restart_with_delay(node, Duration::from_millis(1))
+                .restart_with_write_delay(node, Duration::from_millis(1))
                 .await;
         }
     }
     if world.node(before.0).is_none() {
         world.start(before.0).await;
     }
-    world.settle().await;
-    world.check().await;
+    world.heal_and_wait_for_voters().await;
+    world.check_final_state().await;
 }
 
 /// Proposes commands to all running nodes until a proposal succeeds, and returns the leader's id and term. Panics after `within`.
-pub(crate) async fn commit(world: &World, name: &str, within: Duration) -> (NodeId, Term) {
+pub(crate) async fn propose_until_committed(
+    world: &World,
+    name: &str,
+    within: Duration,
+) -> (NodeId, Term) {
     let (began, mut attempt) = (Instant::now(), 0);
     loop {
         for running in NODES.into_iter().filter_map(|node| world.node(node)) {

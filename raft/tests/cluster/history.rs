@@ -11,16 +11,16 @@ use ottla_raft::{LogIndex, NodeId, StateMachine, Term};
 
 /// The recorded events of one simulation run. All state machines, clients and checks of the run share one history.
 #[derive(Clone, Default)]
-pub(crate) struct History(Arc<Mutex<Facts>>);
+pub(crate) struct History(Arc<Mutex<RecordedEvents>>);
 
 #[derive(Default)]
-struct Facts {
+struct RecordedEvents {
     /// Maps each log index to the command applied there, and to the digest of the state after that command.
     applied: BTreeMap<u64, (Vec<u8>, u64)>,
     leaders: BTreeMap<u64, NodeId>,
     acknowledged: BTreeMap<u64, Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
-    counts: Counts,
+    counts: EventCounts,
     /// The index of the last command that a quorum recovery kept from the previous quorum, or 0 if there was no recovery.
     inherited: u64,
     /// Set while a quorum recovery replays a node's disk. Commands after this index may be uncommitted, so they replace the recorded
@@ -30,7 +30,7 @@ struct Facts {
 
 /// Counts each kind of event. A total of zero over all seeds means that the simulation does not cover that event.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct EventCounts {
     pub(crate) elections: u64,
     pub(crate) acknowledged: u64,
     pub(crate) refused: u64,
@@ -47,7 +47,7 @@ pub(crate) struct Counts {
     pub(crate) grown: u64,
     pub(crate) far_apart: u64,
     pub(crate) replaced_disks: u64,
-    pub(crate) namesakes: u64,
+    pub(crate) stale_processes: u64,
     pub(crate) membership_changes: u64,
     pub(crate) full_disks: u64,
     pub(crate) refused_writes: u64,
@@ -56,8 +56,8 @@ pub(crate) struct Counts {
     pub(crate) leader_after_ms_max: u64,
 }
 
-impl Counts {
-    pub(crate) fn named(&self) -> [(&'static str, u64); 22] {
+impl EventCounts {
+    pub(crate) fn with_labels(&self) -> [(&'static str, u64); 22] {
         [
             ("elections", self.elections),
             ("acknowledged", self.acknowledged),
@@ -75,7 +75,10 @@ impl Counts {
             ("clusters grown from one node", self.grown),
             ("clusters far apart", self.far_apart),
             ("replaced disks", self.replaced_disks),
-            ("old processes beside their successors", self.namesakes),
+            (
+                "old processes beside their successors",
+                self.stale_processes,
+            ),
             ("membership changes", self.membership_changes),
             ("full disks", self.full_disks),
             ("disks that refuse to overwrite", self.refused_writes),
@@ -101,7 +104,7 @@ impl Counts {
         self.grown += other.grown;
         self.far_apart += other.far_apart;
         self.replaced_disks += other.replaced_disks;
-        self.namesakes += other.namesakes;
+        self.stale_processes += other.stale_processes;
         self.membership_changes += other.membership_changes;
         self.full_disks += other.full_disks;
         self.refused_writes += other.refused_writes;
@@ -111,15 +114,15 @@ impl Counts {
 }
 
 impl History {
-    fn lock(&self) -> MutexGuard<'_, Facts> {
+    fn lock(&self) -> MutexGuard<'_, RecordedEvents> {
         self.0.lock().unwrap()
     }
 
-    pub(crate) fn count(&self, count: impl FnOnce(&mut Counts)) {
+    pub(crate) fn count(&self, count: impl FnOnce(&mut EventCounts)) {
         count(&mut self.lock().counts);
     }
 
-    pub(crate) fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> EventCounts {
         self.lock().counts
     }
 
@@ -165,23 +168,23 @@ impl History {
     }
 
     /// Creates the history of a recovered quorum. The recovery starts from a node that had applied the commands of `self` up to `last`.
-    pub(crate) fn fork(&self, last: u64) -> Self {
-        Self(Arc::new(Mutex::new(Facts {
+    pub(crate) fn fork_for_recovery(&self, last: u64) -> Self {
+        Self(Arc::new(Mutex::new(RecordedEvents {
             applied: self.lock().applied.clone(),
             open_after: Some(last),
-            ..Facts::default()
+            ..RecordedEvents::default()
         })))
     }
 
     /// Records that a quorum recovery has replayed the surviving disk up to the index `last`. Forgets the old quorum's later commands.
-    pub(crate) fn begin_after(&self, last: u64) {
+    pub(crate) fn finish_recovery_at(&self, last: u64) {
         let mut facts = self.lock();
         facts.applied.split_off(&(last + 1));
         (facts.inherited, facts.open_after) = (last, None);
     }
 
     /// Returns the commands up to the index `last`, without the commands that a recovery kept from the previous quorum.
-    pub(crate) fn own_commands(&self, last: u64) -> Vec<String> {
+    pub(crate) fn commands_since_recovery(&self, last: u64) -> Vec<String> {
         let facts = self.lock();
         let own = facts
             .applied
@@ -251,7 +254,7 @@ impl History {
 }
 
 /// A state machine whose state is a running hash of all applied commands. It reports each command to the `History`.
-pub(crate) struct Digest {
+pub(crate) struct DigestMachine {
     node: NodeId,
     history: History,
     state: Arc<Mutex<State>>,
@@ -264,7 +267,7 @@ pub(crate) struct State {
     pub(crate) digest: u64,
 }
 
-/// A handle through which the test reads the state of a [`Digest`].
+/// A handle through which the test reads the state of a [`DigestMachine`].
 #[derive(Clone)]
 pub(crate) struct DigestView {
     state: Arc<Mutex<State>>,
@@ -282,7 +285,7 @@ impl DigestView {
     }
 }
 
-impl Digest {
+impl DigestMachine {
     pub(crate) fn new(node: NodeId, history: History) -> (Self, DigestView) {
         let state = Arc::<Mutex<State>>::default();
         let is_started = Arc::<Mutex<bool>>::default();
@@ -302,7 +305,7 @@ impl Digest {
     }
 }
 
-impl StateMachine for Digest {
+impl StateMachine for DigestMachine {
     fn apply(&mut self, index: LogIndex, command: &[u8]) -> Vec<u8> {
         let mut state = self.state.lock().unwrap();
         assert!(

@@ -32,21 +32,21 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::history::Counts;
-use crate::operated::{EVENTS, Operated};
+use crate::history::EventCounts;
+use crate::operated::{EVENTS, OperatedCluster};
 use crate::world::World;
 
 /// The seeds below 100 in which the cluster grows from node 1, and the log is unpurged and too long for a single append. After its disk is
 /// wiped, node 1 first receives only the oldest entries, which list it as the sole voter. These seeds catch the deliberately planted bug
 /// `a-voter-is-a-node-with-its-directory`, with which node 1 would then elect itself.
-const GROWN_WITH_A_LONG_LOG: [u64; 23] = [
+const GROWN_CLUSTER_LONG_LOG_SEEDS: [u64; 23] = [
     10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
 ];
 /// Extra seeds, which a test runs until every kind of event has happened. A fixed number of seeds would sometimes miss a rare event.
 const SPARE_SEEDS: Range<u64> = 100..300;
 
-fn run(seed: u64) -> Counts {
-    simulate(seed, live)
+fn run(seed: u64) -> EventCounts {
+    simulate(seed, run_with_random_faults)
 }
 
 fn on_virtual_clock<T>(story: impl Future<Output = T>) -> T {
@@ -60,41 +60,43 @@ fn on_virtual_clock<T>(story: impl Future<Output = T>) -> T {
 }
 
 /// Runs one simulation and returns its event counts.
-fn simulate<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> Counts {
+fn simulate<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> EventCounts {
     let world = World::new(seed);
     on_virtual_clock(async {
         story(Rc::clone(&world)).await;
-        world.check_tasks().await;
+        world.propagate_task_panics().await;
     });
     world.network.detach_all();
     world.history.counts()
 }
 
-async fn live(world: Rc<World>) {
-    world.begin().await;
+async fn run_with_random_faults(world: Rc<World>) {
+    world.create_cluster().await;
     let mut tasks: Vec<_> = (0..3)
         .map(|client| tokio::task::spawn_local(Rc::clone(&world).propose_forever(client)))
         .collect();
-    tasks.push(tokio::task::spawn_local(Rc::clone(&world).read_forever()));
+    tasks.push(tokio::task::spawn_local(
+        Rc::clone(&world).check_reads_forever(),
+    ));
     for _ in 0..40 {
         let pause = world.rng(|rng| rng.below(600));
         tokio::time::sleep(Duration::from_millis(pause)).await;
         world.inject_or_heal_fault().await;
     }
-    world.settle().await;
+    world.heal_and_wait_for_voters().await;
     for task in tasks {
         task.await.unwrap();
     }
-    world.check().await;
+    world.check_final_state().await;
 }
 
 #[test]
-fn a_full_disk_and_a_dead_node_leave_a_leader() {
+fn a_leader_is_elected_despite_one_full_disk_and_one_dead_node() {
     let wanted = if seeds_from_env().is_some() { 10 } else { 4 };
     let count = Cell::new(0);
     for seed in (0..20).take_while(|_| count.get() < wanted) {
         simulate(seed, async |world| {
-            world.begin().await;
+            world.create_cluster().await;
             let was_tried = world.check_election_with_full_and_lagging_voters().await;
             count.set(count.get() + u32::from(was_tried));
         });
@@ -115,12 +117,15 @@ fn seeds_from_env() -> Option<Range<u64>> {
 }
 
 /// Calls `run` with the seeds `0..count`, or with the seeds that `OTTLA_SEED` or `OTTLA_SEEDS` selects.
-fn each_seed<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
-    in_parallel(seeds_from_env().unwrap_or(0..count), run)
+fn run_seeds<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
+    run_in_parallel(seeds_from_env().unwrap_or(0..count), run)
 }
 
 /// Runs the seeds on all processors, and returns the result of each.
-fn in_parallel<T: Send + 'static>(seeds: impl Iterator<Item = u64>, run: fn(u64) -> T) -> Vec<T> {
+fn run_in_parallel<T: Send + 'static>(
+    seeds: impl Iterator<Item = u64>,
+    run: fn(u64) -> T,
+) -> Vec<T> {
     let seeds: Vec<u64> = seeds.collect();
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let run = move |seed| {
@@ -140,7 +145,7 @@ fn in_parallel<T: Send + 'static>(seeds: impl Iterator<Item = u64>, run: fn(u64)
 }
 
 /// Prints how often each event happened. Fails if an event never happened, unless only one seed was run.
-fn report(seeds: usize, counts: &[(&str, u64)]) {
+fn assert_all_events_occurred(seeds: usize, counts: &[(&str, u64)]) {
     println!("{seeds} seeds: {counts:?}");
     for (name, count) in counts {
         assert!(*count > 0 || seeds == 1, "no {name} in {seeds} seeds");
@@ -155,33 +160,33 @@ fn cover_all_events<T: Send + 'static>(
     sum: fn(&[T]) -> Vec<(&'static str, u64)>,
 ) {
     if let Some(named) = seeds_from_env() {
-        let all = in_parallel(named, run);
-        return report(all.len(), &sum(&all));
+        let all = run_in_parallel(named, run);
+        return assert_all_events_occurred(all.len(), &sum(&all));
     }
-    let mut all = in_parallel(seeds, run);
+    let mut all = run_in_parallel(seeds, run);
     for spare in SPARE_SEEDS.step_by(2) {
         if sum(&all).iter().all(|(_, count)| *count > 0) {
             break;
         }
-        all.extend(in_parallel(spare..spare + 2, run));
+        all.extend(run_in_parallel(spare..spare + 2, run));
     }
-    report(all.len(), &sum(&all));
+    assert_all_events_occurred(all.len(), &sum(&all));
 }
 
 #[test]
-fn histories_with_faults_keep_what_was_acknowledged() {
-    cover_all_events((0..6).chain(GROWN_WITH_A_LONG_LOG), run, |all| {
-        let mut sum = Counts::default();
+fn acknowledged_commands_survive_random_faults() {
+    cover_all_events((0..6).chain(GROWN_CLUSTER_LONG_LOG_SEEDS), run, |all| {
+        let mut sum = EventCounts::default();
         for counts in all {
             sum.add(counts);
         }
-        sum.named().into()
+        sum.with_labels().into()
     });
 }
 
 #[test]
-fn an_operated_quorum_has_one_history_in_each_incarnation() {
-    let live = |seed| on_virtual_clock(Operated::live(seed));
+fn nodes_agree_on_the_log_across_voter_changes_and_recoveries() {
+    let live = |seed| on_virtual_clock(OperatedCluster::simulate(seed));
     cover_all_events(0..16, live, |all| {
         let events = EVENTS.into_iter().enumerate();
         events
@@ -193,12 +198,12 @@ fn an_operated_quorum_has_one_history_in_each_incarnation() {
 /// Covers two regressions. A follower that could not receive calls won an election, and two voters with slow disks never elected a leader.
 #[test]
 fn one_faulty_node_neither_stops_nor_disturbs_the_quorum() {
-    let all = each_seed(36, |seed| {
+    let all = run_seeds(36, |seed| {
         let fault = usize::try_from(seed).unwrap() % faulty::FAULTS.len();
-        simulate(seed, |world| faulty::live(world, fault));
+        simulate(seed, |world| faulty::simulate_fault(world, fault));
         faulty::FAULTS[fault]
     });
-    report(
+    assert_all_events_occurred(
         all.len(),
         &faulty::FAULTS.map(|name| (name, all.iter().filter(|it| **it == name).count() as u64)),
     );

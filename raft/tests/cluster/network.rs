@@ -20,7 +20,7 @@ struct NetworkState {
     /// The current process of each node, with its incarnation number.
     nodes: BTreeMap<NodeId, (u64, Raft)>,
     /// The incarnation numbers of stale processes. A newer process has taken over the node id, but the stale process can still make calls.
-    namesakes: BTreeSet<u64>,
+    stale_processes: BTreeSet<u64>,
     /// The one-way links `(from, to)` on which every message is lost.
     cut: BTreeSet<(NodeId, NodeId)>,
     /// Firewall rules, keyed by `(node, is_incoming)`. The value `true` refuses a call at once, and `false` drops it silently. The rules do
@@ -35,7 +35,7 @@ struct NetworkState {
 }
 
 /// How long a connection waits for a silent peer before it fails.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+const SILENT_PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Network {
     pub(crate) fn new(rng: Rng, history: History) -> Self {
@@ -43,7 +43,7 @@ impl Network {
             rng,
             history,
             nodes: BTreeMap::new(),
-            namesakes: BTreeSet::new(),
+            stale_processes: BTreeSet::new(),
             cut: BTreeSet::new(),
             closed: BTreeMap::new(),
             limping: None,
@@ -53,12 +53,12 @@ impl Network {
         })))
     }
 
-    pub(crate) fn set_distance(&self, distance: Duration) {
+    pub(crate) fn set_min_latency(&self, distance: Duration) {
         self.lock().distance = distance;
     }
 
     /// Whether the link between the two nodes is uncut in both directions. Firewall rules and random drops are not considered.
-    pub(crate) fn connects(&self, one: NodeId, other: NodeId) -> bool {
+    pub(crate) fn are_connected(&self, one: NodeId, other: NodeId) -> bool {
         let wires = self.lock();
         !wires.cut.contains(&(one, other)) && !wires.cut.contains(&(other, one))
     }
@@ -81,10 +81,10 @@ impl Network {
     }
 
     pub(crate) fn allow_calls_from_stale_process(&self, incarnation: u64) {
-        self.lock().namesakes.insert(incarnation);
+        self.lock().stale_processes.insert(incarnation);
     }
 
-    pub(crate) fn set_quality(&self, drop_percent: u64, delay_us_max: u64) {
+    pub(crate) fn set_loss_and_delay(&self, drop_percent: u64, delay_us_max: u64) {
         let mut wires = self.lock();
         wires.drop_percent = drop_percent;
         wires.delay_us_max = delay_us_max;
@@ -101,16 +101,16 @@ impl Network {
         wires.limping = None;
     }
 
-    pub(crate) fn close(&self, node: NodeId, is_incoming: bool, refuses: bool) {
+    pub(crate) fn add_firewall_rule(&self, node: NodeId, is_incoming: bool, refuses: bool) {
         self.lock().closed.insert((node, is_incoming), refuses);
     }
 
-    pub(crate) fn limp(&self, node: NodeId) {
+    pub(crate) fn freeze_periodically(&self, node: NodeId) {
         self.lock().limping = Some((node, Instant::now()));
     }
 
     /// Returns `Some(true)` if a firewall rule refuses the call, `Some(false)` if a rule drops the call, and `None` if no rule applies.
-    fn firewall(&self, from: NodeId, to: NodeId) -> Option<bool> {
+    fn firewall_rule(&self, from: NodeId, to: NodeId) -> Option<bool> {
         let wires = self.lock();
         wires
             .closed
@@ -153,7 +153,7 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     async fn deliver(&self, to: NodeId, request: Vec<u8>) -> Option<Vec<u8>> {
-        if self.network.firewall(self.node, to).is_some() {
+        if self.network.firewall_rule(self.node, to).is_some() {
             return None;
         }
         tokio::time::sleep(self.network.message_delay(self.node, to)?).await;
@@ -172,7 +172,12 @@ impl Endpoint {
     }
 
     fn is_alive(&self) -> bool {
-        if self.network.lock().namesakes.contains(&self.incarnation) {
+        if self
+            .network
+            .lock()
+            .stale_processes
+            .contains(&self.incarnation)
+        {
             return true;
         }
         let own = self
@@ -195,12 +200,12 @@ impl Transport for Endpoint {
         Box::pin(async move {
             if !self.is_alive()
                 || self.network.process_of(peer.id).is_none()
-                || self.network.firewall(self.node, peer.id) == Some(true)
+                || self.network.firewall_rule(self.node, peer.id) == Some(true)
             {
                 return Err(TransportError::Unreachable("nobody is there".into()));
             }
             let Some(answer) = self.deliver(peer.id, request).await else {
-                tokio::time::sleep(timeout.min(SILENCE_MAX)).await;
+                tokio::time::sleep(timeout.min(SILENT_PEER_TIMEOUT)).await;
                 return Err(TransportError::Broken("no answer".into()));
             };
             Ok(answer)

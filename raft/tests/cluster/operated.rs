@@ -18,7 +18,7 @@ use ottla_sim_disk::rng::Rng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::history::{Digest, DigestView, History};
+use crate::history::{DigestMachine, DigestView, History};
 use crate::network::{Endpoint, Network};
 use crate::world::Disk;
 
@@ -69,7 +69,7 @@ struct Process {
     history: History,
 }
 
-pub(crate) struct Operated {
+pub(crate) struct OperatedCluster {
     network: Network,
     /// The nodes that have been started so far.
     hosts: RefCell<BTreeMap<NodeId, Host>>,
@@ -81,9 +81,9 @@ pub(crate) struct Operated {
     counts: RefCell<[u64; EVENTS.len()]>,
 }
 
-impl Operated {
+impl OperatedCluster {
     /// Runs one simulation, and returns how often each of [`EVENTS`] happened.
-    pub(crate) async fn live(seed: u64) -> [u64; EVENTS.len()] {
+    pub(crate) async fn simulate(seed: u64) -> [u64; EVENTS.len()] {
         let mut rng = Rng::new(seed);
         let world = Rc::new(Self {
             network: Network::new(rng.fork(), History::default()),
@@ -97,7 +97,7 @@ impl Operated {
         });
         world
             .network
-            .set_distance(Duration::from_millis(world.pick(&[0, 0, 5, 30])));
+            .set_min_latency(Duration::from_millis(world.pick(&[0, 0, 5, 30])));
         let founders = &NODES[..FOUNDER_COUNT];
         for node in founders {
             world.start(*node).await;
@@ -111,7 +111,7 @@ impl Operated {
             .await
             .unwrap();
         world
-            .until("a first leader", async || {
+            .wait_until("a first leader", async || {
                 world.confirmed_leader().await.is_some()
             })
             .await;
@@ -120,10 +120,10 @@ impl Operated {
             .borrow_mut()
             .spawn_local(world.clone().propose_forever());
         for _ in 0..30 {
-            sleep(Duration::from_millis(world.below(600))).await;
+            sleep(Duration::from_millis(world.random_below(600))).await;
             world.take_random_action().await;
         }
-        world.settle().await;
+        world.end_faults_and_check().await;
         let mut tasks = world.tasks.take();
         while let Some(ended) = tasks.try_join_next() {
             ended.unwrap();
@@ -135,7 +135,7 @@ impl Operated {
         world.counts.take()
     }
 
-    fn below(&self, limit: u64) -> u64 {
+    fn random_below(&self, limit: u64) -> u64 {
         self.rng.borrow_mut().below(limit)
     }
 
@@ -143,7 +143,7 @@ impl Operated {
         all[self.rng.borrow_mut().index(all.len())]
     }
 
-    fn number(&self) -> u64 {
+    fn next_unique_number(&self) -> u64 {
         self.next_number.replace(self.next_number.get() + 1)
     }
 
@@ -152,7 +152,7 @@ impl Operated {
         self.counts.borrow_mut()[at] += u64::from(has_happened);
     }
 
-    fn incarnation(&self) -> usize {
+    fn newest_incarnation(&self) -> usize {
         self.histories.borrow().len() - 1
     }
 
@@ -178,7 +178,7 @@ impl Operated {
     fn empty_host(&self) -> Host {
         Host {
             disk: Disk::new(&mut self.rng.borrow_mut()),
-            incarnation: self.incarnation(),
+            incarnation: self.newest_incarnation(),
             process: None,
         }
     }
@@ -189,7 +189,7 @@ impl Operated {
         if host.process.is_some() {
             return;
         }
-        let (number, incarnation) = (self.number(), host.incarnation);
+        let (number, incarnation) = (self.next_unique_number(), host.incarnation);
         let cluster = ClusterId([u8::try_from(incarnation).unwrap(); 16]);
         let config = RaftConfig {
             segment_size: 68 << 10,
@@ -198,11 +198,11 @@ impl Operated {
             io: IoMode::Task {
                 delay_max: Duration::from_millis(self.pick(&[1, 1, 4, 50])),
             },
-            seed: Some(self.below(u64::MAX)),
+            seed: Some(self.random_below(u64::MAX)),
             ..RaftConfig::new(cluster, node, host.disk.directory)
         };
         let history = self.histories.borrow()[incarnation].clone();
-        let (machine, state) = Digest::new(node, history.clone());
+        let (machine, state) = DigestMachine::new(node, history.clone());
         let transport = Arc::new(Endpoint {
             node,
             incarnation: number,
@@ -228,13 +228,13 @@ impl Operated {
     }
 
     /// Cuts the power of a node.
-    fn stop(&self, node: NodeId) {
+    fn cut_power(&self, node: NodeId) {
         let mut hosts = self.hosts.borrow_mut();
         if let Some(host) = hosts.get_mut(&node)
             && let Some(process) = host.process.take()
         {
             self.network.detach(node);
-            host.disk.disk.crash(self.below(u64::MAX));
+            host.disk.disk.crash(self.random_below(u64::MAX));
             self.count_if(true, "crashes");
             tokio::task::spawn_local(async move { process.raft.shutdown().await });
         }
@@ -264,7 +264,12 @@ impl Operated {
     /// Proposes a unique command that contains `text`, and returns whether the command was acknowledged. The command starts with
     /// `process.incarnation`, so that the final check can detect a command that has leaked across a quorum recovery.
     async fn propose(&self, process: &Process, text: &str) -> bool {
-        let command = format!("{}:{}:{text}", process.incarnation, self.number()).into_bytes();
+        let command = format!(
+            "{}:{}:{text}",
+            process.incarnation,
+            self.next_unique_number()
+        )
+        .into_bytes();
         match timeout(
             Duration::from_millis(500),
             process.raft.propose(command.clone()),
@@ -275,7 +280,7 @@ impl Operated {
                 process.history.note_acknowledged(applied.index, command);
                 self.count_if(true, "acknowledged commands");
                 self.count_if(
-                    process.incarnation < self.incarnation(),
+                    process.incarnation < self.newest_incarnation(),
                     "commands that an old incarnation acknowledged",
                 );
                 return true;
@@ -296,7 +301,7 @@ impl Operated {
             for leader in self.leaders() {
                 self.propose(&leader, "").await;
             }
-            sleep(Duration::from_millis(self.below(400))).await;
+            sleep(Duration::from_millis(self.random_below(400))).await;
         }
     }
 
@@ -305,12 +310,12 @@ impl Operated {
     async fn confirmed_leader(&self) -> Option<Process> {
         let leaders = self
             .leaders()
-            .filter(|it| it.incarnation == self.incarnation());
+            .filter(|it| it.incarnation == self.newest_incarnation());
         let leader = leaders.max_by_key(|it| it.raft.metrics().term)?;
         self.propose(&leader, "").await.then_some(leader)
     }
 
-    async fn until(&self, what: &str, holds: impl AsyncFn() -> bool) {
+    async fn wait_until(&self, what: &str, holds: impl AsyncFn() -> bool) {
         let began = Instant::now();
         while !holds().await {
             let all = || {
@@ -329,7 +334,7 @@ impl Operated {
 
     /// Ends the faults and makes every node join the newest quorum. Then checks that the membership converges, that all nodes reach the
     /// same state, and that the newest quorum has lost no acknowledged command.
-    async fn settle(self: &Rc<Self>) {
+    async fn end_faults_and_check(self: &Rc<Self>) {
         self.network.heal();
         for node in NODES {
             self.rejoin(node).await;
@@ -355,13 +360,13 @@ impl Operated {
                         .all(|it| !seating.withdrawn.contains(it))
             })
         };
-        self.until(
+        self.wait_until(
             "all nodes are members, and all orders are carried out",
             is_whole,
         )
         .await;
         let first = self.process(NODES[0]).unwrap();
-        self.until("M1", async || {
+        self.wait_until("M1", async || {
             self.processes()
                 .all(|it| it.state.now() == first.state.now())
         })
@@ -370,7 +375,7 @@ impl Operated {
         for (incarnation, history) in self.histories.borrow().iter().enumerate() {
             let own = format!("{incarnation}:");
             let is_own = history
-                .own_commands(u64::MAX)
+                .commands_since_recovery(u64::MAX)
                 .iter()
                 .all(|it| it.starts_with(&own));
             assert!(

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::faulty::commit;
+use crate::faulty::propose_until_committed;
 use crate::world::{NODES, World};
-use crate::{each_seed, on_virtual_clock, simulate};
+use crate::{on_virtual_clock, run_seeds, simulate};
 
-const WITHIN: Duration = Duration::from_secs(15);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An openraft leader accepts commands only if a majority has answered a call that was sent within openraft's lease. If openraft used this
 /// crate's 240 ms lease, nodes that are 300 ms apart could never commit a command.
@@ -16,13 +16,16 @@ const WITHIN: Duration = Duration::from_secs(15);
 fn nodes_300_ms_apart_keep_their_leader_and_commit() {
     for seed in 0..3 {
         simulate(seed, async |world| {
-            world.begin_as(false).await;
-            world.network.set_distance(Duration::from_millis(300));
+            world.create_cluster_with(false).await;
+            world.network.set_min_latency(Duration::from_millis(300));
             sleep(Duration::from_secs(5)).await;
-            let first = commit(&world, "first", WITHIN).await;
+            let first = propose_until_committed(&world, "first", LIVENESS_TIMEOUT).await;
             let leader = world.node(first.0).unwrap().raft;
             for number in 0..5 {
-                assert_eq!(commit(&world, &number.to_string(), WITHIN).await, first);
+                assert_eq!(
+                    propose_until_committed(&world, &number.to_string(), LIVENESS_TIMEOUT).await,
+                    first
+                );
                 leader.barrier().await.unwrap();
             }
         });
@@ -31,23 +34,23 @@ fn nodes_300_ms_apart_keep_their_leader_and_commit() {
 
 #[test]
 fn a_dead_leader_is_usually_replaced_within_half_a_second() {
-    let mut times = each_seed(15, |seed| on_virtual_clock(time_without_a_leader(seed)));
+    let mut times = run_seeds(15, |seed| on_virtual_clock(measure_failover_time(seed)));
     times.sort();
     let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
     println!("without a leader: {median:?} in the median, {longest:?} at most");
     assert!(median < Duration::from_millis(500) || times.len() == 1);
 }
 
-async fn time_without_a_leader(seed: u64) -> Duration {
+async fn measure_failover_time(seed: u64) -> Duration {
     let world = World::new(seed);
-    world.begin_as(false).await;
-    world.network.set_distance(Duration::ZERO);
+    world.create_cluster_with(false).await;
+    world.network.set_min_latency(Duration::ZERO);
     sleep(Duration::from_secs(1)).await;
-    let (leader, _) = commit(&world, "before", WITHIN).await;
+    let (leader, _) = propose_until_committed(&world, "before", LIVENESS_TIMEOUT).await;
     world.stop(leader, false);
     let died = Instant::now();
     while !has_confirmed_leader(&world).await {
-        assert!(died.elapsed() < WITHIN, "liveness: no leader");
+        assert!(died.elapsed() < LIVENESS_TIMEOUT, "liveness: no leader");
         sleep(Duration::from_millis(2)).await;
     }
     died.elapsed()

@@ -13,13 +13,13 @@ use ottla_sim_disk::rng::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::history::{Digest, DigestView, History, State};
+use crate::history::{DigestMachine, DigestView, History, State};
 use crate::network::{Endpoint, Network};
 
 pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// One-way network latencies in milliseconds. Each simulation run picks a random element.
-const DISTANCES_MS: [u64; 8] = [0, 0, 0, 0, 5, 27, 100, 200];
+const ONE_WAY_LATENCIES_MS: [u64; 8] = [0, 0, 0, 0, 5, 27, 100, 200];
 
 /// A simulated disk, and the directory id that identifies its node as a voter.
 #[derive(Clone)]
@@ -44,11 +44,11 @@ pub(crate) struct World {
     pub(crate) history: History,
     pub(crate) network: Network,
     disks: RefCell<BTreeMap<NodeId, Disk>>,
-    running: RefCell<BTreeMap<NodeId, Running>>,
+    running: RefCell<BTreeMap<NodeId, RunningNode>>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
     /// Extra processes that share a node id with a current process. Each was either left running when its node restarted with a new disk,
     /// or started on a copy of a node's disk.
-    stale_processes: RefCell<Vec<Running>>,
+    stale_processes: RefCell<Vec<RunningNode>>,
     incarnations: Cell<u64>,
     rng: RefCell<Rng>,
     /// The number of entries between snapshots. It is either small, or so large that a new node receives the log from its first entry.
@@ -59,7 +59,7 @@ pub(crate) struct World {
 }
 
 #[derive(Clone)]
-pub(crate) struct Running {
+pub(crate) struct RunningNode {
     incarnation: u64,
     pub(crate) raft: Raft,
     pub(crate) state: DigestView,
@@ -103,13 +103,14 @@ impl World {
     }
 
     /// Creates a cluster with a random latency. At random, the cluster either starts with three voters or grows from a single voter.
-    pub(crate) async fn begin(self: &Rc<Self>) {
-        self.begin_as(true).await;
+    pub(crate) async fn create_cluster(self: &Rc<Self>) {
+        self.create_cluster_with(true).await;
     }
 
-    pub(crate) async fn begin_as(self: &Rc<Self>, may_grow: bool) {
-        let distance = DISTANCES_MS[self.rng(|rng| rng.index(DISTANCES_MS.len()))];
-        self.network.set_distance(Duration::from_millis(distance));
+    pub(crate) async fn create_cluster_with(self: &Rc<Self>, may_grow: bool) {
+        let distance = ONE_WAY_LATENCIES_MS[self.rng(|rng| rng.index(ONE_WAY_LATENCIES_MS.len()))];
+        self.network
+            .set_min_latency(Duration::from_millis(distance));
         let grows = may_grow && self.rng(|rng| rng.chance(40));
         self.history.count(|counts| {
             counts.far_apart += u64::from(distance > 20);
@@ -142,13 +143,13 @@ impl World {
     }
 
     pub(crate) async fn start(self: &Rc<Self>, node: NodeId) {
-        self.start_with(node, None).await;
+        self.start_with_write_delay(node, None).await;
     }
 
     /// Restarts a node with a disk whose writes take up to `delay`.
-    pub(crate) async fn restart_with_delay(self: &Rc<Self>, node: NodeId, delay: Duration) {
+    pub(crate) async fn restart_with_write_delay(self: &Rc<Self>, node: NodeId, delay: Duration) {
         self.stop(node, false);
-        self.start_with(node, Some(delay)).await;
+        self.start_with_write_delay(node, Some(delay)).await;
     }
 
     /// Starts a second process on a copy of the disk of `node`. The clone can call other nodes, but calls to `node` reach the original.
@@ -159,7 +160,7 @@ impl World {
             delay_max: Duration::from_millis(1),
         };
         config.seed = Some(self.rng(Rng::next_u64));
-        let (machine, state) = Digest::new(node, self.history.clone());
+        let (machine, state) = DigestMachine::new(node, self.history.clone());
         let transport = Arc::new(Endpoint {
             node,
             incarnation,
@@ -175,7 +176,7 @@ impl World {
         )
         .await
         .unwrap();
-        self.stale_processes.borrow_mut().push(Running {
+        self.stale_processes.borrow_mut().push(RunningNode {
             incarnation,
             raft,
             state,
@@ -192,7 +193,7 @@ impl World {
         config
     }
 
-    async fn start_with(self: &Rc<Self>, node: NodeId, delay: Option<Duration>) {
+    async fn start_with_write_delay(self: &Rc<Self>, node: NodeId, delay: Option<Duration>) {
         let incarnation = self.incarnations.get() + 1;
         self.incarnations.set(incarnation);
         let Disk { disk, directory } = self.disk(node);
@@ -212,7 +213,7 @@ impl World {
         disk.limit_space(None);
         disk.refuse_writes(false);
         let (raft, state, crashes) = loop {
-            let (machine, state) = Digest::new(node, self.history.clone());
+            let (machine, state) = DigestMachine::new(node, self.history.clone());
             let transport = Endpoint {
                 node,
                 incarnation,
@@ -232,7 +233,7 @@ impl World {
         disk.call_off_crash();
         state.mark_started();
         self.network.attach(node, incarnation, raft.clone());
-        let running = Running {
+        let running = RunningNode {
             incarnation,
             raft: raft.clone(),
             state,
@@ -241,17 +242,17 @@ impl World {
         self.running.borrow_mut().insert(node, running);
         self.spawn(Rc::clone(self).check_leadership_and_health(node, incarnation, raft.clone()));
         let member = self.member(node);
-        self.spawn(Rc::clone(self).keep_members(node, member, raft));
+        self.spawn(Rc::clone(self).maintain_membership(node, member, raft));
     }
 
-    /// Spawns a background task. If it panics, so does [`World::check_tasks`].
+    /// Spawns a background task. If it panics, so does [`World::propagate_task_panics`].
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         let task = tokio::task::spawn_local(task);
         self.tasks.borrow_mut().push(task);
     }
 
     /// Panics if a background task has panicked.
-    pub(crate) async fn check_tasks(&self) {
+    pub(crate) async fn propagate_task_panics(&self) {
         for task in self.tasks.take() {
             if task.is_finished() {
                 task.await.unwrap();
@@ -275,7 +276,7 @@ impl World {
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
                 fatal = raft.fatal() => {
-                    let is_expected = !self.is_current(node, incarnation) || self.has_lost_power(node);
+                    let is_expected = !self.is_current_process(node, incarnation) || self.has_lost_power(node);
                     assert!(is_expected, "node {node} failed: {fatal}");
                     return;
                 }
@@ -292,16 +293,16 @@ impl World {
     }
 
     /// Returns the node's current process, or occasionally an old process that has the same node id.
-    pub(crate) fn current_or_stale_process(&self, node: NodeId) -> Option<Running> {
-        let namesakes = self.stale_processes.borrow();
-        let mut namesakes = namesakes.iter();
-        let namesake = namesakes.find(|running| running.raft.metrics().node == node);
+    pub(crate) fn current_or_stale_process(&self, node: NodeId) -> Option<RunningNode> {
+        let stale_processes = self.stale_processes.borrow();
+        let mut stale_processes = stale_processes.iter();
+        let namesake = stale_processes.find(|running| running.raft.metrics().node == node);
         let namesake = namesake.filter(|_| self.rng(|rng| rng.chance(20)));
         namesake.cloned().or_else(|| self.node(node))
     }
 
     /// Whether `incarnation` is the number of the node's current process.
-    pub(crate) fn is_current(&self, node: NodeId, incarnation: u64) -> bool {
+    pub(crate) fn is_current_process(&self, node: NodeId, incarnation: u64) -> bool {
         let running = self.running.borrow();
         running
             .get(&node)
@@ -332,11 +333,11 @@ impl World {
         tokio::task::spawn_local(async move { running.raft.shutdown().await });
     }
 
-    pub(crate) fn node(&self, node: NodeId) -> Option<Running> {
+    pub(crate) fn node(&self, node: NodeId) -> Option<RunningNode> {
         self.running.borrow().get(&node).cloned()
     }
 
-    pub(crate) fn random_node(&self) -> Option<Running> {
+    pub(crate) fn random_node(&self) -> Option<RunningNode> {
         let index = self.rng(|rng| rng.index(NODES.len()));
         self.node(NODES[index])
     }
@@ -346,11 +347,11 @@ impl World {
         match self.rng(|rng| rng.below(18)) {
             0..=2 => {
                 let node = NODES[self.rng(|rng| rng.index(NODES.len()))];
-                self.bounce(vec![node]);
+                self.crash_and_restart(vec![node]);
             }
             3 => {
                 let spared = self.rng(|rng| rng.index(NODES.len()));
-                self.bounce(
+                self.crash_and_restart(
                     NODES
                         .iter()
                         .copied()
@@ -358,8 +359,8 @@ impl World {
                         .collect(),
                 );
             }
-            4 => self.bounce(NODES.to_vec()),
-            5 | 6 => self.isolate(),
+            4 => self.crash_and_restart(NODES.to_vec()),
+            5 | 6 => self.isolate_random_node(),
             7 => {
                 let from = NODES[self.rng(|rng| rng.index(NODES.len()))];
                 let to = NODES[self.rng(|rng| rng.index(NODES.len()))];
@@ -367,7 +368,7 @@ impl World {
             }
             8 => {
                 let (percent, delay) = self.rng(|rng| (rng.below(25), 100 + rng.below(12_000)));
-                self.network.set_quality(percent, delay);
+                self.network.set_loss_and_delay(percent, delay);
             }
             9 => {
                 if let Some(running) = self.random_node() {
@@ -379,7 +380,7 @@ impl World {
             12..=14 => self.replace_a_disk(),
             _ => {
                 self.network.heal();
-                self.network.set_quality(0, 1000);
+                self.network.set_loss_and_delay(0, 1000);
             }
         }
     }
@@ -407,7 +408,7 @@ impl World {
     /// Checks that a leader is elected when the old leader is dead, the node with the longest log has a full disk, and the third node lags.
     /// Returns `false` if this situation could not be set up.
     pub(crate) async fn check_election_with_full_and_lagging_voters(self: &Rc<Self>) -> bool {
-        self.read_from_a_leader().await.expect("all is well");
+        self.wait_for_leader_barrier().await.expect("all is well");
         while !self.are_all_nodes_voters() {
             sleep(Duration::from_millis(50)).await;
         }
@@ -451,7 +452,7 @@ impl World {
         self.stop(leader, false);
         self.network.heal();
         let begin = Instant::now();
-        assert!(self.read_from_a_leader().await.is_some(), "no leader");
+        assert!(self.wait_for_leader_barrier().await.is_some(), "no leader");
         let took = begin.elapsed();
         assert!(took < Duration::from_secs(10), "a leader after {took:?}");
         true
@@ -464,7 +465,7 @@ impl World {
             return;
         }
         if self.rng(|rng| rng.chance(30)) {
-            self.leave_running(node);
+            self.detach_as_stale_process(node);
         } else {
             self.stop(node, true);
         }
@@ -487,12 +488,12 @@ impl World {
     }
 
     /// Disconnects a node's old process without stopping it. After a while, that process can call the other nodes again.
-    fn leave_running(&self, node: NodeId) {
+    fn detach_as_stale_process(&self, node: NodeId) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
         };
         self.network.detach(node);
-        self.history.count(|counts| counts.namesakes += 1);
+        self.history.count(|counts| counts.stale_processes += 1);
         let (network, incarnation) = (self.network.clone(), running.incarnation);
         let silent = Duration::from_millis(self.rng(|rng| rng.below(8000)));
         self.spawn(async move {
@@ -517,7 +518,7 @@ impl World {
             })
     }
 
-    fn isolate(&self) {
+    fn isolate_random_node(&self) {
         let lonely = NODES[self.rng(|rng| rng.index(NODES.len()))];
         for other in NODES.into_iter().filter(|node| *node != lonely) {
             self.network.cut(lonely, other);
@@ -527,7 +528,7 @@ impl World {
     }
 
     /// Kills `nodes` or cuts their power, and restarts each node after a random pause. A power cut may be delayed to interrupt a write.
-    fn bounce(self: &Rc<Self>, nodes: Vec<NodeId>) {
+    fn crash_and_restart(self: &Rc<Self>, nodes: Vec<NodeId>) {
         let is_power_cut = self.rng(|rng| rng.chance(70));
         for node in nodes {
             if !self.bouncing.borrow_mut().insert(node) {
@@ -565,10 +566,10 @@ impl World {
     }
 
     /// Heals all faults, and waits until every node is a voter again.
-    pub(crate) async fn settle(self: &Rc<Self>) {
+    pub(crate) async fn heal_and_wait_for_voters(self: &Rc<Self>) {
         self.is_over.set(true);
         self.network.heal();
-        self.network.set_quality(0, 1000);
+        self.network.set_loss_and_delay(0, 1000);
         for disk in self.disks.borrow().values() {
             disk.disk.limit_space(None);
             disk.disk.refuse_writes(false);
@@ -582,7 +583,7 @@ impl World {
         }
         let healed = Instant::now();
         assert!(
-            self.read_from_a_leader().await.is_some(),
+            self.wait_for_leader_barrier().await.is_some(),
             "liveness: no leader"
         );
         let took = u64::try_from(healed.elapsed().as_millis()).unwrap();
@@ -603,12 +604,12 @@ impl World {
     }
 
     /// Checks that all nodes have the same state and that no acknowledged command is lost. Call this after all clients have stopped.
-    pub(crate) async fn check(&self) {
-        let mut states = self.states().await;
+    pub(crate) async fn check_final_state(&self) {
+        let mut states = self.caught_up_states().await;
         for _ in 0..10 {
             // Read the states again if their indexes differ. A proposal with an unknown outcome may have been committed between the reads.
             if states.iter().any(|state| state.last != states[0].last) {
-                states = self.states().await;
+                states = self.caught_up_states().await;
             }
         }
         assert!(
@@ -626,8 +627,8 @@ impl World {
     }
 
     /// Waits until every node has applied all entries that are committed now, and returns each node's state.
-    async fn states(&self) -> Vec<State> {
-        let read = self.read_from_a_leader().await;
+    async fn caught_up_states(&self) -> Vec<State> {
+        let read = self.wait_for_leader_barrier().await;
         let mut states = Vec::new();
         for node in NODES {
             let running = self.node(node).expect("all nodes are back");
@@ -641,7 +642,7 @@ impl World {
     }
 
     /// Calls `Raft::barrier` on each node in turn until a call succeeds, and returns that call's index. Returns `None` after 20 seconds.
-    async fn read_from_a_leader(&self) -> Option<LogIndex> {
+    async fn wait_for_leader_barrier(&self) -> Option<LogIndex> {
         let begin = Instant::now();
         while begin.elapsed() < Duration::from_secs(20) {
             for node in NODES {

@@ -113,7 +113,7 @@ pub(crate) async fn open(disk: &SimDisk) -> Result<(Raft, Journal), StartError> 
     try_start(Arc::new(disk.mount()), PathBuf::from("/q"), config()).await
 }
 
-pub(crate) async fn lead(raft: &Raft) {
+pub(crate) async fn wait_until_leader(raft: &Raft) {
     let mut leadership = raft.leadership();
     leadership
         .wait_for(|now| now.leader == Some(NODE))
@@ -123,7 +123,7 @@ pub(crate) async fn lead(raft: &Raft) {
 }
 
 /// Takes a snapshot and purges all applied entries.
-pub(crate) async fn purge(raft: &Raft) {
+pub(crate) async fn snapshot_and_purge(raft: &Raft) {
     let applied = raft.metrics().applied;
     raft.trigger_snapshot().await.unwrap();
     for _ in 0..1000 {
@@ -137,20 +137,20 @@ pub(crate) async fn purge(raft: &Raft) {
 }
 
 /// Creates a single-node quorum on `disk`, and waits until the node is the leader.
-pub(crate) async fn begin(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal) {
+pub(crate) async fn create_quorum(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal) {
     let started = try_start(Arc::new(disk.mount()), PathBuf::from("/q"), config).await;
     let (raft, journal) = started.unwrap();
     raft.initialize(members()).await.unwrap();
-    lead(&raft).await;
+    wait_until_leader(&raft).await;
     (raft, journal)
 }
 
 /// Empties the file `durable`, which records how far the log was synced. A power failure can have the same effect.
-pub(crate) fn forget_durable(disk: &SimDisk) {
+pub(crate) fn clear_durable_file(disk: &SimDisk) {
     disk.plant(Path::new("/q/log/durable"), Vec::new());
 }
 
-pub(crate) fn segment(disk: &SimDisk) -> Vec<u8> {
+pub(crate) fn read_first_segment(disk: &SimDisk) -> Vec<u8> {
     disk.read(Path::new(FIRST_SEGMENT)).unwrap()
 }
 

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use crate::common::{
-    FIRST_SEGMENT, Journal, NODE, begin, config, lead, members, open, purge, runtime, segment,
+    FIRST_SEGMENT, Journal, NODE, config, create_quorum, members, open, read_first_segment,
+    runtime, snapshot_and_purge, wait_until_leader,
 };
 use ottla_raft::inspect::{self, Item};
 use ottla_raft::{NodeId, Raft, Remains, StartError, StateMachine};
@@ -16,10 +17,10 @@ const COMMAND_COUNT: u8 = 6;
 /// first half of the commands.
 async fn disk_with_commands(is_purged: bool) -> SimDisk {
     let disk = SimDisk::new();
-    let (raft, _) = begin(&disk, config()).await;
+    let (raft, _) = create_quorum(&disk, config()).await;
     for n in 0..COMMAND_COUNT {
         if is_purged && n == COMMAND_COUNT / 2 {
-            purge(&raft).await;
+            snapshot_and_purge(&raft).await;
         }
         raft.propose(vec![n; 100]).await.unwrap();
     }
@@ -35,7 +36,7 @@ fn is_damaged(disk: &SimDisk) -> bool {
 
 /// Tries to salvage the damaged `disk`, and returns whether that succeeded. Asserts that a salvaged disk has all commands, and that the
 /// disk is still reported as damaged otherwise.
-async fn is_salvaged(disk: &SimDisk) -> bool {
+async fn try_salvage_and_check(disk: &SimDisk) -> bool {
     assert!(is_damaged(disk));
     assert!(matches!(
         open(&disk.fork()).await,
@@ -47,7 +48,7 @@ async fn is_salvaged(disk: &SimDisk) -> bool {
     if is_salvaged {
         disk.crash(1);
         let (raft, journal) = open(disk).await.unwrap();
-        lead(&raft).await;
+        wait_until_leader(&raft).await;
         let all: Vec<_> = (0..COMMAND_COUNT).map(|n| vec![n; 100]).collect();
         assert_eq!(journal.commands(), all);
         raft.propose(b"after".to_vec()).await.unwrap();
@@ -57,7 +58,7 @@ async fn is_salvaged(disk: &SimDisk) -> bool {
     is_salvaged
 }
 
-fn with_segment(disk: &SimDisk, content: Vec<u8>) -> SimDisk {
+fn copy_with_segment(disk: &SimDisk, content: Vec<u8>) -> SimDisk {
     let disk = disk.fork();
     disk.plant(Path::new(FIRST_SEGMENT), content);
     disk
@@ -69,7 +70,7 @@ fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
         for is_purged in [false, true] {
             let disk = disk_with_commands(is_purged).await;
             assert!(!is_damaged(&disk));
-            let whole = segment(&disk);
+            let whole = read_first_segment(&disk);
             let frames: Vec<_> = inspect::segment(&whole).map(Result::unwrap).collect();
             let covered = frames.iter().find_map(|frame| match frame.item {
                 Item::Purge(index) => Some(index),
@@ -81,8 +82,8 @@ fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
                 content[usize::try_from(frame.position).unwrap() + 33] ^= 4;
                 let is_needed =
                     matches!(frame.item, Item::Entry { index, .. } if Some(index) > covered);
-                let disk = with_segment(&disk, content);
-                assert_eq!(is_salvaged(&disk).await, !is_needed, "{frame:?}");
+                let disk = copy_with_segment(&disk, content);
+                assert_eq!(try_salvage_and_check(&disk).await, !is_needed, "{frame:?}");
             }
         }
     });
@@ -93,7 +94,7 @@ fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
 fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     runtime().block_on(async {
         let disk = disk_with_commands(true).await;
-        let whole = segment(&disk);
+        let whole = read_first_segment(&disk);
         let frames: Vec<_> = inspect::segment(&whole).map(Result::unwrap).collect();
         let is_entry = |item: &Item| matches!(item, Item::Entry { .. });
         let last_entry = frames.iter().rposition(|it| is_entry(&it.item)).unwrap();
@@ -101,14 +102,14 @@ fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
             // A cut after the last entry loses only the committed index, so such a log can be salvaged.
             let is_whole = at > last_entry;
             let mut content = whole[..usize::try_from(frame.position).unwrap()].to_vec();
-            let cut = with_segment(&disk, content.clone());
-            assert_eq!(is_salvaged(&cut).await, is_whole, "{frame:?}");
+            let cut = copy_with_segment(&disk, content.clone());
+            assert_eq!(try_salvage_and_check(&cut).await, is_whole, "{frame:?}");
             content.resize(whole.len(), 0);
-            let zeroed = with_segment(&disk, content);
-            assert_eq!(is_salvaged(&zeroed).await, is_whole, "{frame:?}");
+            let zeroed = copy_with_segment(&disk, content);
+            assert_eq!(try_salvage_and_check(&zeroed).await, is_whole, "{frame:?}");
         }
         disk.mount().remove(Path::new(FIRST_SEGMENT)).unwrap();
-        assert!(!is_salvaged(&disk).await);
+        assert!(!try_salvage_and_check(&disk).await);
     });
 }
 
@@ -121,13 +122,13 @@ fn a_lost_snapshot_is_rebuilt_while_the_segments_hold_its_entries() {
         let path = dir.join(disk.mount().list(dir).unwrap().pop().unwrap());
         let cut = disk.fork();
         cut.plant(&path, b"OTRS".to_vec());
-        assert!(is_salvaged(&cut).await);
+        assert!(try_salvage_and_check(&cut).await);
         disk.mount().remove(&path).unwrap();
         disk.mount().sync_dir(dir).unwrap();
-        let mut content = segment(&disk);
+        let mut content = read_first_segment(&disk);
         content[..512].fill(0);
-        assert!(!is_salvaged(&with_segment(&disk, content)).await);
-        assert!(is_salvaged(&disk).await);
+        assert!(!try_salvage_and_check(&copy_with_segment(&disk, content)).await);
+        assert!(try_salvage_and_check(&disk).await);
     });
 }
 
@@ -135,7 +136,7 @@ fn a_lost_snapshot_is_rebuilt_while_the_segments_hold_its_entries() {
 fn a_node_whose_files_are_set_aside_starts_empty() {
     runtime().block_on(async {
         let disk = disk_with_commands(true).await;
-        let before = segment(&disk);
+        let before = read_first_segment(&disk);
         Raft::set_aside(&disk.mount(), Path::new(DIR)).unwrap();
         disk.crash(1);
         let (raft, journal) = open(&disk).await.unwrap();
@@ -147,7 +148,7 @@ fn a_node_whose_files_are_set_aside_starts_empty() {
 }
 
 /// Creates a new quorum from the readable state on `disk`. Returns the description of what was read from the old quorum's files.
-fn begin_anew(disk: &SimDisk) -> std::io::Result<Remains> {
+fn recover_quorum(disk: &SimDisk) -> std::io::Result<Remains> {
     let (fs, dir, mut journal) = (disk.mount(), Path::new(DIR), Journal::default());
     let remains = Remains::read(&fs, dir, &mut journal).unwrap();
     remains.begin_anew(
@@ -161,25 +162,25 @@ fn begin_anew(disk: &SimDisk) -> std::io::Result<Remains> {
 }
 
 #[test]
-fn a_recovered_quorum_has_the_entries_before_the_damage_wherever_the_power_fails() {
+fn quorum_recovery_keeps_the_intact_entries_despite_a_power_failure_at_any_step() {
     runtime().block_on(async {
         for is_purged in [false, true] {
             let disk = disk_with_commands(is_purged).await;
-            let mut content = segment(&disk);
+            let mut content = read_first_segment(&disk);
             let fifth = content.windows(100).position(|bytes| bytes == [4; 100]);
             content[fifth.unwrap()] ^= 1;
-            let damaged = with_segment(&disk, content);
+            let damaged = copy_with_segment(&disk, content);
             for changes in 0.. {
                 let disk = damaged.fork();
                 disk.crash_in(changes, changes);
-                let first = begin_anew(&disk);
+                let first = recover_quorum(&disk);
                 disk.call_off_crash();
                 if first.is_err() {
-                    begin_anew(&disk).unwrap();
+                    recover_quorum(&disk).unwrap();
                 }
                 disk.crash(changes);
                 let (raft, journal) = open(&disk).await.unwrap();
-                lead(&raft).await;
+                wait_until_leader(&raft).await;
                 assert!(raft.metrics().term.0 > 1_000_000);
                 let intact: Vec<_> = (0..4).map(|n| vec![n; 100]).collect();
                 assert_eq!(journal.commands(), intact);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Journal, config, lead, purge, runtime};
+use crate::common::{Journal, config, runtime, snapshot_and_purge, wait_until_leader};
 use ottla_raft::{
     CallClass, CallFuture, ClusterId, DirectoryId, Member, MembershipError, NodeId, Peer,
     ProposeError, Raft, Transport, TransportError,
@@ -53,11 +53,11 @@ fn member(node: u64, directory: u8) -> (NodeId, Member) {
     )
 }
 
-async fn start_in(wire: &LocalNetwork, cluster: u8, node: u64, directory: u8) -> Node {
-    start_on(SimDisk::new(), wire, cluster, node, directory).await
+async fn start_in_cluster(wire: &LocalNetwork, cluster: u8, node: u64, directory: u8) -> Node {
+    start_on_disk(SimDisk::new(), wire, cluster, node, directory).await
 }
 
-async fn start_on(
+async fn start_on_disk(
     disk: SimDisk,
     wire: &LocalNetwork,
     cluster: u8,
@@ -83,7 +83,7 @@ async fn start_on(
 }
 
 async fn start(wire: &LocalNetwork, node: u64, directory: u8) -> Node {
-    start_in(wire, 7, node, directory).await
+    start_in_cluster(wire, 7, node, directory).await
 }
 
 /// Starts a quorum of three voters, and waits until it has a leader.
@@ -96,11 +96,11 @@ async fn start_three_voters(wire: &LocalNetwork) -> Vec<Node> {
         .into_iter()
         .collect();
     nodes[0].raft.initialize(members).await.unwrap();
-    leader(&nodes).await;
+    wait_for_leader(&nodes).await;
     nodes
 }
 
-async fn leader(nodes: &[Node]) -> usize {
+async fn wait_for_leader(nodes: &[Node]) -> usize {
     for _ in 0..1000 {
         for (position, node) in nodes.iter().enumerate() {
             if node.raft.barrier().await.is_ok() {
@@ -112,7 +112,7 @@ async fn leader(nodes: &[Node]) -> usize {
     panic!("no leader in ten seconds");
 }
 
-async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+async fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     for _ in 0..1000 {
         if is_so() {
             return;
@@ -127,7 +127,7 @@ fn only_the_leader_takes_commands_and_every_node_applies_them() {
     runtime().block_on(async {
         let wire = LocalNetwork::default();
         let nodes = start_three_voters(&wire).await;
-        let leading = leader(&nodes).await;
+        let leading = wait_for_leader(&nodes).await;
         let id = nodes[leading].raft.metrics().node;
         for (position, node) in nodes.iter().enumerate() {
             let proposed = node.raft.propose(vec![1]).await;
@@ -140,7 +140,7 @@ fn only_the_leader_takes_commands_and_every_node_applies_them() {
                 assert!(hint, "{refused}");
             }
         }
-        until("all applied", || {
+        wait_until("all applied", || {
             nodes.iter().all(|node| node.journal.commands() == [[1]])
         })
         .await;
@@ -152,7 +152,7 @@ fn a_learner_catches_up_becomes_a_voter_and_leaves() {
     runtime().block_on(async {
         let wire = LocalNetwork::default();
         let nodes = start_three_voters(&wire).await;
-        let leading = &nodes[leader(&nodes).await].raft;
+        let leading = &nodes[wait_for_leader(&nodes).await].raft;
         for n in 0..200_u8 {
             leading.propose(vec![n]).await.unwrap();
         }
@@ -165,12 +165,12 @@ fn a_learner_catches_up_becomes_a_voter_and_leaves() {
         ));
         let (id, address) = member(4, 4);
         leading.add_learner(id, address).await.unwrap();
-        until("the learner catches up", || {
+        wait_until("the learner catches up", || {
             fourth.journal.commands().len() == 200
         })
         .await;
         assert!(leading.metrics().observers.contains_key(&id));
-        until("the leader knows", || {
+        wait_until("the leader knows", || {
             let metrics = leading.metrics();
             metrics.replicas[&id].log_end == Some(metrics.log_end)
                 && metrics.replicas[&id].since_caught_up.is_some()
@@ -205,7 +205,7 @@ fn a_wiped_node_does_not_count_until_it_is_added_again() {
     runtime().block_on(async {
         let wire = LocalNetwork::default();
         let mut nodes = start_three_voters(&wire).await;
-        let leading = leader(&nodes).await;
+        let leading = wait_for_leader(&nodes).await;
         nodes[leading]
             .raft
             .propose(b"before".to_vec())
@@ -230,7 +230,7 @@ fn a_wiped_node_does_not_count_until_it_is_added_again() {
         assert!(!nodes[wiped].raft.is_initialized().await.unwrap());
         wire.0.lock().unwrap().insert(away, gone);
 
-        let leading = leader(&nodes).await;
+        let leading = wait_for_leader(&nodes).await;
         assert_ne!(leading, wiped);
         let raft = &nodes[leading].raft;
         let rest: BTreeSet<NodeId> = (1..=3).map(NodeId).filter(|node| *node != id).collect();
@@ -241,7 +241,7 @@ fn a_wiped_node_does_not_count_until_it_is_added_again() {
             .await
             .unwrap();
         assert_eq!(raft.metrics().voters[&id], new);
-        until("the new disk has all", || {
+        wait_until("the new disk has all", || {
             let commands = nodes[wiped].journal.commands();
             commands.first().is_some_and(|first| first == b"before")
         })
@@ -255,9 +255,9 @@ fn a_node_of_another_cluster_is_refused() {
     runtime().block_on(async {
         let wire = LocalNetwork::default();
         let nodes = start_three_voters(&wire).await;
-        let leading = leader(&nodes).await;
+        let leading = wait_for_leader(&nodes).await;
         let term = nodes[leading].raft.leadership().borrow().term;
-        let stranger = start_in(&wire, 8, 4, 4).await;
+        let stranger = start_in_cluster(&wire, 8, 4, 4).await;
         let (id, address) = member(4, 4);
         nodes[leading].raft.add_learner(id, address).await.unwrap();
         nodes[leading]
@@ -292,37 +292,37 @@ fn malformed_requests_are_answered_and_change_nothing() {
 /// Regression: when a follower had lost entries, the leader repeated the same append forever, or stopped on an assertion in openraft. With
 /// the third voter down, nothing was ever committed again.
 #[test]
-fn a_voter_that_went_back_in_time_gets_its_entries_again() {
+fn a_voter_restored_from_an_old_disk_copy_receives_its_lost_entries_again() {
     for is_purged in [false, true] {
         runtime().block_on(async {
             let wire = LocalNetwork::default();
             let mut nodes = start_three_voters(&wire).await;
-            let leading = nodes.remove(leader(&nodes).await);
+            let leading = nodes.remove(wait_for_leader(&nodes).await);
             leading.raft.propose(vec![0]).await.unwrap();
             let yesterday = nodes[0].disk.fork();
             for n in 1..5 {
                 leading.raft.propose(vec![n]).await.unwrap();
             }
-            until("all applied", || nodes[0].journal.commands().len() == 5).await;
+            wait_until("all applied", || nodes[0].journal.commands().len() == 5).await;
             if is_purged {
-                purge(&leading.raft).await;
+                snapshot_and_purge(&leading.raft).await;
             }
             for node in &nodes {
                 node.raft.shutdown().await;
             }
             let id = nodes[0].raft.metrics().node.0;
-            let restored = start_on(yesterday, &wire, 7, id, u8::try_from(id).unwrap()).await;
+            let restored = start_on_disk(yesterday, &wire, 7, id, u8::try_from(id).unwrap()).await;
             let proposed = timeout(Duration::from_secs(10), leading.raft.propose(vec![5]));
             proposed.await.unwrap().unwrap();
             let all = [[0], [1], [2], [3], [4], [5]];
-            until("it has all", || restored.journal.commands() == all).await;
+            wait_until("it has all", || restored.journal.commands() == all).await;
         });
     }
 }
 
 /// Regression: the leader sent an empty state in place of a snapshot whose checksum no longer matched.
 #[test]
-fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
+fn a_leader_sends_an_intact_snapshot_although_its_snapshot_file_is_damaged() {
     runtime().block_on(async {
         let dir = tempfile::tempdir().unwrap();
         let wire = LocalNetwork::default();
@@ -336,9 +336,9 @@ fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
         );
         let raft = started.await.unwrap();
         raft.initialize([member(1, 1)].into()).await.unwrap();
-        lead(&raft).await;
+        wait_until_leader(&raft).await;
         raft.propose(vec![1]).await.unwrap();
-        purge(&raft).await;
+        snapshot_and_purge(&raft).await;
         let mut snapshots = std::fs::read_dir(dir.path().join("q/snapshots")).unwrap();
         let path = snapshots.next().unwrap().unwrap().path();
         let size = std::fs::read(&path).unwrap().len();
@@ -346,11 +346,11 @@ fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
         let second = start(&wire, 2, 2).await;
         let (id, learner) = member(2, 2);
         raft.add_learner(id, learner).await.unwrap();
-        until("it has the state", || second.journal.commands() == [[1]]).await;
+        wait_until("it has the state", || second.journal.commands() == [[1]]).await;
         // Taking the next snapshot must succeed even if the old snapshot file is missing.
         std::fs::remove_file(path).unwrap();
         raft.propose(vec![2]).await.unwrap();
-        purge(&raft).await;
+        snapshot_and_purge(&raft).await;
         raft.propose(vec![3]).await.unwrap();
     });
 }

@@ -4,7 +4,8 @@
 use std::path::Path;
 
 use crate::common::{
-    FIRST_SEGMENT, Journal, begin, config, forget_durable, lead, open, runtime, segment,
+    FIRST_SEGMENT, Journal, clear_durable_file, config, create_quorum, open, read_first_segment,
+    runtime, wait_until_leader,
 };
 use ottla_raft::inspect::{self, Item, Payload};
 use ottla_raft::{Raft, StartError};
@@ -24,15 +25,15 @@ struct WrittenLog {
 
 async fn write_log(count: usize) -> WrittenLog {
     let disk = SimDisk::new();
-    let (raft, journal) = begin(&disk, config()).await;
+    let (raft, journal) = create_quorum(&disk, config()).await;
     for n in 0..count {
         let mut command = format!("command {n} ").into_bytes();
         command.resize(command.len() + n * 7 % 90, b'x');
         raft.propose(command).await.unwrap();
     }
     raft.shutdown().await;
-    forget_durable(&disk);
-    let segment = segment(&disk);
+    clear_durable_file(&disk);
+    let segment = read_first_segment(&disk);
     let mut ends = Vec::new();
     let mut end = 0;
     for frame in inspect::segment(&segment) {
@@ -61,7 +62,10 @@ async fn write_log(count: usize) -> WrittenLog {
 
 impl WrittenLog {
     /// Starts a node on a copy of the disk whose segment has been replaced with `content`.
-    async fn open_with(&self, content: Vec<u8>) -> Result<(SimDisk, Raft, Journal), StartError> {
+    async fn start_with_segment(
+        &self,
+        content: Vec<u8>,
+    ) -> Result<(SimDisk, Raft, Journal), StartError> {
         let disk = self.disk.fork();
         disk.plant(Path::new(FIRST_SEGMENT), content);
         let (raft, journal) = open(&disk).await?;
@@ -96,8 +100,8 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
                 content[garbage].fill_with(|| u8::try_from(rng.below(256)).unwrap());
             }
             let whole = written.intact_command_count(&content);
-            let (disk, raft, journal) = written.open_with(content).await.unwrap();
-            lead(&raft).await;
+            let (disk, raft, journal) = written.start_with_segment(content).await.unwrap();
+            wait_until_leader(&raft).await;
             assert_eq!(
                 journal.commands(),
                 written.commands[..whole],
@@ -108,7 +112,7 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
                 raft.shutdown().await;
                 disk.crash(cut as u64);
                 let (raft, journal) = open(&disk).await.unwrap();
-                lead(&raft).await;
+                wait_until_leader(&raft).await;
                 let commands = journal.commands();
                 assert_eq!(commands.len(), whole + 1, "cut at {cut}");
                 assert_eq!(commands.last().unwrap(), b"after");
@@ -135,7 +139,7 @@ fn damage_before_the_last_frames_is_refused_at_every_byte() {
         for position in 0..written.end {
             let mut content = written.segment.clone();
             content[position] ^= 0x10;
-            match written.open_with(content).await {
+            match written.start_with_segment(content).await {
                 Err(StartError::Corrupt { .. }) if position < last_group => {}
                 Ok((_, raft, journal)) => {
                     let commands = journal.commands();
@@ -158,7 +162,7 @@ fn damage_before_the_last_frames_is_refused_at_every_byte() {
 fn a_missing_segment_in_the_middle_is_refused() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, _) = begin(&disk, config()).await;
+        let (raft, _) = create_quorum(&disk, config()).await;
         for _ in 0..300 {
             raft.propose(vec![b'x'; 900]).await.unwrap();
         }
@@ -179,13 +183,13 @@ fn a_missing_segment_in_the_middle_is_refused() {
 fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, _) = begin(&disk, config()).await;
+        let (raft, _) = create_quorum(&disk, config()).await;
         for _ in 0..80 {
             raft.propose(vec![b'x'; 900]).await.unwrap();
         }
         raft.shutdown().await;
         disk.kill();
-        forget_durable(&disk);
+        clear_durable_file(&disk);
         let second = Path::new("/q/log/00000000000000000002.log");
         let mut content = disk.read(second).unwrap();
         let later = inspect::segment(&content)
@@ -198,7 +202,7 @@ fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
         let (raft, _) = open(&disk.fork()).await.unwrap();
         raft.shutdown().await;
 
-        let mut first = segment(&disk);
+        let mut first = read_first_segment(&disk);
         let last = inspect::segment(&first).last().unwrap().unwrap();
         let last = usize::try_from(last.position).unwrap();
         first[last..].fill(0);
@@ -232,7 +236,7 @@ fn a_newer_format_is_refused_and_left_alone() {
                 ..
             })
         ));
-        assert_eq!(segment(&disk), before);
+        assert_eq!(read_first_segment(&disk), before);
     });
 }
 
@@ -242,7 +246,7 @@ fn a_damaged_snapshot_is_refused_at_every_byte() {
         let disk = SimDisk::new();
         let mut config = config();
         config.snapshot_every = 5;
-        let (raft, _) = begin(&disk, config).await;
+        let (raft, _) = create_quorum(&disk, config).await;
         for _ in 0..6 {
             raft.propose(b"command".to_vec()).await.unwrap();
         }
@@ -273,7 +277,7 @@ fn a_damaged_snapshot_is_refused_at_every_byte() {
             );
         }
         let (raft, journal) = open(&disk).await.unwrap();
-        lead(&raft).await;
+        wait_until_leader(&raft).await;
         assert_eq!(journal.commands().len(), 6);
     });
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, DIRECTORY, NODE, NoNetwork, begin, config, lead, members, open, runtime, try_start,
+    CLUSTER, DIRECTORY, NODE, NoNetwork, config, create_quorum, members, open, runtime, try_start,
+    wait_until_leader,
 };
 use ottla_raft::fs::StdFs;
 use ottla_raft::{
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 
 /// Uses real files and the log's own thread, as in production.
 #[tokio::test]
-async fn it_elects_itself_applies_and_reads_its_own_writes() {
+async fn a_single_node_elects_itself_and_reads_its_own_writes() {
     let dir = tempfile::tempdir().unwrap();
     let config = RaftConfig::new(CLUSTER, NODE, DIRECTORY);
     let begun = Instant::now();
@@ -26,7 +27,7 @@ async fn it_elects_itself_applies_and_reads_its_own_writes() {
     let opened = begun.elapsed();
     assert!(!raft.is_initialized().await.unwrap());
     raft.initialize(members()).await.unwrap();
-    lead(&raft).await;
+    wait_until_leader(&raft).await;
     let ready = begun.elapsed();
     let applied = raft.propose(b"one".to_vec()).await.unwrap();
     assert_eq!(applied.response, 1_usize.to_le_bytes());
@@ -58,22 +59,22 @@ async fn it_elects_itself_applies_and_reads_its_own_writes() {
 
     let begun = Instant::now();
     let (raft, journal) = start().await.unwrap();
-    lead(&raft).await;
+    wait_until_leader(&raft).await;
     println!("restarted and leading {:?}", begun.elapsed());
     assert_eq!(journal.commands().len(), 201);
     raft.shutdown().await;
 }
 
 #[test]
-fn each_start_leads_a_new_term() {
+fn each_restart_elects_the_node_in_a_higher_term() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, _) = begin(&disk, config()).await;
+        let (raft, _) = create_quorum(&disk, config()).await;
         let mut term = raft.leadership().borrow().term;
         raft.shutdown().await;
         for _ in 0..3 {
             let (raft, _) = open(&disk).await.unwrap();
-            lead(&raft).await;
+            wait_until_leader(&raft).await;
             let next = raft.leadership().borrow().term;
             assert!(next > term);
             term = next;
@@ -83,9 +84,9 @@ fn each_start_leads_a_new_term() {
 }
 
 #[test]
-fn a_command_that_can_never_fit_is_refused() {
+fn a_command_above_the_size_limit_is_refused() {
     runtime().block_on(async {
-        let (raft, _) = begin(&SimDisk::new(), config()).await;
+        let (raft, _) = create_quorum(&SimDisk::new(), config()).await;
         let refused = raft.propose(vec![0; 1025]).await;
         assert!(matches!(
             refused,
@@ -115,10 +116,10 @@ fn initial_members_without_this_directory_are_refused() {
 /// On a full disk, the log uses its preallocated space and then refuses commands. Once space is freed, the log accepts commands again
 /// without a restart (design decision 0022).
 #[test]
-fn a_full_disk_refuses_commands_and_heals() {
+fn commands_are_refused_on_a_full_disk_until_space_is_freed() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, journal) = begin(&disk, config()).await;
+        let (raft, journal) = create_quorum(&disk, config()).await;
         disk.limit_space(Some(0));
         let mut taken = 0;
         let refused = loop {
@@ -148,7 +149,7 @@ fn a_full_disk_refuses_commands_and_heals() {
 fn an_idle_quorum_notices_that_its_disk_has_space_again() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, _) = begin(&disk, config()).await;
+        let (raft, _) = create_quorum(&disk, config()).await;
         disk.limit_space(Some(0));
         while raft.propose(vec![b'x'; 1000]).await.is_ok() {}
         tokio::time::sleep(Duration::from_secs(12)).await;
@@ -161,10 +162,10 @@ fn an_idle_quorum_notices_that_its_disk_has_space_again() {
 
 /// On a full disk, saving a snapshot must wait rather than fail, because openraft stops the node if a snapshot fails.
 #[test]
-fn a_snapshot_waits_for_space_and_the_node_lives_on() {
+fn a_snapshot_on_a_full_disk_waits_for_space_without_stopping_the_node() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, journal) = begin(&disk, config()).await;
+        let (raft, journal) = create_quorum(&disk, config()).await;
         raft.propose(b"before".to_vec()).await.unwrap();
         disk.limit_space(Some(10));
         raft.trigger_snapshot().await.unwrap();
@@ -192,11 +193,11 @@ fn a_snapshot_waits_for_space_and_the_node_lives_on() {
 
 /// The node starts without a preallocated next segment (`spare.log`), and the disk has no space to create that segment.
 #[tokio::test]
-async fn a_start_on_a_full_disk_refuses_commands_and_heals() {
+async fn a_node_started_on_a_full_disk_refuses_commands_until_space_is_freed() {
     let disk = SimDisk::new();
     let mut config = config();
     config.io = IoMode::Thread;
-    let (raft, _) = begin(&disk, config.clone()).await;
+    let (raft, _) = create_quorum(&disk, config.clone()).await;
     raft.shutdown().await;
     drop(raft);
     disk.kill();
@@ -207,7 +208,7 @@ async fn a_start_on_a_full_disk_refuses_commands_and_heals() {
     disk.limit_space(Some(0));
     let start = || try_start(Arc::new(disk.mount()), PathBuf::from("/q"), config.clone());
     let (raft, _) = start().await.unwrap();
-    lead(&raft).await;
+    wait_until_leader(&raft).await;
     let refused = loop {
         match raft.propose(vec![b'x'; 1000]).await {
             Ok(_) => {}
@@ -226,10 +227,10 @@ async fn a_start_on_a_full_disk_refuses_commands_and_heals() {
 
 /// After a failed sync, the node acknowledges nothing more and reports a fatal error.
 #[test]
-fn a_failed_sync_ends_the_node() {
+fn a_failed_sync_is_a_fatal_error() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, _) = begin(&disk, config()).await;
+        let (raft, _) = create_quorum(&disk, config()).await;
         raft.propose(b"kept".to_vec()).await.unwrap();
         disk.fail_next_syncs(1);
         let failed = raft.propose(b"lost".to_vec()).await;
@@ -247,16 +248,16 @@ fn a_failed_sync_ends_the_node() {
         raft.shutdown().await;
         disk.crash(3);
         let (raft, journal) = open(&disk).await.unwrap();
-        lead(&raft).await;
+        wait_until_leader(&raft).await;
         assert_eq!(journal.commands()[0], b"kept");
     });
 }
 
 #[test]
-fn a_state_machine_that_refuses_its_snapshot_stops_the_start() {
+fn startup_fails_if_the_state_machine_rejects_the_snapshot() {
     runtime().block_on(async {
         let disk = SimDisk::new();
-        let (raft, _) = begin(&disk, config()).await;
+        let (raft, _) = create_quorum(&disk, config()).await;
         raft.propose(b"command".to_vec()).await.unwrap();
         raft.trigger_snapshot().await.unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -298,7 +299,7 @@ fn commands_larger_than_a_segment_are_kept_and_lead_to_snapshots() {
         let disk = SimDisk::new();
         let mut config = config();
         config.command_size_max = 1 << 20;
-        let (raft, _) = begin(&disk, config).await;
+        let (raft, _) = create_quorum(&disk, config).await;
         let commands: Vec<_> = (0..7).map(|number| vec![number; 400 << 10]).collect();
         for command in &commands {
             raft.propose(command.clone()).await.unwrap();
@@ -311,18 +312,18 @@ fn commands_larger_than_a_segment_are_kept_and_lead_to_snapshots() {
         raft.shutdown().await;
         disk.kill();
         let (raft, journal) = open(&disk).await.unwrap();
-        lead(&raft).await;
+        wait_until_leader(&raft).await;
         assert!(journal.commands() == commands);
     });
 }
 
 #[test]
-fn a_large_command_without_space_is_refused_and_small_ones_go_on() {
+fn small_commands_succeed_after_a_large_command_is_refused_for_lack_of_space() {
     runtime().block_on(async {
         let disk = SimDisk::new();
         let mut config = config();
         config.command_size_max = 1 << 20;
-        let (raft, journal) = begin(&disk, config).await;
+        let (raft, journal) = create_quorum(&disk, config).await;
         let propose = async |size| {
             let proposed = raft.propose(vec![1; size]);
             let answer = tokio::time::timeout(Duration::from_mins(1), proposed).await;
@@ -372,7 +373,7 @@ async fn a_large_command_is_not_applied_on_the_thread_that_sends_heartbeats() {
         .await
         .unwrap();
     raft.initialize(members()).await.unwrap();
-    lead(&raft).await;
+    wait_until_leader(&raft).await;
     let applied_on = async |size| raft.propose(vec![0; size]).await.unwrap().response;
     assert_eq!(applied_on(100).await, this_thread());
     assert_ne!(applied_on(100 << 10).await, this_thread());
@@ -384,7 +385,7 @@ fn an_erasure_empties_the_log_and_survives_a_power_cut_at_every_step() {
     for (changes, seed) in (0..30).flat_map(|changes| (0..4).map(move |seed| (changes, seed))) {
         runtime().block_on(async {
             let disk = SimDisk::new();
-            let (raft, _) = begin(&disk, config()).await;
+            let (raft, _) = create_quorum(&disk, config()).await;
             raft.propose(b"hunter2".to_vec()).await.unwrap();
             disk.crash_in(changes, seed);
             let erased = raft.erase_history().await;
@@ -397,7 +398,7 @@ fn an_erasure_empties_the_log_and_survives_a_power_cut_at_every_step() {
             disk.crash(seed);
 
             let (raft, journal) = open(&disk).await.unwrap();
-            lead(&raft).await;
+            wait_until_leader(&raft).await;
             assert_eq!(journal.commands(), [b"hunter2"]);
             raft.erase_history().await.unwrap();
             let mut files = Raft::files(&disk.mount(), "/q".as_ref()).unwrap();

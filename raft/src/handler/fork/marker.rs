@@ -16,7 +16,7 @@ use crate::fs::Fs;
 use crate::snapshot::io_error;
 
 #[derive(Clone)]
-pub(super) struct Marker {
+pub(super) struct ForkMarker {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     path: PathBuf,
@@ -24,7 +24,7 @@ pub(super) struct Marker {
     exists: bool,
 }
 
-impl Marker {
+impl ForkMarker {
     pub(super) fn open(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -55,7 +55,7 @@ impl Marker {
                 continue;
             }
             let marker = self.clone();
-            let record = move || marker.record(is_forked);
+            let record = move || marker.create_or_remove_file(is_forked);
             let result = match self.io {
                 IoMode::Thread => {
                     let joined = tokio::task::spawn_blocking(record).await;
@@ -73,7 +73,7 @@ impl Marker {
     }
 
     /// Creates the marker file if `is_forked`, and removes the file otherwise. Then syncs the directory. The call is idempotent.
-    fn record(&self, is_forked: bool) -> io::Result<()> {
+    fn create_or_remove_file(&self, is_forked: bool) -> io::Result<()> {
         let changed = if is_forked {
             self.fs.create(&self.path).and_then(|file| file.sync())
         } else {
@@ -100,7 +100,8 @@ mod tests {
     async fn a_marker_whose_sync_failed_is_removed_when_the_fork_ends() {
         let memory = Memory::default();
         let config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
-        let open = || Marker::open(Arc::new(memory.clone()), Path::new("/log"), &config).unwrap();
+        let open =
+            || ForkMarker::open(Arc::new(memory.clone()), Path::new("/log"), &config).unwrap();
         let (found, is_found) = watch::channel(false);
         let following = tokio::spawn(open().persist_changes(is_found));
         memory.fails_next_sync.store(true, Ordering::SeqCst);

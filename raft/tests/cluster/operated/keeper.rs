@@ -8,10 +8,10 @@ use ottla_raft::members::{Change, Seating, Seen, Step};
 use ottla_raft::{Metrics, NodeId};
 use tokio::time::sleep;
 
-use super::{FOUNDER_COUNT, NODES, Operated, Process};
+use super::{FOUNDER_COUNT, NODES, OperatedCluster, Process};
 
 /// A voter that is silent for this long is replaced.
-const DEAD_AFTER: Duration = Duration::from_secs(2);
+const DEAD_VOTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Process {
     /// Builds the input for choosing the voters, from the commands that this process has applied since the last recovery.
@@ -23,7 +23,7 @@ impl Process {
             can_promise: true,
             ..Seating::default()
         };
-        let commands = self.history.own_commands(self.state.now().last);
+        let commands = self.history.commands_since_recovery(self.state.now().last);
         let seats = commands
             .iter()
             .flat_map(|it| it.split(':'))
@@ -42,7 +42,7 @@ impl Process {
     }
 }
 
-impl Operated {
+impl OperatedCluster {
     pub(super) async fn maintain_membership(self: Rc<Self>, process: Process) {
         let (raft, mut confirmed) = (&process.raft, None);
         loop {
@@ -60,13 +60,13 @@ impl Operated {
             let silent = metrics
                 .replicas
                 .iter()
-                .filter(|(_, it)| it.since_answer > Some(DEAD_AFTER));
+                .filter(|(_, it)| it.since_answer > Some(DEAD_VOTER_TIMEOUT));
             seating.dead = silent.map(|(node, _)| *node).collect();
             let reached = self
                 .processes()
                 .filter(|it| it.incarnation == process.incarnation)
                 .map(|it| it.raft.node());
-            let reached = reached.filter(|node| self.network.connects(raft.node(), *node));
+            let reached = reached.filter(|node| self.network.are_connected(raft.node(), *node));
             let seen: Vec<_> = reached
                 .map(|node| Seen {
                     node,
@@ -81,7 +81,7 @@ impl Operated {
             }
             match seating.next_step(&metrics, &seen) {
                 Some(Step::Change(change)) => {
-                    let event = self.check(&change, &metrics, &seating);
+                    let event = self.check_change(&change, &metrics, &seating);
                     let is_done = raft.change_membership(change).await.is_ok();
                     event.inspect(|event| self.count_if(is_done, event));
                 }
@@ -107,7 +107,12 @@ impl Operated {
 
     /// Checks that `change` promotes only eligible nodes, and removes a voter only on request, for a new disk, or with a replacement.
     /// Returns the name in `EVENTS` under which to count the change, if any.
-    fn check(&self, change: &Change, metrics: &Metrics, seating: &Seating) -> Option<&'static str> {
+    fn check_change(
+        &self,
+        change: &Change,
+        metrics: &Metrics,
+        seating: &Seating,
+    ) -> Option<&'static str> {
         let after = match change {
             Change::AddLearner(seen) => {
                 return seating.joined.contains(&seen.node).then_some("joins");

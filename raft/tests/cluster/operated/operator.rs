@@ -6,41 +6,41 @@ use std::rc::Rc;
 use ottla_raft::members::{Order, OrderError};
 use ottla_raft::{NodeId, Remains, StateMachine as _};
 
-use super::{DIR, NODES, Operated, Process};
-use crate::history::Digest;
+use super::{DIR, NODES, OperatedCluster, Process};
+use crate::history::DigestMachine;
 
-impl Operated {
+impl OperatedCluster {
     /// Performs one random action or injects one random fault.
     pub(super) async fn take_random_action(self: &Rc<Self>) {
         let (node, directory) = (self.pick(&NODES), None);
-        match self.below(40) {
+        match self.random_below(40) {
             0..=7 => self.start(node).await,
             8..=13 => self.rejoin(node).await,
-            14..=18 => self.order(Order::Add { node, directory }).await,
-            19..=23 => self.order(Order::Remove { node, directory }).await,
-            24..=27 => self.order(Order::Transfer { to: Some(node) }).await,
-            28..=30 => self.stop(node),
+            14..=18 => self.submit_order(Order::Add { node, directory }).await,
+            19..=23 => self.submit_order(Order::Remove { node, directory }).await,
+            24..=27 => self.submit_order(Order::Transfer { to: Some(node) }).await,
+            28..=30 => self.cut_power(node),
             31 | 32 => {
                 for other in NODES.into_iter().filter(|other| *other != node) {
                     self.network.cut(other, node);
-                    if self.below(4) > 0 {
+                    if self.random_below(4) > 0 {
                         self.network.cut(node, other);
                     }
                 }
             }
             33 | 34 => self.replace_disk(node).await,
-            35 => self.recover(node).await,
+            35 => self.recover_quorum_from(node).await,
             _ => self.network.heal(),
         }
     }
 
-    async fn order(self: &Rc<Self>, order: Order) {
+    async fn submit_order(self: &Rc<Self>, order: Order) {
         // Skip the request while the membership still lists a wiped disk. The leader considers a wiped voter healthy for one more second,
         // and could accept an unsafe request. A real operator would not act that quickly.
         let Some(leader) = self
             .confirmed_leader()
             .await
-            .filter(|it| self.has_all_disks(it))
+            .filter(|it| self.membership_matches_disks(it))
         else {
             return;
         };
@@ -69,7 +69,7 @@ impl Operated {
         self.propose(&leader, &format!("{node}={seat}")).await;
     }
 
-    fn has_all_disks(&self, leader: &Process) -> bool {
+    fn membership_matches_disks(&self, leader: &Process) -> bool {
         let metrics = leader.raft.metrics();
         metrics
             .voters
@@ -93,15 +93,15 @@ impl Operated {
                 && is_settled
                 && all_stay
                 && metrics.voters.len() >= 3
-                && self.has_all_disks(&leader)
+                && self.membership_matches_disks(&leader)
         });
         if is_safe {
-            self.start_empty(node).await;
+            self.restart_with_empty_disk(node).await;
         }
     }
 
-    async fn start_empty(self: &Rc<Self>, node: NodeId) {
-        self.stop(node);
+    async fn restart_with_empty_disk(self: &Rc<Self>, node: NodeId) {
+        self.cut_power(node);
         let host = self.empty_host();
         self.hosts.borrow_mut().insert(node, host);
         self.start(node).await;
@@ -111,35 +111,38 @@ impl Operated {
     pub(super) async fn rejoin(self: &Rc<Self>, node: NodeId) {
         if self
             .host(node)
-            .is_some_and(|it| it.incarnation < self.incarnation())
+            .is_some_and(|it| it.incarnation < self.newest_incarnation())
         {
             self.count_if(true, "nodes that rejoined");
-            self.start_empty(node).await;
+            self.restart_with_empty_disk(node).await;
         }
         self.start(node).await;
     }
 
     /// Recovers the quorum from the disk of `node`, which becomes the only voter.
-    async fn recover(self: &Rc<Self>, node: NodeId) {
+    async fn recover_quorum_from(self: &Rc<Self>, node: NodeId) {
         let Some(process) = self.process(node).filter(|it| it.state.now().last > 0) else {
             return;
         };
         let applied = process.state.now().last;
-        self.stop(node);
+        self.cut_power(node);
         // In about half of the cases, let the other voters keep committing for a second, so that the recovery starts from a stale disk.
         if applied % 2 == 0 {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
-        let (mut host, history) = (self.host(node).unwrap(), process.history.fork(applied));
+        let (mut host, history) = (
+            self.host(node).unwrap(),
+            process.history.fork_for_recovery(applied),
+        );
         let (fs, dir) = (host.disk.disk.mount(), Path::new(DIR));
-        let (mut machine, state) = Digest::new(node, history.clone());
+        let (mut machine, state) = DigestMachine::new(node, history.clone());
         let remains = Remains::read(&fs, dir, &mut machine).unwrap();
         let last = state.now().last;
         assert!(
             last >= applied && remains.damage.is_empty(),
             "the survivor had applied {applied}: {remains:?}"
         );
-        history.begin_after(last);
+        history.finish_recovery_at(last);
         let (term, _) = remains
             .begin_anew(&fs, dir, node, self.member(node), &machine.snapshot())
             .unwrap();
@@ -153,7 +156,7 @@ impl Operated {
             "recoveries from a survivor that was behind",
         );
         self.histories.borrow_mut().push(history);
-        host.incarnation = self.incarnation();
+        host.incarnation = self.newest_incarnation();
         self.hosts.borrow_mut().insert(node, host);
         self.start(node).await;
     }
