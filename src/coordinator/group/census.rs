@@ -46,6 +46,11 @@ impl Candidate {
     pub fn has_members(&self) -> bool {
         self.class == PriorityClass::WithMembers
     }
+
+    /// Whether the group has committed an offset, or gained or lost a member, at or after `time`.
+    pub fn was_active_since(&self, time: WallMillis) -> bool {
+        self.active_at.0.is_some_and(|active_at| active_at >= time)
+    }
 }
 
 /// A summary of one coordinator's groups, for the metrics.

@@ -24,6 +24,8 @@ use crate::telemetry::history::{Entry, Query, STEP_MS, Scope, Span};
 /// A disk that hangs delays a shutdown by no more than this.
 const LAST_SAVE_WITHIN: Duration = Duration::from_secs(5);
 const REQUESTED_GROUPS_MAX: usize = 16;
+/// A group without members is sampled if it was active this recently, because its members may come and go between two samples.
+const RECENTLY: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
@@ -171,14 +173,16 @@ impl Monitor {
         }
     }
 
-    /// Measures the groups that have members or settings, were seen with members, or were requested.
+    /// Measures the groups that have members or settings, were active recently, are recorded already, or were requested.
     /// The logs that only other groups read stay closed.
     async fn sample_groups(&self, broker: &Arc<Broker>) -> Vec<Reader> {
         let followed = self.recorder.followed_groups();
         let image = broker.metadata.image();
+        let recently = clock::wall().saturating_sub(RECENTLY);
         let is_wanted = |candidate: &Candidate| {
             let group = candidate.group.as_str();
             candidate.has_members()
+                || candidate.was_active_since(recently)
                 || image.group_overrides(group).is_some()
                 || followed.contains(group)
                 || self.samples.history().has(group)

@@ -112,6 +112,11 @@ fn a_user_sees_the_history_only_of_what_the_acls_allow() {
         )
         .1
     };
+    // The group has committed, but no sample has seen a member, and nobody has asked for it.
+    until_answer(
+        || values(&history(&admin, "--topic=hidden")["report"], "lag").pop(),
+        |it| *it == Some(2.0),
+    );
     let lag = |user: &str| values(&history(user, "--group=g")["report"], "lag").pop();
     until_answer(|| lag(&admin), |it| *it == Some(3.0));
     assert_eq!(lag(&bob), Some(1.0));
