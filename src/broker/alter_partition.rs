@@ -1,8 +1,8 @@
 //! Sends the ISR changes that this broker's leaders propose to the controller (`AlterPartition`), and passes the results to the replicas.
 //!
 //! - One request is in flight at a time. New proposals wait for the next request, and only a partition's latest proposal is kept.
-//! - A proposal without a definite result is resent unchanged, for as long as the metadata show the state on which it was based.
-//!   Its epochs prevent the controller from applying it twice.
+//! - A proposal without a definite result is resent unchanged, until the metadata show that the partition has changed. The proposal's
+//!   leader epoch and partition epoch prevent the controller from applying it twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,12 +28,12 @@ use tokio::time::timeout;
 use super::Broker;
 use super::controller_channel::ControllerChannel;
 
-/// The pause before a retry, and after a request with fewer than `BATCH_MAX` proposals. It lets proposals accumulate: a restart causes
-/// thousands of them, and each request becomes a Raft entry that every node has to store and apply.
+/// The pause before a retry, and after a request with fewer than `BATCH_MAX` proposals. The pause lets proposals accumulate into fewer
+/// requests. A broker restart causes thousands of proposals, and each request becomes a Raft entry that every node must apply.
 const BATCHING_PAUSE: Duration = Duration::from_millis(50);
 /// The timeout of one request, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
-/// The most partitions in one request. Later proposals have to wait until the controller has decided all of them.
+/// The maximum number of ISR proposals in one request. A larger request would delay the proposals that are queued behind it.
 const BATCH_MAX: usize = 1_000;
 
 /// The latest unanswered proposal of each partition.
@@ -92,7 +92,8 @@ fn next_batch(broker: &Broker, waiting: &mut PendingProposals) -> Vec<IsrProposa
     batch
 }
 
-/// Whether the controller can still accept the proposal. Also true if the image is older than the proposal, and so cannot tell.
+/// Whether the controller can still accept `proposal`: in `image`, the partition has the proposal's epochs and is led by `me`. Also true if
+/// `image` has an older partition epoch than the proposal, because such an image cannot show that the proposal is obsolete.
 pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bool {
     let topic = image.topics().by_id(proposal.key.topic);
     let partition = topic.and_then(|topic| topic.partition(proposal.key.partition));
@@ -161,7 +162,7 @@ async fn send_proposals(
     is_all
 }
 
-/// Builds the `AlterPartition` request for `proposals`. `epoch` is the current broker epoch of the leader, `broker`.
+/// Builds the `AlterPartition` request for `proposals`. `broker` is the partitions' leader, and `epoch` is its current broker epoch.
 pub fn request(
     broker: BrokerId,
     epoch: BrokerEpoch,
@@ -172,7 +173,7 @@ pub fn request(
         let topic_id = proposal.key.topic.uuid();
         let members = proposal.isr.iter().map(|(member, known)| BrokerState {
             broker_id: member.get(),
-            // A follower's broker epoch is known from its fetches. The leader does not fetch, so use its current epoch.
+            // The leader learns each follower's broker epoch from that follower's fetches. For the leader itself, use `epoch`.
             broker_epoch: BrokerEpoch::to_wire(if *member == broker {
                 Some(epoch)
             } else {
@@ -229,7 +230,8 @@ pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
                 isr: isr.collect::<Option<_>>()?,
             })
         }
-        // Only this error raises the partition epoch, which guarantees that no earlier copy of the request can still be accepted.
+        // With this error, unlike the others, the controller raises the partition epoch. No earlier copy of the request can then be
+        // accepted.
         ErrorCode::IneligibleReplica => Some(IsrAnswer::NotApplied),
         ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition

@@ -29,7 +29,7 @@ use super::{Broker, cordon, housekeeping};
 pub struct Here<'a> {
     /// This broker's id.
     pub id: BrokerId,
-    /// The node's static settings, which are the lowest layer of a topic's configuration.
+    /// The node's static settings. They apply to a topic unless a topic, broker or cluster setting overrides them.
     pub fixed: &'a StaticConfig,
     /// This broker's replicas.
     pub replicas: &'a Replicas,
@@ -115,7 +115,8 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
     while let Some(Published { delta, image }) = changes.next().await {
         let was_first = std::mem::take(&mut is_first);
         if was_first {
-            // The first delta starts from an empty image, so it does not list topics that were deleted since the check at startup.
+            // The first delta is relative to an empty image, so it lists no deletions. Topics may have been deleted since startup, so look
+            // again for logs that the metadata do not assign to this broker.
             set_strays_aside(broker.here(), &image);
         }
         broker
@@ -166,7 +167,8 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
             broker.live.borrow().is_assignment_interval_given;
         if let Some(topic) = image.topics().by_name(ottla_metadata::GROUP_TOPIC) {
             let segment_size = topic_config(broker.here(), &image, topic.id()).segment_size;
-            // The coordinator's batches must fit in a fetch response. A follower accepts one of this size even if it asked for less.
+            // The group coordinator's batches must fit in a fetch response, or they could not be replicated. A follower accepts a response
+            // of up to `fetched` bytes, even if it asked for less.
             let fetched = broker.config.replica.fetch_response_size_max;
             let fetched = fetched.saturating_add(broker.config.network.request_size_max);
             groups.limit_events(segment_size.min(fetched));
@@ -198,7 +200,7 @@ fn has_local_replica(here: Here<'_>, partition: &PartitionImage) -> bool {
     partition.has_replica(here.id)
 }
 
-/// Looks up a partition, including those of deleted topics that are kept for restoring.
+/// Looks up a partition of an existing topic, or of a deleted topic that can still be restored.
 fn existing_or_kept(image: &MetadataImage, key: ReplicaKey) -> Option<&Arc<PartitionImage>> {
     image.existing_or_kept(key.topic)?.partition(key.partition)
 }
@@ -258,7 +260,8 @@ fn delete_replicas(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage)
     }
 }
 
-/// A cache of resolved configurations, shared by partitions with the same inputs. Resolving one costs more than updating a replica.
+/// A cache of effective topic configurations, shared by partitions that have the same settings. Resolving a configuration costs more than
+/// applying it to a replica.
 struct ConfigCache<'a> {
     here: Here<'a>,
     image: &'a MetadataImage,
@@ -330,7 +333,8 @@ fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta)
     }
 }
 
-/// Tells this broker's leaders which brokers have become inactive or have restarted, so that commits do not wait for them.
+/// Tells the leader replicas on this broker which other brokers have become inactive or have restarted, so that the high watermark does not
+/// wait for followers on those brokers.
 fn notify_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     let is_active =
         |side: &Option<Arc<BrokerImage>>| side.as_ref().is_some_and(|broker| broker.is_active());
@@ -348,8 +352,8 @@ fn notify_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVers
     }
 }
 
-/// Tells this broker's leaders not to wait for certain followers: those whose directory is offline, and those that the controller keeps
-/// out of the ISR because their disk is full or their broker is slow or cut off from the others.
+/// Tells the leader replicas on this broker not to wait for unavailable followers. A follower is unavailable if its directory is offline,
+/// or if the controller keeps it out of the ISR (for a full disk, or a slow or unreachable broker).
 fn notify_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
@@ -385,7 +389,7 @@ fn notify_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &Metad
     }
 }
 
-/// Whether the directory of a registered broker's replica is online.
+/// Whether the broker `replica` is registered and has its replica of `partition` in an online directory.
 pub(crate) fn is_online(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -397,7 +401,7 @@ pub(crate) fn is_online(
         .is_some_and(|(found, directory)| found.is_online(directory))
 }
 
-/// Whether configs of this broker, or of all brokers, have changed.
+/// Whether `delta` changes the dynamic settings of `broker` or the cluster-wide defaults.
 fn changes_broker_config(broker: BrokerId, delta: &MetadataDelta) -> bool {
     delta.configs.iter().any(|resource| match resource {
         ConfigResource::Cluster => true,
@@ -437,8 +441,9 @@ fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     }
 }
 
-/// Sets aside the logs that the metadata do not assign to this broker, and old copies of replicas that now live in another directory.
-/// It runs at startup, once the image has caught up and before logs are scanned, and again for the first image that is applied.
+/// Sets aside stray logs: logs that the metadata do not assign to this broker, and old copies of replicas that are now in another
+/// directory. This runs twice: at startup, after the metadata have caught up and before the logs are scanned, and again when the broker
+/// applies its first image.
 ///
 /// The logs are renamed rather than deleted, because the metadata may be wrong. Only two kinds are deleted: the logs of purged
 /// topics, and the identical copy that a crash during a move between directories leaves behind.

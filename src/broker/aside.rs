@@ -1,10 +1,10 @@
 //! A pool of threads for expensive requests, such as those that name thousands of partitions or list all topics.
 //!
-//! A data core serves many connections, and such a request would delay all of them. Each thread here works like a data core without
-//! connections: while one request waits, the thread handles others.
+//! A data core (a thread that serves connections) would delay all of its connections while it handled such a request. Like a data core,
+//! each thread of the pool is asynchronous: while one request waits, the thread handles other requests.
 //!
-//! A connection has at most one request here, and its later requests start only after that one is answered. The exception is
-//! `CallRegistry`, whose requests may overlap.
+//! A connection has at most one request in the pool. The connection's later requests start only after that request is answered. The
+//! exception is `CallRegistry`, whose requests may overlap.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -29,10 +29,10 @@ const QUEUE_COUNT_MAX: usize = 128;
 /// The function that handles a request.
 type Handle = fn(Context, Body) -> Reply;
 
-/// Work to run on one of the threads. It receives that thread's `Core`.
+/// Work to run on a thread of the pool. The closure receives the thread's local state (`Core`).
 type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-/// The pool. Its threads start on demand, and exit when the pool is dropped.
+/// The thread pool for expensive requests. The threads start on demand, and exit when the pool is dropped.
 #[derive(Debug, Default)]
 pub(super) struct LongRequestPool {
     threads: Mutex<Vec<Thread>>,
@@ -70,7 +70,7 @@ enum FinalReply {
 }
 
 impl LongRequestPool {
-    /// Handles the request on one of the pool's threads.
+    /// Calls `handle` for the request on a thread of the pool, or on the current thread if starting a thread fails.
     pub(crate) async fn answer(cx: Context, body: Body, handle: Handle) -> Reply {
         let (answer, answered) = oneshot::channel();
         let asked = OffloadedRequest {
@@ -105,7 +105,7 @@ impl LongRequestPool {
         }
     }
 
-    /// Runs `work` on one of the threads, and cancels it if this future is dropped. Returns `None` if a thread could not be started.
+    /// Runs `work` on a thread of the pool. Dropping the returned future cancels `work`. Returns `None` if starting a thread fails.
     pub(super) async fn run<T: Send + 'static, F: Future<Output = T> + 'static>(
         &self,
         work: impl FnOnce(Rc<Core>) -> F + Send + 'static,
@@ -125,7 +125,7 @@ impl LongRequestPool {
         answered.await.ok()
     }
 
-    /// Returns the thread with the fewest jobs. If all are busy and the pool is not full, starts a new one.
+    /// Returns the thread with the fewest jobs. If no thread is idle and the pool is not full, starts and returns a new thread.
     fn least_busy_thread(&self) -> std::io::Result<Thread> {
         let mut threads = self.threads.lock();
         let count = |thread: &&Thread| thread.count.load(Ordering::Acquire);

@@ -1,9 +1,9 @@
-//! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever the metadata name a different one.
+//! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever the metadata list a different directory.
 //!
 //! - One request is in flight at a time. New reports wait for the next request.
-//! - A report is resent until the controller accepts it, and is kept until the metadata show it.
-//! - A report is dropped if its replica is no longer in the metadata. The controller would reject it forever, and it would block
-//!   the valid reports behind it (KAFKA-17190).
+//! - A report is resent until the controller accepts it, and is kept until the metadata list the reported directory.
+//! - A report is dropped if its replica is no longer in the metadata. The controller would reject such a report forever, which would block
+//!   the valid reports in the queue (KAFKA-17190).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,14 +60,14 @@ pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
     }
 }
 
-/// The latest pending report of each replica.
+/// For each replica, the latest report of its data directory that the metadata do not reflect yet.
 #[derive(Debug, Default)]
 pub struct Reports(BTreeMap<ReplicaKey, Report>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Report {
     directory: DirectoryId,
-    /// Once the controller has accepted the report, the metadata version that should show it.
+    /// The metadata version that should list `directory` for the replica. `None` until the controller has accepted the report.
     accepted_at: Option<ImageVersion>,
 }
 
@@ -88,8 +88,8 @@ impl Reports {
         self.0.insert(key, report);
     }
 
-    /// Drops the reports that the metadata already show, and those whose replica no longer exists. The scan stops once it has seen
-    /// enough due reports for one request, so that a long backlog is not checked in full for each request.
+    /// Drops a report if `image` already lists the reported directory, or no longer has the replica. The scan stops once it has found
+    /// enough reports to fill one request, so that a long backlog is not checked in full for each request.
     pub fn forget_what_is_over(&mut self, image: &MetadataImage, me: BrokerId) {
         let (mut over, mut due) = (Vec::new(), 0);
         for (key, report) in &self.0 {
@@ -110,8 +110,8 @@ impl Reports {
         }
     }
 
-    /// Returns up to `count_max` reports to send. A report is due if the controller has not accepted it, or if it is still pending
-    /// at the metadata version that should have shown it.
+    /// Returns up to `count_max` reports to send. A report is sent if the controller has not accepted it. An accepted report is sent again
+    /// if it is still pending when `image` has reached the version in the controller's response.
     pub fn due(&self, image: &MetadataImage, count_max: usize) -> Vec<(ReplicaKey, DirectoryId)> {
         let due = self.0.iter().filter(|(_, report)| report.is_due(image));
         due.map(|(key, report)| (*key, report.directory))
@@ -132,7 +132,7 @@ impl Reports {
                 report.accepted_at = Some(at);
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
-                // A retry would fail in the same way.
+                // Drop the report, because the controller would reject a retry too.
                 tracing::warn!(?key, directory = %sent, "the controller rejected the assignment of a replica to a data directory");
                 self.0.remove(&key);
             }
@@ -306,7 +306,7 @@ mod tests {
         let busy = ErrorCode::OperationNotAttempted;
         reports.record_result(key(500, 0), directory(8000), busy, now);
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
-        // An accepted report waits for the metadata, and is due again if they do not show it.
+        // An accepted report is resent only if the metadata reach the controller's version and still list the old directory.
         reports.record_result(key(500, 0), directory(8000), ErrorCode::None, now.next());
         assert!(due(&mut reports, &image).is_empty());
         reports.record_result(key(500, 0), directory(8000), ErrorCode::None, now);

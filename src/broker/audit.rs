@@ -24,10 +24,11 @@ use targets::Target;
 
 /// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// The most failed targets per error code that get an audit line of their own in one request. One more line counts the rest.
+/// Limits the audit lines of one request: for each error code, at most this many failed targets (such as topics) get a line. One more line
+/// gives the number of omitted targets.
 const FAILURES_MAX: usize = 20;
 
-/// Why a request is recorded.
+/// The kind of an audited request: a call of an administrative API, or an operator's use of an API that applications use too.
 enum Subject {
     Administration(targets::Read),
     Intervention(Intervention),
@@ -45,7 +46,8 @@ fn audit_subject(cx: &Context, body: &Body) -> Option<Subject> {
 }
 
 /// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an operator who aborts a transaction.
-/// Without a shared secret, the only sign of a coordinator is that it uses the same user, listener and client id as this node would.
+/// If nodes do not authenticate with a shared secret, the sender counts as a coordinator when it uses the user, listener and client id with
+/// which this node would send markers.
 fn is_coordinators_marker(cx: &Context) -> bool {
     if cx.api != ApiKey::WriteTxnMarkers {
         return false;
@@ -98,7 +100,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         .await;
         reply
     });
-    // The task is cancelled only when its core stops, which also cancels this future.
+    // The spawned task is cancelled only when this thread's runtime stops. This future is then cancelled too, so `Silent` is not reached.
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 
@@ -156,8 +158,8 @@ async fn record_outcome(
     log.record(&acts.collect::<Vec<_>>()).await;
 }
 
-/// Limits the lines for failed targets, because any client can send a request that fails for a million names. Every success keeps
-/// its line. For each error, the first `FAILURES_MAX` targets keep theirs, and one more line counts the rest.
+/// Limits the audit lines for failed targets, because any client can send a request that fails for a million names. All successful targets
+/// are kept. For each error code, the first `FAILURES_MAX` targets are kept, and one entry with a count replaces the others.
 fn summarise_failures(targets: &mut Vec<Target>) {
     let mut counts = BTreeMap::new();
     targets.retain_mut(|target| {

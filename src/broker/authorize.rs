@@ -72,10 +72,10 @@ pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bo
         .permits(caller(cx), operation, resource)
 }
 
-/// The topic that a request names, if the principal may do `operation` to it.
+/// Looks up a topic by name or id, and checks that the principal may perform `operation` on the topic.
 ///
-/// A name is authorized whether or not the topic exists, so that the error does not reveal its existence. An unknown id is reported
-/// as unknown, because ids cannot be guessed.
+/// For a name, the ACLs are checked even if the topic does not exist, so that the error does not reveal which topics exist. An unknown id
+/// is reported as unknown without a check, because ids cannot be guessed.
 pub(crate) fn find_allowed_topic<'i>(
     cx: &Context,
     image: &'i MetadataImage,
@@ -95,7 +95,7 @@ pub(crate) fn find_allowed_topic<'i>(
     }
 }
 
-/// Whether an authorizer is configured, so that responses can depend on the principal.
+/// Whether an authorizer is configured. If so, different principals may get different responses to the same request.
 pub fn has_authorizer(cx: &Context) -> bool {
     cx.broker.security.access.has_authorizer()
 }
@@ -131,7 +131,7 @@ pub fn may_write_any_topic(cx: &Context) -> bool {
     cx.broker.security.access.may_write_any_topic(caller(cx))
 }
 
-/// The bit set of those `operations` that the principal may perform on `resource`.
+/// Checks which of `operations` the principal may perform on `resource`. Returns a bit set, indexed by Kafka's operation codes.
 pub fn allowed_operations(cx: &Context, resource: Resource<'_>, operations: &[Operation]) -> i32 {
     let allowed = operations
         .iter()

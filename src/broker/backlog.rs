@@ -1,4 +1,5 @@
-//! Computes a consumer's backlog in the partitions that this broker leads: the number of unread records, and the age of the oldest.
+//! Computes a consumer's backlog in the partitions that this broker leads: the number of unread records, and the oldest unread record's
+//! age.
 //!
 //! Finding the age requires reading a batch header, which may block on the disk, so lookups run on separate threads.
 
@@ -17,14 +18,15 @@ use ottla_wire::backlog::{self, Backlog, Position};
 use super::Broker;
 use crate::remote::Call;
 
-/// The most concurrent lookups, and therefore the most threads that a hung disk can block.
+/// The maximum number of concurrent backlog lookups. Each lookup uses a thread, so this limits how many threads a hung disk can block.
 pub(super) const LOOKUPS_MAX: usize = 2;
-/// How long a lookup waits for a thread. After that, the metrics scrape that needs it has timed out anyway.
+/// How long a backlog lookup waits for a free thread. A later result would be too late for the metrics scrape that asked for it.
 const START_WITHIN: Duration = Duration::from_secs(1);
-/// How long a lookup waits for closed logs to open. A slower log keeps opening, and is ready for the next scrape.
+/// How long a backlog lookup waits for closed logs to open, and again for the timestamps of records in the object store. A log that takes
+/// longer continues to open in the background, for the next metrics scrape.
 const OPEN_WITHIN: Duration = Duration::from_millis(300);
 
-/// Answers another node's backlog call. The answer is empty if the call is malformed or no thread is free.
+/// Answers another node's request for consumer backlogs. The answer is empty if `body` is malformed or no thread becomes free in time.
 pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
     let backlogs = async { look_up(broker, backlog::decode_call(body)?).await }.await;
     backlogs
@@ -72,7 +74,8 @@ fn tiered_partition(broker: &Broker, position: &Position) -> Option<ReplicaKey> 
     (first < led.log.log_start().get()).then(|| replica.key())
 }
 
-/// The age of the newest record in the chunk that holds `offset`. It comes from the manifest, so no records are downloaded.
+/// The age of the newest record in the chunk (an object in the object store) that holds `offset`. The timestamp comes from the partition's
+/// list of chunks, so no records are downloaded.
 async fn tiered_age_ms(
     broker: &Broker,
     key: ReplicaKey,
@@ -96,7 +99,7 @@ fn find_replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
         .find(TopicId::new(position.topic), partition)
 }
 
-/// Opens the closed logs that have unread records.
+/// Starts opening each closed log that has records at or after a consumer's position, and waits a limited time for these logs to open.
 fn open_unread_logs(broker: &Broker, positions: &[Position]) {
     let (image, deadline) = (broker.metadata.image(), clock::uptime() + OPEN_WITHIN);
     let is_closed = |replica: &Arc<Replica>| matches!(**replica.view(), View::Closed);

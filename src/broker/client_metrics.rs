@@ -1,8 +1,9 @@
 //! The metrics that clients push (KIP-714). This module holds the current subscriptions and each client instance's latest values.
 //!
-//! - A data core only checks whether subscriptions exist. Only the threads for long requests and for HTTP pages lock `instances`.
+//! - Threads that serve connections (data cores) never lock `instances`. They only check whether any subscription exists. The lock is taken
+//!   by threads that may block, such as the threads for long requests and for HTTP pages.
 //! - A payload is decompressed and decoded outside the lock.
-//! - The values are kept only in this node's memory. If a client switches to another node, its sums restart from 0 there.
+//! - The values are kept only in this node's memory. If a client switches to another node, that node sums the client's deltas from 0.
 
 mod account;
 mod instances;
@@ -32,7 +33,7 @@ use terms::{Subscriptions, Terms};
 /// One broker's subscriptions, and the metrics that clients have pushed to it.
 #[derive(Debug)]
 pub struct ClientMetrics {
-    /// `telemetry.max.bytes`.
+    /// The maximum size of a pushed payload, in bytes (`telemetry.max.bytes`).
     size_max: usize,
     subscriptions: ArcSwap<Subscriptions>,
     instances: Mutex<Instances>,
@@ -58,7 +59,7 @@ impl ClientMetrics {
             .configs()
             .subscriptions()
             .filter_map(|(name, configs)| {
-                // The controller has validated these settings, but it may run a different release.
+                // Skip a subscription with invalid settings. The controller validates them, but may run a release with other rules.
                 Subscription::new(configs)
                     .inspect_err(|error| {
                         tracing::error!(name, %error, "a subscription to client metrics has no \
@@ -107,14 +108,16 @@ impl ClientMetrics {
         Ok(())
     }
 
-    /// Drops expired instances, which otherwise happens only during requests and scrapes. Do not call it on a data core.
+    /// Drops expired client instances, even when no telemetry request or scrape arrives to trigger the cleanup. This may block on a lock,
+    /// so do not call it on a thread that serves connections.
     pub(super) fn expire(&self) {
         self.instances
             .lock()
             .sweep(clock::mono(), &self.subscriptions.load());
     }
 
-    /// The clients that have metrics here, sorted by instance id. Do not call it on a data core.
+    /// Returns the client instances that have metrics on this node, sorted by instance id. This may block on a lock, so do not call it on a
+    /// thread that serves connections.
     pub fn snapshot(&self) -> Vec<ClientInstance> {
         let pushed = {
             let mut instances = self.instances.lock();
@@ -134,7 +137,7 @@ impl ClientMetrics {
         shown.collect()
     }
 
-    /// How many pushed data points were dropped because they exceeded a limit.
+    /// How many pushed data points were dropped because of a limit on memory, on the number of series, or on names and labels.
     pub fn dropped_count(&self) -> u64 {
         self.dropped_count.load(Ordering::Relaxed)
     }

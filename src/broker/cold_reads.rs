@@ -1,8 +1,9 @@
 //! Runs *cold* reads, which may block on the disk, on separate threads, so that a data core keeps serving its connections.
 //!
-//! - A data core reads only records that this process wrote recently. The log can identify them without touching a file.
-//! - Even those may have left the page cache. If a core notices that it has read from the disk, it hands the rest of the request,
-//!   and the connection's next reads, to these threads.
+//! - A data core (a thread that serves connections) reads only records that this process wrote recently. A log knows without any I/O which
+//!   of its records are recent.
+//! - Even recent records may have left the page cache. If a data core notices that it has read from the disk, it hands the rest of the
+//!   request, and the connection's next reads, to the thread pool.
 //! - Jobs are short and run in arrival order. A long request submits one job at a time, so readers take turns.
 
 use std::cell::Cell;
@@ -16,17 +17,17 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::context::Context;
 use crate::workers::ThreadPool;
 
-/// The most jobs that run at once.
+/// The maximum number of concurrent disk reads, not counting reads that have run for longer than `OVERDUE_AFTER`.
 const RUNNING_MAX: usize = 64;
 /// After this time a job stops counting against `RUNNING_MAX`, so that a hung disk does not block the reads of other disks.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// The most threads, including those that overdue jobs occupy.
+/// The maximum number of threads in the pool, including threads that are stuck in a read for longer than `OVERDUE_AFTER`.
 const THREAD_COUNT_MAX: usize = 4 * RUNNING_MAX;
-/// After a read that needed the disk, this many further reads of the connection go straight to the thread pool. The number exceeds what
-/// one kernel read-ahead covers. It is still small, so that a few evicted pages do not keep a reader of cached records on the pool.
+/// After a read that needed the disk, this many further reads of the connection go straight to the thread pool. The number is large enough
+/// to get past the data that the kernel has read ahead. It is small enough that a consumer of cached records soon leaves the pool again.
 const ASSUMED_COLD_READS: u8 = 32;
 
-/// A broker's pool of threads for cold reads.
+/// A broker's pool of threads for log reads that may block on the disk (cold reads).
 #[derive(Debug)]
 pub(crate) struct ColdReads {
     turns: Semaphore,
@@ -43,7 +44,7 @@ impl Default for ColdReads {
 }
 
 impl ColdReads {
-    /// Runs `job` on one of the threads.
+    /// Runs `job` on a thread of the pool, and returns the job's result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -66,7 +67,8 @@ impl ColdReads {
     }
 }
 
-/// Whether to treat the connection's next read as cold, even if its records are recent. Each call counts down, so call it once per read.
+/// Whether the connection's next read should go to the thread pool because a recent read needed the disk. Each call decrements the number
+/// of such reads that remain, so call this once per read.
 pub(crate) fn is_expected(cx: &Context) -> bool {
     let left = &cx.connection.learned.cold_fetches;
     left.replace(left.get().saturating_sub(1)) > 0
@@ -76,9 +78,9 @@ pub(crate) fn expect_more(cx: &Context) {
     cx.connection.learned.cold_fetches.set(ASSUMED_COLD_READS);
 }
 
-/// Whether this core has read from a disk since its last call. Always `false` on a kernel without I/O accounting.
+/// Whether the calling thread has read from a disk since it last called this function. Always `false` on a kernel without I/O accounting.
 ///
-/// `RWF_NOWAIT` cannot detect a cold read: it starts read-ahead, and succeeds if the disk happens to be fast enough.
+/// `RWF_NOWAIT` is no substitute: a read with that flag starts read-ahead, and succeeds for uncached data if the disk is fast enough.
 pub(crate) fn has_core_read_from_disk() -> bool {
     thread_local! {
         static SEEN: Cell<u64> = const { Cell::new(0) };
@@ -100,7 +102,7 @@ impl DiskReads {
     }
 }
 
-/// Like [`LogView::read`], for a data core. Returns `None` if the read may need the disk.
+/// Like [`LogView::read`], for a thread that must not block. Returns `None` if the read may need the disk.
 pub(crate) fn read_if_warm(
     log: &LogView,
     offset: Offset,
@@ -113,7 +115,8 @@ pub(crate) fn read_if_warm(
     Ok(range.is_checked().then_some(range))
 }
 
-/// Like [`LogView::read`], but also loads the range into the page cache, so that a core can send it. Do not call it on a data core.
+/// Like [`LogView::read`], but also loads the range into the page cache, so that sending it will not block. This function blocks, so do not
+/// call it on a thread that serves connections.
 ///
 /// Invariant S9: bytes that come from the disk are verified, even if they were written recently.
 pub(crate) fn load(

@@ -1,8 +1,8 @@
-//! Keeps the cleaner from removing a tombstone or a transaction marker that another replica has not cleaned past yet.
+//! Keeps the cleaner from removing a tombstone or a transaction marker until every other replica has compacted its log past that record.
 //!
-//! A replica that never received a tombstone would keep the deleted value, and one that never received an abort marker would
-//! serve aborted records. So each open compacted log gets a *floor*, the lowest offset up to which the other replicas have
-//! cleaned, and the cleaner removes tombstones and markers only below it. A replica that does not answer counts as zero.
+//! A replica that misses a tombstone would keep the deleted value. A replica that misses an abort marker would serve aborted records. So
+//! each open compacted log gets a *floor*: the lowest offset up to which the other replicas have compacted. The cleaner removes tombstones
+//! and markers only below the floor. If a replica does not answer, the floor is 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,12 +22,12 @@ use tokio::task::JoinSet;
 use super::Broker;
 use super::handler::named_logs::PARTITIONS_MAX;
 
-/// How many times per `log.cleaner.backoff.ms` each log is told below which offset it may remove tombstones and markers. With several
-/// updates, a log usually knows that offset before it is first compacted.
+/// How many times per `log.cleaner.backoff.ms` each log's floor is updated. The floor is the offset below which the cleaner may remove
+/// tombstones and markers. With several updates per backoff, a log usually has a floor before it is first compacted.
 const TICKS_PER_BACKOFF: u32 = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(40);
 
-/// The offset up to which one other broker has cleaned each log.
+/// Another broker's compaction progress: for each partition, the offset up to which that broker has compacted its replica.
 type CleanedOffsets = BTreeMap<ReplicaKey, Offset>;
 
 /// Keeps telling each compacted log below which offset it may remove tombstones and markers. It must run inside a `LocalSet`.
@@ -68,8 +68,8 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Tells every open compacted log below which offset it may remove tombstones and markers, based on the other brokers' `answers`.
-/// Returns the logs about which each of those brokers has to be asked next.
+/// Tells every open compacted log below which offset it may remove tombstones and markers. `answers` holds how far the other brokers have
+/// compacted their replicas. Returns, for each other broker, the partitions whose compaction progress to request next.
 fn set_floors(
     broker: &Broker,
     answers: &BTreeMap<BrokerId, CleanedOffsets>,
@@ -100,7 +100,7 @@ fn lowest_cleaned_offset(cleaned: impl Iterator<Item = Option<Offset>>) -> Offse
     cleaned.min().unwrap_or(Offset::MAX)
 }
 
-/// The partition of a log and its replicas, including those that a move is adding.
+/// Returns the key of the partition that `log` belongs to, and the partition's replicas, including replicas that a reassignment is adding.
 fn replicas_of(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[BrokerId])> {
     let key = ReplicaKey {
         topic: TopicId::new(log.log.uuid()),
@@ -110,7 +110,7 @@ fn replicas_of(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[Brok
     Some((key, &partition.replicas))
 }
 
-/// Asks another broker how far it has cleaned. The result lacks the logs for which it gave no answer.
+/// Asks `peer` up to which offset it has compacted each partition in `keys`. Partitions without a successful answer are omitted.
 async fn ask_cleaned_offsets(
     broker: &Broker,
     peer: BrokerId,

@@ -1,11 +1,12 @@
 //! Decides whether a broker can still trust that it leads its partitions, from its contact with other nodes (decision 0016).
 //!
-//! - A broker's metadata are *outdated* if another node has shown that they no longer advance, or that the broker has been fenced
-//!   in a newer version. The broker then rejects writes and does not serve committed offsets (invariant N1).
+//! - A broker's metadata are *outdated* in two cases: the controller's answers show that the broker no longer receives metadata changes, or
+//!   another node has newer metadata in which the broker is fenced. The broker then rejects writes and does not serve committed offsets
+//!   (invariant N1).
 //! - A broker that merely cannot reach the controller keeps serving.
-//! - If the whole process was paused, the broker would handle the requests in its sockets before learning that it was replaced.
-//!   They therefore wait briefly for the controller's next answer. A pause is detected as a gap between regular readings of the
-//!   monotonic clock, so a suspension that also stops that clock goes unnoticed.
+//! - After a pause of the whole process, the broker's partitions may have new leaders without the broker knowing. Requests therefore wait
+//!   briefly for the controller's next answer. A pause is detected as a gap between regular readings of the monotonic clock, so a
+//!   suspension that also stops that clock goes unnoticed.
 
 mod staleness;
 
@@ -19,16 +20,17 @@ use ottla_telemetry::clock;
 
 use staleness::Staleness;
 
-/// A gap of `session / PAUSE_SESSION_DIVISOR` between two clock readings counts as a pause. A shorter gap cannot make the session expire.
+/// The process counts as paused if two periodic clock readings are at least the broker session timeout divided by this number apart. A
+/// shorter pause cannot make the session expire.
 const PAUSE_SESSION_DIVISOR: u32 = 4;
-/// How many times the clock is read within the shortest gap that counts as a pause.
+/// To detect pauses of the process, the clock is read every `shortest_pause() / TICKS_PER_PAUSE`.
 const TICKS_PER_PAUSE: u32 = 3;
 /// After the whole process was paused, requests wait at most this long for the controller to answer a heartbeat.
 const WAKE_WAIT: Duration = Duration::from_secs(3);
-/// How often a waiting request checks again.
+/// After a pause of the process, how often a waiting request checks whether the broker has caught up with the controller.
 const WAKE_POLL: Duration = Duration::from_millis(10);
 
-/// An optional time that the data cores read without a lock.
+/// An `Option<MonoMillis>` that threads can read and write without a lock.
 #[derive(Debug)]
 struct AtomicTime(AtomicU64);
 
@@ -56,12 +58,12 @@ pub struct Contact {
     session: Duration,
     /// The send time of the last heartbeat whose answer showed this broker as unfenced.
     heard: AtomicTime,
-    /// The last regular clock reading. It is unset before the broker starts and after it has stopped.
+    /// The time of the last `record_tick` call, for detecting pauses of the process. Unset before the broker starts and after it stops.
     last_tick: AtomicTime,
-    /// When the process last resumed from a pause. It is cleared once the controller answers a heartbeat sent after that.
+    /// When the process last resumed from a pause. Cleared once a later heartbeat shows that the broker's metadata have caught up.
     resumed_at: AtomicTime,
     staleness: Mutex<Staleness>,
-    /// This flag and the next copy the results of `staleness`, so that they can be read without its lock.
+    /// `is_stale` and `is_replaced` cache the results of the `Staleness` methods of those names, so that readers need no lock.
     is_stale: AtomicBool,
     is_replaced: AtomicBool,
 }
@@ -85,7 +87,10 @@ impl Contact {
         self.heard.set(Some(sent));
     }
 
-    /// Whether the controller has answered a heartbeat within the session timeout. Also `true` before the first answer.
+    /// Whether the controller has confirmed that this broker is unfenced, in answer to a heartbeat sent within the last session timeout.
+    /// Also `true` before the first such confirmation.
+    ///
+    /// A node that is not a broker sends no heartbeats, so the controller's answers to its other calls count instead.
     pub(super) fn has_controller(&self, now: MonoMillis) -> bool {
         let heard = self.heard.get();
         heard.is_none_or(|sent| now.since(sent) < self.session)
@@ -96,12 +101,12 @@ impl Contact {
         self.is_stale.load(Ordering::Relaxed)
     }
 
-    /// Whether another node has said that this broker is fenced, and its own metadata do not show that yet.
+    /// Whether another node has reported this broker as fenced, in a metadata version that this broker has not applied yet.
     pub(super) fn is_replaced(&self) -> bool {
         self.is_replaced.load(Ordering::Relaxed)
     }
 
-    /// Whether this broker must not act on its metadata.
+    /// Whether this broker must not act on its metadata, because the metadata have stopped advancing or lack the fencing of this broker.
     pub(super) fn is_outdated(&self) -> bool {
         self.is_stale() || self.is_replaced()
     }
@@ -116,7 +121,7 @@ impl Contact {
         self.update_staleness(|staleness| staleness.applied(version));
     }
 
-    /// Compares this broker's metadata version with the one in the controller's answer to a heartbeat.
+    /// Updates `is_stale` after a heartbeat. `own` is this broker's metadata version, and `controllers` is the controller's version.
     pub(super) fn compare(&self, now: MonoMillis, own: ImageVersion, controllers: ImageVersion) {
         self.update_staleness(|staleness| staleness.compare(now, own, controllers));
     }
@@ -143,18 +148,18 @@ impl Contact {
         (self.shortest_pause() / TICKS_PER_PAUSE).max(Duration::from_millis(1))
     }
 
-    /// Records a regular clock reading, and returns whether the process was paused since the previous one.
+    /// Records a periodic clock reading. Returns whether the gap since the previous reading shows that the process was paused.
     pub(super) fn record_tick(&self, now: MonoMillis) -> bool {
         let is_pause = self.is_pause(now);
         if is_pause {
-            // Set `resumed_at` before `last_tick`, so that a core that sees the new reading also sees the pause.
+            // Set `resumed_at` first, so that a thread that sees the new `last_tick` also sees that there was a pause.
             self.resumed_at.set(Some(now));
         }
         self.last_tick.set(Some(now));
         is_pause
     }
 
-    /// Turns off the detection of pauses, because the regular clock readings stop.
+    /// Turns off the detection of process pauses. Call this when the calls to `record_tick` end, or the gap would look like a pause.
     pub(super) fn stop_pause_detection(&self) {
         self.last_tick.set(None);
     }
@@ -171,13 +176,14 @@ impl Contact {
         }
     }
 
-    /// Whether the process was paused a moment ago, and has not heard from the controller since.
+    /// Whether the process has just resumed from a pause, and the broker's metadata are not yet known to have caught up.
     pub(super) fn is_waking(&self, now: MonoMillis) -> bool {
         let is_recent = |woke| now.since(woke) < WAKE_WAIT;
         self.is_pause(now) || self.resumed_at.get().is_some_and(is_recent)
     }
 
-    /// If the process has just resumed from a pause, waits until it has heard from the controller, for at most [`WAKE_WAIT`].
+    /// If the process has just resumed from a pause, waits until the broker has caught up with the controller's metadata, for at most
+    /// [`WAKE_WAIT`].
     pub(super) async fn wait_after_pause(&self) {
         let start = clock::mono();
         let mut now = start;

@@ -1,7 +1,6 @@
 //! The context that a handler receives with each request: the broker, the connection and the request's header.
 //!
-//! A context is made for each request and is cheap to clone. It stays on its core, so a handler's
-//! future need not be `Send`.
+//! A context is made for each request and is cheap to clone. A context never leaves its thread, so a handler's future need not be `Send`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -45,7 +44,7 @@ pub struct ConnectionContext {
     pub peer: SocketAddr,
     /// The principal as which the client's requests are authorized.
     pub principal: Arc<str>,
-    /// Whether another broker forwarded the requests. They are never forwarded a second time.
+    /// Whether another broker forwarded this connection's requests on behalf of a client. A forwarded request is not forwarded again.
     pub is_forwarded: bool,
     /// Whether the client has connected to the quorum's listener, where it expects a controller and not a broker.
     pub is_to_quorum: bool,
@@ -79,7 +78,8 @@ impl ConnectionContext {
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
-    /// Set during the dry run that checks a request's authorization (see `rehearsal`). The flag records whether anything was denied.
+    /// `Some` during a dry run of a handler, which only checks the request's authorization (see the module `rehearsal`). The flag is set
+    /// when an ACL check fails.
     pub(crate) rehearsal: Option<Arc<std::sync::atomic::AtomicBool>>,
     /// The name and version of the client's software, if the client has sent them.
     pub(crate) software: RefCell<Option<(String, String)>>,
@@ -89,25 +89,27 @@ pub struct Learned {
     pub(crate) is_follower: Cell<bool>,
     /// How many of the connection's next fetches are expected to read from the disk.
     pub(crate) cold_fetches: Cell<u8>,
-    /// The partitions of the last fetch, if that fetch had no session.
+    /// A cache of the partitions in the connection's last `Fetch` request, for clients that do not use fetch sessions.
     pub(crate) last_fetch: LastFetch,
-    /// The share sessions that were opened over this connection. They close with it.
+    /// The share sessions that were opened over this connection. The sessions are closed when the connection closes.
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
-    /// The client id of the last produce request, and the cached account to which that client's producer state is charged.
+    /// A cache for `Produce`: the last request's client id, and the account that tracks the memory of that client's producer state.
     pub(crate) producer: RefCell<Option<(String, Holder)>>,
-    /// For each partition, the first batch of a transaction, until it is appended or fails with a non-retriable error.
+    /// For each partition, the first batch of a transaction, which later batches must not overtake. The entry applies until the batch is
+    /// appended or fails with a non-retriable error.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
     /// For each partition, the first batch that must be sent again because the schema registry was unavailable.
     pub(crate) first_unchecked: RefCell<BTreeMap<ReplicaKey, Unsent>>,
 }
 
-/// A batch that the producer may have to resend, and that its later batches must not overtake.
+/// A batch that the producer may have to resend. The producer's later batches must not be appended before this batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Unsent {
-    /// The producer and its epoch. The leader epoch is included because, once it changes, the batch may have gone to another broker.
+    /// The producer id, producer epoch and leader epoch. After a change of leader, the batch may have been resent to another broker, so the
+    /// ordering applies only within one leader epoch.
     pub(crate) writer: (ProducerId, ProducerEpoch, LeaderEpoch),
     pub(crate) sequence: Sequence,
-    /// The request that carries the batch, through which its result is awaited. It is set once the batch is submitted to its partition.
+    /// A handle for awaiting the result of the batch's `Produce` request. Set once the batch is submitted to its partition.
     pub(crate) request: Weak<crate::wait::Wait>,
 }
 
@@ -123,7 +125,7 @@ impl Unsent {
 pub struct Context {
     /// The state that all of the node's requests share.
     pub broker: Arc<Broker>,
-    /// The core on which the handler runs.
+    /// The state of the thread on which the handler runs.
     pub core: Rc<Core>,
     /// The connection on which the request arrived.
     pub connection: Rc<ConnectionContext>,
@@ -135,9 +137,10 @@ pub struct Context {
     pub correlation_id: i32,
     /// The client id from the request's header.
     pub client_id: Option<Rc<str>>,
-    /// The error, if forwarding the request to the controller has failed. The local handler then reports it instead of retrying.
+    /// Set if forwarding the request to the controller has failed. The local handler then reports this error instead of retrying.
     pub(crate) unanswered: Option<ControllerError>,
-    /// The request's share of the memory budget. Code that keeps bytes of the frame after the request must keep a clone of this.
+    /// The request's reservation in the memory budget for requests. Code that keeps the request's bytes after the response must also keep a
+    /// clone of the reservation.
     pub(crate) holding: Option<Holding>,
 }
 
@@ -170,18 +173,19 @@ impl Context {
         }
     }
 
-    /// Whether the request comes from ottla's command line or console. Any client can claim that, so it grants no permission.
+    /// Whether the request has the client id of the `ottla` CLI and console. Any client can send this id, so it grants no permission.
     pub(crate) fn is_own_client(&self) -> bool {
         self.client_id.as_deref() == Some(OWN_CLIENT_ID)
     }
 
-    /// Whether a node makes the request for its own work, such as a mirror's. An operator with `--secret-file` has the principal of a
-    /// node too, but comes over a socket.
+    /// Whether this node made the request internally, for example for a mirror. The principal alone does not show this, because an operator
+    /// who uses `--secret-file` has a node's principal too. Only an internal request has the peer port 0.
     pub(crate) fn is_own_work(&self) -> bool {
         principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
     }
 
-    /// The client to which a coordinator charges the state that this request creates. `None` for the node's own work.
+    /// Identifies the client, so that a coordinator can count the state that this request creates against the client's memory limit. `None`
+    /// for a request that this node made internally.
     pub(crate) fn coordinator_caller(&self) -> Option<Caller> {
         let connection = &self.connection;
         let client_id = self.client_id.as_deref().unwrap_or_default();
@@ -206,8 +210,8 @@ impl Context {
         )
     }
 
-    /// Waits for the controller's answer until the request's timeout expires. Fails at once if the cluster is read-only for this
-    /// request, or if forwarding the request has failed.
+    /// Waits for the controller's `answer` for up to `timeout_ms`. Fails at once if the cluster is read-only and rejects this request, or
+    /// if forwarding the request to the controller has already failed.
     pub(crate) async fn ask<T>(
         &self,
         timeout_ms: i32,
@@ -278,13 +282,13 @@ impl Context {
         }
     }
 
-    /// How long the client must wait after this response.
+    /// The quota throttle time for this response: how long the client must wait before its next request.
     fn throttle(&self) -> Option<Duration> {
         let is_replication = self.api == ApiKey::Fetch && self.connection.learned.is_follower.get();
         if is_replication || is_unmetered(self.api) {
             return None;
         }
-        // This request's duration is known only after its response is sent, so it affects the throttle of the next request.
+        // Charge 0 only to update the throttle time. This request's duration is charged after the response, and delays the next request.
         self.meter().charge(QuotaKey::RequestPercentage, 0.0);
         self.connection.allowance.wait()
     }

@@ -3,9 +3,9 @@
 //! The controller is the quorum's leader, so its id and address come from this node's view of the quorum. If that view is out of date,
 //! the node that receives the call rejects it, and may name the current leader.
 //!
-//! - If this node is the controller, its own calls go through the same encoding and the same service as those of other nodes.
+//! - If this node is the controller, its broker's calls are still encoded and passed to `ControllerService`, like calls from other nodes.
 //! - A call that certainly had no effect is retried until its timeout. A call that may have had an effect is not retried.
-//! - The connections run on the quorum's runtime, so that a busy data core cannot delay the calls of other cores.
+//! - The connections run on the quorum's Tokio runtime, so that one busy request thread cannot delay the calls of other threads.
 
 use std::error::Error;
 use std::fmt;
@@ -35,12 +35,13 @@ use super::members;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 /// How often a pending call checks whether the quorum's leader has changed.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a forwarded request still waits for a former leader's answer. The request itself may have caused the change of leader.
+/// After the quorum's leader changes, how long a forwarded request keeps waiting for the former leader's answer. The request itself may
+/// have caused the change, as `TransferQuorum` does.
 const HANDOVER_GRACE: Duration = Duration::from_secs(2);
-/// The value of `hint` when no other node has named a leader.
+/// The value of `Inner::hint` when no `NotController` answer has suggested a leader to try next.
 const NO_HINT: i32 = -1;
 
-/// The class of a call to another node. Each class has its own connection, so its calls never wait for those of another class.
+/// The class of a call to another node. Each class has its own connection, so a slow call does not block calls of other classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CarryClass {
     /// The broker's own requests, such as its registration, heartbeats and ISR changes.
@@ -49,7 +50,7 @@ pub enum CarryClass {
     Admin,
     /// Lookups of consumer lag, which go to the leaders of partitions.
     Backlog,
-    /// Kafka requests that are relayed to any node, such as those of the console's users.
+    /// Kafka requests that this node passes to a chosen node, which need not be the controller. The web console is one sender.
     Relay,
     /// Requests that change the quorum's voters or its leader. They can take as long as an election.
     QuorumOrder,
@@ -58,7 +59,7 @@ pub enum CarryClass {
 /// A future that yields the answer to a call.
 pub type Carried<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, CarryError>> + Send + 'a>>;
 
-/// Why a call has no answer.
+/// Why a call to another node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CarryError {
     /// The call was not sent, so it is safe to retry.
@@ -84,7 +85,7 @@ pub trait Carry: fmt::Debug + Send + Sync {
 /// Why the controller did not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unanswered {
-    /// No leader was found in time. The request had no effect.
+    /// No controller was reached before the timeout, or before this node began to shut down. The request had no effect.
     #[error("the controller is unreachable")]
     NoController,
     /// This node is the controller, so it must handle the client's request itself.
@@ -110,7 +111,7 @@ pub enum Unanswered {
 pub struct Answered {
     /// The version of the controller's metadata when it answered.
     pub version: ImageVersion,
-    /// The response's body for the broker's own request, or the response with its header for a forwarded request.
+    /// The encoded response. It includes the response header for a forwarded client request, but not for the broker's own request.
     pub body: Vec<u8>,
 }
 
@@ -177,7 +178,8 @@ impl ControllerChannel {
         }))
     }
 
-    /// Makes calls fail at once if they find no controller. This is for a shutdown, when too few nodes may be left to elect one.
+    /// From now on, calls fail without retrying if they reach no controller. Call this at shutdown, when too few nodes may be left to elect
+    /// a controller.
     pub fn stop(&self) {
         self.0.is_stopping.store(true, Ordering::Relaxed);
     }
@@ -190,7 +192,7 @@ impl ControllerChannel {
     /// Sends one of this broker's own requests to the controller. The request and the response use the API's newest version.
     ///
     /// # Errors
-    /// [`Unanswered`].
+    /// [`Unanswered`] if the request cannot be sent, or the controller gives no usable answer within the timeout `within`.
     pub async fn ask<R: ControllerRequest>(
         &self,
         request: &R,
@@ -211,7 +213,7 @@ impl ControllerChannel {
     /// Forwards a client's request to the controller.
     ///
     /// # Errors
-    /// [`Unanswered`]; `Mine` if this node is the controller.
+    /// [`Unanswered`] if the controller gives no usable answer in time. `Unanswered::Mine` means that this node is the controller.
     pub async fn forward(
         &self,
         request: ClientRequest,
@@ -220,7 +222,8 @@ impl ControllerChannel {
         self.spawn_call(Call::Forward(request), within).await
     }
 
-    /// Sends an encoded `RelayCall` to one member of the quorum, whether it leads or not, and returns its answer.
+    /// Sends an encoded `RelayCall` to the node `to`, and returns the answer. Returns `None` if `to` is not a member of the quorum, or if
+    /// the call fails or times out.
     pub(crate) async fn relay(
         &self,
         to: BrokerId,
@@ -350,14 +353,15 @@ impl Inner {
         }
     }
 
-    /// Chooses the node to call: the hinted leader, or else the leader that this node knows. Without either, it tries the other
-    /// members in rotation, because a node that has been removed from the quorum is no longer told who leads.
+    /// Chooses the node to call. The first choice is the leader named in the last `NotController` answer, and the second is the leader that
+    /// this node knows. Otherwise the other members are tried in rotation, because a node that was removed from the quorum no longer learns
+    /// of new leaders.
     fn choose_target(&self) -> Option<Target> {
         let metrics = self.quorum.metrics();
         let hint = self.hint.swap(NO_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
-        // A node that was removed from the quorum while it led still considers itself the leader.
+        // Never choose this node unless it is a voter: a leader that was removed from the quorum still considers itself the leader.
         let can_lead = |node: &NodeId| is_other(node) || metrics.voters.contains_key(node);
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
@@ -386,7 +390,8 @@ impl Inner {
     /// Completes once this node learns of a new quorum leader other than `asked`. For a forwarded request, it completes
     /// `HANDOVER_GRACE` later, so that the former leader can still answer.
     async fn leader_changed(&self, asked: BrokerId, class: CarryClass) {
-        // Only a change counts, because `asked` may come from a hint that is newer than this node's view.
+        // Wait for this node's view of the leader to change. The view may differ from `asked` from the start, if `asked` came from another
+        // node with newer information.
         let known = self.quorum.leader();
         loop {
             tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
@@ -441,7 +446,7 @@ impl Inner {
 /// The node to which a call is sent.
 struct Target {
     leader: BrokerId,
-    /// `None` for this node itself.
+    /// The identity and address of the target node. `None` if the target is this node.
     peer: Option<Peer>,
 }
 

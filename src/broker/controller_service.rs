@@ -1,7 +1,7 @@
 //! Serves the brokers' calls while this node is the controller. It decodes each call into a command, and encodes the result.
 //!
 //! - A call is rejected if it comes from another cluster, if it is addressed to another node, or if this node does not lead the quorum.
-//! - If the sender's image differs from this node's at the same version, their histories have diverged, and the sender must exit
+//! - If the sender and this node have different metadata at the same version, their Raft logs have diverged, and the sender must exit
 //!   (invariant M1).
 //! - The controller decides whether a command is accepted. This module only translates to and from the protocol.
 
@@ -58,7 +58,8 @@ struct Inner {
 
 /// Finds out which process runs at the address of a member of the quorum.
 pub trait Processes: Send + Sync {
-    /// The incarnation of the process at `node`'s address, or `None` if no process there identifies itself.
+    /// Returns the incarnation id (unique to each process start) of the process at `node`'s address. `None` if no process there reports an
+    /// id.
     fn find(
         self: Arc<Self>,
         node: BrokerId,
@@ -115,8 +116,8 @@ impl ControllerService {
         let _ = self.0.processes.set(processes);
     }
 
-    /// Rejects the registration of a process that runs on a clone of a registered broker's disks. Such a process has the same
-    /// directory ids, but the quorum's address for the node still leads to the original process.
+    /// Rejects the registration of a process that runs on a clone of a registered broker's disks. A clone has the broker's directory ids,
+    /// just like a restarted broker. To tell them apart, the controller checks which process answers at the node's quorum address.
     async fn reject_cloned_broker(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
         let has_same_disk = self
             .0
@@ -156,12 +157,13 @@ impl ControllerService {
         &self.0.metadata
     }
 
-    /// Asks the controller to probe a registered broker whose connection has closed, because its process may have died.
+    /// Asks the controller to check whether the process of `broker` has died. Call this when the broker's connection has closed.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         self.0.controller.suspect(broker, epoch);
     }
 
-    /// Checks a call's envelope. Returns the rejection to send, or `None` if this node may serve the call.
+    /// Checks that a call is meant for this cluster and node, that this node is the controller, and that the sender's metadata have not
+    /// diverged. Returns the rejection to send, or `None` if the checks pass.
     pub fn refusal(&self, envelope: &Envelope) -> Option<Answer<'static>> {
         if envelope.cluster != self.0.cluster || envelope.addressee != self.0.node.get() {
             return Some(Answer::Stranger);
@@ -193,7 +195,7 @@ impl ControllerService {
         })
     }
 
-    /// Answers a broker's own call, as opposed to a client's request that it forwards.
+    /// Answers a request that a broker sends on its own behalf, such as a heartbeat. Forwarded client requests are handled elsewhere.
     pub async fn answer(&self, body: &[u8]) -> Served {
         let call = match BrokerCall::decode(body) {
             Ok(call) => call,
@@ -361,14 +363,15 @@ impl ControllerService {
                     ..BrokerHeartbeatResponse::default()
                 },
             )),
-            // Either the broker is unknown, or it is registered with another epoch: in both cases it has to register.
+            // The broker is unknown or is registered with another epoch. `StaleBrokerEpoch` tells the broker to register again.
             Ok(Err(_)) => refused(ErrorCode::StaleBrokerEpoch),
             Err(code) => refused(code),
         }
     }
 
-    /// Reports a heartbeat's full and cordoned directories to the controller if they have changed. This is a separate command, because
-    /// the heartbeat must succeed even if the quorum's disk is full too. If the report fails, the next heartbeat repeats it.
+    /// Tells the controller which of a broker's directories are full or cordoned, if the heartbeat shows a change. The report needs a write
+    /// to the Raft log, so it is a separate command: heartbeats must succeed even if the Raft log's disk is full. If the report fails, the
+    /// next heartbeat causes a retry.
     async fn report_directories(
         &self,
         broker: BrokerId,
@@ -495,7 +498,8 @@ impl ControllerService {
     }
 }
 
-/// Separates `NotController`, after which the caller tries another node, from the other errors, which become error codes.
+/// Returns `NotController` as the outer error, so that the calling broker tries another node. Any other error becomes a Kafka error code in
+/// the inner result.
 fn unless_not_controller<T>(
     answer: Result<T, ControllerError>,
 ) -> Result<Result<T, ErrorCode>, Refused> {
@@ -636,7 +640,7 @@ fn unanswerable() -> Served {
     }
 }
 
-/// Encodes an answer. One that exceeds the maximum frame size is replaced by `Unanswerable`.
+/// Encodes `answer`, or encodes `Unanswerable` instead if `answer` would exceed the maximum frame size.
 pub fn encode(answer: &Answer<'_>) -> Vec<u8> {
     let encoded = answer.encode().or_else(|_| Answer::Unanswerable.encode());
     encoded.unwrap_or_default()

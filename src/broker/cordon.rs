@@ -1,5 +1,5 @@
-//! Puts this broker's `cordoned.log.dirs` into effect. Only the broker can translate its paths into directory ids, so the
-//! controller learns of a cordon from the heartbeats.
+//! Applies this broker's `cordoned.log.dirs`, which lists the directories that should get no new replicas. Only the broker can translate
+//! the paths into directory ids, so the broker reports the ids to the controller in its heartbeats.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use ottla_storage::DirectoryId;
 
 use crate::Broker;
 
-/// How long a change of the setting waits for the controller to record the cordon.
+/// How long a request that changes `cordoned.log.dirs` waits for the cordoned directories to appear in the metadata.
 const RECORDED_WITHIN: Duration = Duration::from_secs(5);
 
 fn configured_cordons(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
@@ -36,7 +36,8 @@ pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
     broker.replicas.set_cordoned(cordoned);
 }
 
-/// Waits until the metadata list the directories that the setting cordons. Returns `false` on timeout.
+/// Waits until the metadata list the same directories as this broker's `cordoned.log.dirs`. Returns `false` on timeout. Returns `true` at
+/// once if the feature level is too low for the metadata to hold that list.
 pub(crate) async fn is_recorded(broker: &Broker) -> bool {
     let mut versions = broker.metadata.versions();
     let is_pending = || {

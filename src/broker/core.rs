@@ -1,6 +1,6 @@
-//! The state that all requests on one data core share, which consists of their timers.
+//! The timers that all requests on one data core (a thread that serves connections) share.
 //!
-//! One task drives all of the core's timers by sleeping until their next alarm. If no timer is left then, it sleeps until one is set.
+//! One task drives all of the thread's timers. The task sleeps until the next timer is due or, without timers, until a timer is set.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::timer::{TimerId, Timers};
 
-/// The part of the broker that belongs to one core and never leaves it.
+/// The broker's per-thread state: the timers of the requests that the thread handles.
 #[derive(Debug)]
 pub struct Core {
     timers: RefCell<Timers>,
@@ -21,7 +21,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// Creates the state and spawns its timer task. It must be called inside the core's `LocalSet`.
+    /// Creates the calling thread's state, and spawns the task that fires its timers. Call this inside the thread's `LocalSet`.
     pub fn start() -> Rc<Self> {
         let core = Rc::new(Self {
             timers: RefCell::default(),
@@ -60,7 +60,7 @@ impl Core {
     }
 }
 
-/// A timer of a core; dropping it cancels it.
+/// A handle to a timer from `Core::timer`. Dropping the handle cancels the timer.
 #[derive(Debug)]
 pub struct Timer {
     core: Rc<Core>,

@@ -1,4 +1,5 @@
-//! Asks the controller to remove the throttle of this broker's moves between directories, because only the broker sees them end.
+//! Removes the throttle on replica moves between this broker's log directories once the moves have finished. The broker has to request the
+//! removal, because the controller cannot see when such moves finish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use crate::context::ConnectionContext;
 use crate::core::Core;
 use crate::dispatch::Dispatcher;
 
-/// The interval between checks. A client sets the throttle before it starts the moves, so two checks in a row must find no move.
+/// How often the broker checks whether replicas are still moving between its directories. The throttle is removed only after two checks in
+/// a row find no move, because a client sets the throttle before it starts the moves.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Kafka's code of the config resource type `BROKER`.
 const BROKER: i8 = 4;
@@ -33,7 +35,7 @@ pub async fn run(broker: Arc<Broker>) {
             .load()
             .move_throttle(&resource, DIRECTORY_RATE)
             .is_some();
-        // A starting broker resumes its moves when it applies its first image.
+        // Do not check for moves before the broker has applied its first metadata image, which resumes the interrupted moves.
         let has_resumed = *applied.borrow_and_update() > ImageVersion::default();
         if !(is_throttled && has_resumed) {
             if applied.changed().await.is_err() {

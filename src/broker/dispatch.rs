@@ -43,7 +43,7 @@ pub struct Dispatcher {
     connection: Rc<ConnectionContext>,
     /// The client id of the last request. It is cached because it rarely changes.
     client_id: RefCell<Option<Rc<str>>>,
-    /// The traffic counters of `client_id`, which are looked up when its first request finishes.
+    /// The cached traffic counters of `client_id`. They are looked up when the first request with that client id finishes.
     traffic: RefCell<Option<Arc<CallerTraffic>>>,
 }
 
@@ -132,7 +132,7 @@ impl Service for Dispatcher {
     fn authenticated(&mut self, principal: Arc<str>) {
         let connection = Rc::make_mut(&mut self.connection);
         connection.principal = principal;
-        // The cached quotas belong to the previous principal.
+        // Reset the cached quotas and traffic counters, which belong to the previous principal.
         connection.allowance = Arc::default();
         self.traffic.take();
     }
@@ -146,7 +146,8 @@ impl Service for Dispatcher {
 pub(super) const SIZE_BYTES: usize = 4;
 
 impl Dispatcher {
-    /// Handles a request and returns its response. Neither has a size prefix. Returns `None` if the request produces no response.
+    /// Handles the request `frame` and returns the response frame. Both frames are without the size prefix. Returns `None` if there is no
+    /// response, or if the response includes file ranges.
     pub async fn answer(&self, frame: BytesMut) -> Option<Bytes> {
         match self.start(frame).settled().await {
             Reply::Ready(response) => Some(response.segments.into_bytes()?.slice(SIZE_BYTES..)),
@@ -158,7 +159,7 @@ impl Dispatcher {
         }
     }
 
-    /// Handles a request that this node makes on the client's behalf, in the API's newest version, and returns the response.
+    /// Handles `request` as if this connection's client had sent it in the API's newest version. Returns the response with its header.
     pub async fn ask<R: Request>(&self, request: &R) -> Option<Bytes> {
         let header = RequestHeader {
             api: R::API,
@@ -171,8 +172,8 @@ impl Dispatcher {
         self.answer(frame.into()).await
     }
 
-    /// Returns the reason for which the quorum's listener rejects a request, if any. Unlike a client listener, that listener opens
-    /// before the ACLs are up to date.
+    /// Returns why the quorum's listener must reject a request of `api`, if it must. The API may be served only by brokers, the client may
+    /// be anonymous where a login is required, or the node may not have loaded the current ACLs yet.
     fn quorum_refusal(&self, api: ApiKey) -> Option<CloseReason> {
         if !is_on_quorum_listener(api) {
             return Some(CloseReason::OnlyForBrokers(api));
@@ -220,7 +221,8 @@ impl Dispatcher {
 /// Forwards the request if only the controller can answer it, and otherwise handles it on this node.
 fn route(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::Metadata && cx.broker.contact.is_outdated() && !cx.is_own_client() {
-        // Outdated metadata would keep the client on this broker. ottla's tools are exempt, so that operators can see its problems.
+        // Close the connection, so that the client gets current metadata from another broker. ottla's own tools are still served, so that
+        // operators can diagnose this broker.
         Reply::Close(CloseReason::StaleMetadata)
     } else if is_for_controller(cx.api)
         && !cx.connection.is_forwarded
@@ -232,14 +234,16 @@ fn route(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// A request of this many bytes names too many resources to be handled on a data core.
+/// From this size in bytes, most requests go to `LongRequestPool`, because they may name enough resources to delay other connections.
 const LONG_REQUEST_SIZE: usize = 8 << 10;
-/// The lower threshold for `JoinGroup`, because the response to the group's leader contains the request data of every member.
+/// From this size in bytes, a `JoinGroup` request goes to `LongRequestPool`. The threshold is low because the response to the group's
+/// leader contains the request data of every member.
 const LONG_JOIN_SIZE: usize = 1 << 10;
 
 pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::CallRegistry {
-        // A call may parse a schema, and another broker sends the calls of many clients over one connection.
+        // Use the pool, because parsing a schema can be slow. Do not block the connection's later requests, because another broker sends
+        // the calls of many clients over one connection.
         Reply::waiting(LongRequestPool::answer(cx, body, dispatch))
     } else if is_long_request(&cx, &body) {
         Reply::held(LongRequestPool::answer(cx, body, dispatch))
@@ -248,10 +252,10 @@ pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether the request may take too long to be handled on a data core.
+/// Whether the request should go to `LongRequestPool`, because handling it on this thread could delay other connections.
 fn is_long_request(cx: &Context, body: &Body) -> bool {
     match cx.api {
-        // These handlers limit their own time on the core.
+        // These handlers themselves limit how long they occupy the thread.
         ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::StoreShareState => false,
         // Even a small request of these APIs can have a large response.
         ApiKey::DescribeConfigs
@@ -277,7 +281,7 @@ fn is_long_request(cx: &Context, body: &Body) -> bool {
         | ApiKey::DeleteAcls
         | ApiKey::ReadProducers
         | ApiKey::DescribeMirrors
-        // These match patterns, decompress payloads, and share a lock with the metrics page.
+        // The telemetry handlers match regular expressions, decompress payloads, and share a lock with the metrics page.
         | ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry => true,
         _ if body.frame.len() >= LONG_REQUEST_SIZE => true,
@@ -295,7 +299,7 @@ fn is_long_request(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// Whether only the controller can answer.
+/// Whether brokers normally forward requests of `api` to the controller.
 pub fn is_for_controller(api: ApiKey) -> bool {
     matches!(
         api,
@@ -327,7 +331,8 @@ pub fn is_for_controller(api: ApiKey) -> bool {
     )
 }
 
-/// Whether authentication on the client listeners is the only access control. An anonymous client on the quorum's listener would bypass it.
+/// Whether no authorizer is configured and every client listener requires authentication. Authentication is then the only access control,
+/// and an anonymous client on the quorum's listener would bypass it.
 fn relies_on_logins(broker: &Broker) -> bool {
     if broker.security.access.has_authorizer() {
         return false;
@@ -353,7 +358,7 @@ fn relies_on_logins(broker: &Broker) -> bool {
     endpoints.peek().is_some() && endpoints.all(|it| it.security_protocol != plain)
 }
 
-/// Whether the quorum's listener serves the API to clients (KIP-919). None of these needs replicas or coordinators.
+/// Whether the quorum's listener serves `api` to clients (KIP-919). The APIs that it serves need no replicas or coordinators.
 pub(crate) fn is_on_quorum_listener(api: ApiKey) -> bool {
     is_for_controller(api)
         || matches!(
@@ -375,7 +380,8 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
             handler::incremental_alter_configs::is_about_loggers(cx, body)
         }
         ApiKey::UpdateFeatures => handler::update_features::is_refused_here(cx, body),
-        // If the feature level is too low, reject these here. A controller of an older release could not explain the failure.
+        // If the feature level is too low for one of the following APIs, this node rejects the request itself. The controller may run an
+        // older release, which could not explain the failure.
         ApiKey::ElectReplica => handler::elect_replica::is_level_too_low(cx),
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
             !cx.broker.metadata.load().supports(Feature::KeptTopics)
@@ -394,7 +400,8 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// Passes a request to the controller. Settings that name this broker's files are checked here first, and confirmed here afterwards.
+/// Forwards a request to the controller. If the request changes settings that name paths on this broker, this broker validates the paths
+/// before forwarding, and afterwards waits for a change of `cordoned.log.dirs` to take effect.
 async fn check_and_forward(cx: Context, body: Body) -> Reply {
     if let Some(refusal) = handler::own_paths::reject_unusable_paths(&cx, &body).await {
         return refusal;
@@ -421,7 +428,8 @@ pub(super) async fn ask_controller(mut cx: Context, body: Body) -> Reply {
 
 /// Turns the controller's response to a forwarded request into the reply to the client.
 fn reply_from_controller(cx: &Context, answer: &[u8]) -> Reply {
-    // The controller enforces the mutation quota. These responses start with the throttle time, which this connection must apply.
+    // The controller enforces the controller mutation quota for these three APIs. Read the throttle time, which is the first field of their
+    // responses, and apply it to the client's connection.
     if matches!(
         cx.api,
         ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions

@@ -104,7 +104,8 @@ impl ToErrorCode for RequestError {
             Self::Prepare(error) => error.code(),
             Self::Write(_) => ErrorCode::KafkaStorageError,
             Self::UsedSequence => ErrorCode::OutOfOrderSequenceNumber,
-            // The code must not be retriable. A retry could arrive after the producer's next batch, which may start at any sequence.
+            // The code must not be retriable, or batches could be reordered. The log has no state for this producer, so it would accept the
+            // producer's next batch with any sequence number, ahead of the retry.
             Self::TooManyProducers(_) => ErrorCode::PolicyViolation,
         }
     }
@@ -176,7 +177,7 @@ impl ToErrorCode for ProducerError {
             Self::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
-            // After this error, producers resend the batch without looking for another leader.
+            // `NotEnoughReplicas` is chosen because it makes producers resend the batch without looking for another leader.
             Self::NotVerified { .. } => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }

@@ -4,14 +4,14 @@
 //! partitions between fetches, so that a fetch reads only those that have changed: see [`Partitions`].
 //!
 //! - An incremental request must carry the session's next epoch. The epoch increases by one, and wraps around to 1, never to 0.
-//! - A full request that names a session closes it.
-//! - Only the principal that created a session can use it, because its responses reveal its topics.
-//! - A waiting fetch holds all partitions of its session, so only one fetch per session waits for records, and none once the session
-//!   is closed. A follower's further fetches queue behind the waiting one.
-//! - Partitions that returned records move to the end of the order, so that a small byte limit starves no partition.
+//! - A full request that carries the id of an existing session closes that session.
+//! - With an authorizer, only the principal that created a session can use it, because the responses reveal the session's topics.
+//! - At most one fetch per session waits for records, because a waiting fetch uses all partitions of the session. A follower's further
+//!   fetches queue behind the waiting fetch. No fetch waits once the session is closed.
+//! - Partitions that returned records are read last in the next fetch, so that a small byte limit starves no partition.
 //! - Sessions are limited in number and in memory, and the broker may always decline to create one. A session that outgrows the
 //!   limits is closed, and its client starts over with a full request, as after an eviction.
-//! - The memory of consumers' sessions counts against `client.state.max.bytes` (decision 0053). That of followers' sessions does not.
+//! - The memory of consumers' sessions counts against `client.state.max.bytes` (decision 0053). Followers' sessions are exempt.
 //! - Unknown partitions stay in the session, as in Kafka, so the client is told when they are created.
 //!
 //! The caller supplies the time, and the random numbers for session ids.
@@ -35,13 +35,13 @@ use line::FetchQueue;
 pub use line::Grant;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
-/// Any new session may evict a session that has been idle this long. A new session with more partitions may also evict one that was
-/// created this long ago, except that a consumer cannot evict a follower in this way.
+/// When the cache is full, any new session may evict a session that has been idle for this long. An active session that is older than this
+/// may be evicted by a new session with more partitions. A consumer never evicts a follower's active session.
 const EVICTION_AFTER: Duration = Duration::from_mins(2);
 
 /// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
 const EXPIRY_AFTER: Duration = Duration::from_mins(10);
-/// The description of the cache's limits in the problem that reports a refused session.
+/// The text that names the cache's limit when the node reports to the operator that it has refused a fetch session.
 const LIMIT_NAME: &str =
     "the size of its cache of fetch sessions (max.incremental.fetch.session.cache.slots)";
 
@@ -49,11 +49,11 @@ const LIMIT_NAME: &str =
 const SESSION_BYTES: usize = 1024;
 /// The approximate memory of a partition in a session, without its topic's name.
 const PARTITION_BYTES: usize = 320;
-/// The memory limit of one session, enough for about 130 000 partitions. It is raised on a broker with more replicas.
+/// The memory limit of one session, enough for about 130 000 partitions. The limit is raised on a broker with more replicas than that.
 const SESSION_BYTES_MAX: usize = 40 << 20;
 /// The memory limit of all sessions together. It is raised on a broker with many replicas.
 const CACHE_BYTES_MAX: usize = 80 << 20;
-/// On a broker with many replicas, the cache's memory limit is raised to this many times the size of a session that fetches all of them.
+/// The cache's memory limit is at least large enough for this many sessions that each fetch every replica on the broker.
 const FULL_SESSIONS_MIN: usize = 4;
 
 /// The epoch of a full request that asks for a new session.
@@ -93,10 +93,10 @@ pub struct PartitionAsk {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
-    /// The id of the follower's *stream*, a series of responses that each continue where the previous one ended, or 0 for none.
-    /// A new id restarts reading at `fetch_offset`.
+    /// The id of the follower's *stream*, or 0 without a stream. In a stream, each response continues where the previous response ended, so
+    /// the follower can have several fetches in flight. A new id restarts reading at `fetch_offset`.
     pub stream_id: i32,
-    /// How far the leader has sent the stream. Only the session sets this, never a request.
+    /// The end of the records that the leader has sent under the current `stream_id`. The session tracks this; it is not a request field.
     pub sent: Option<Sent>,
 }
 
@@ -124,7 +124,7 @@ impl PartitionAsk {
     }
 }
 
-/// The session part of a fetch request.
+/// The fields of a `Fetch` request that are needed to create or update a fetch session.
 #[derive(Clone, Debug)]
 pub struct SessionAsk {
     pub session_id: i32,
@@ -135,7 +135,7 @@ pub struct SessionAsk {
     pub owner: Option<Arc<str>>,
     pub partitions: Vec<(PartitionKey, PartitionAsk)>,
     pub forgotten: Vec<PartitionKey>,
-    /// The flow-control window, if the sender is a follower that may have several fetches in flight.
+    /// A follower's limits on fetches in flight and on unacknowledged bytes. `None` for a client that sends one fetch at a time.
     pub grant: Option<Grant>,
 }
 
@@ -146,8 +146,8 @@ impl SessionAsk {
     }
 }
 
-/// A summary of one partition's result. It decides whether an incremental response includes the partition, and whether later fetches
-/// can skip it.
+/// A summary of one partition's fetch result. The session uses the summary to decide whether an incremental response includes the
+/// partition, and whether later fetches can skip the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct PartitionAnswer {
@@ -156,10 +156,10 @@ pub struct PartitionAnswer {
     pub(crate) has_error: bool,
     /// Whether the result has a diverging epoch or a preferred read replica, which the response must include.
     pub(crate) must_be_named: bool,
-    /// Whether the reader has everything that it may read.
+    /// Whether the consumer or follower has reached the end of the records that it may read.
     pub(crate) is_at_end: bool,
     pub(crate) is_diverging: bool,
-    /// Where the records end, if they belong to a stream.
+    /// The end offset and last epoch of the returned records. Set for a follower whose next response continues from there.
     pub(crate) sent: Option<Sent>,
 }
 
@@ -194,7 +194,8 @@ impl Session {
         !self.is_closed() && !self.line.exceeds_grant()
     }
 
-    /// Records that the current fetch was answered with `bytes` of records, and lets the next one proceed.
+    /// Removes the answered fetch from the front of the session's queue, so that the next fetch can proceed. `bytes` is the size of the
+    /// records in the response.
     pub fn end_turn(&mut self, bytes: u64) {
         self.line.advance(bytes);
     }
@@ -213,7 +214,7 @@ impl Visit {
         Self::replacing(Arc::default(), ask).0
     }
 
-    /// Starts a full request by replacing the partitions of `session`. Also returns their new size in bytes.
+    /// Starts a full request by replacing the partitions of `session`. Also returns the new partitions' estimated memory, in bytes.
     fn replacing(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
         let mut locked = session.lock();
         locked.partitions.replace(&ask.partitions);
@@ -227,12 +228,13 @@ impl Visit {
         Some(self.session.lock()).filter(|session| session.line.contains(self.number))
     }
 
-    /// Whether the earlier fetches are answered, and the follower's window has room.
+    /// Whether this fetch may read now: the session's earlier fetches are answered, and the follower's byte limit allows another response.
     pub(crate) fn has_turn(&self) -> bool {
         self.session.lock().line.is_turn_of(self.number)
     }
 
-    /// Resolves to `true` when this fetch may read, or to `false` if it must be rejected.
+    /// Waits for this fetch's turn in the session's queue. Resolves to `true` when the fetch may read, or to `false` if it must be
+    /// rejected.
     pub fn poll_turn(&self, waker: &Waker) -> Poll<bool> {
         let session = &mut *self.session.lock();
         session
@@ -241,7 +243,7 @@ impl Visit {
     }
 }
 
-/// How a request is to be served.
+/// Whether and how a `Fetch` request uses a fetch session.
 #[derive(Debug)]
 pub enum Admission {
     /// The request lists all its partitions, and the response has session id 0.
@@ -293,7 +295,7 @@ struct Limits {
 pub struct SessionCache {
     limits: Limits,
     slots: BTreeMap<i32, Slot>,
-    /// The sum of the slots' sizes.
+    /// The estimated memory of the partitions of all cached sessions, in bytes.
     size: usize,
 }
 
@@ -316,7 +318,7 @@ impl SessionCache {
         }
     }
 
-    /// Scales the memory limits with the number of the broker's replicas, so that the followers' sessions always fit.
+    /// Raises the memory limits in proportion to the broker's `replica_count`, to leave room for the followers' sessions.
     pub(crate) fn fit(&mut self, replica_count: usize) {
         let all = replica_count * PARTITION_BYTES;
         self.limits.session_bytes = SESSION_BYTES_MAX.max(all);
@@ -330,7 +332,8 @@ impl SessionCache {
     /// Decides how `ask` is served. For an incremental request, it also updates the session's partitions and epoch.
     ///
     /// # Errors
-    /// The session is unknown, belongs to another principal, would grow too large, or does not match the request's epoch or topic naming.
+    /// The session is unknown, belongs to another principal, or would grow too large. Or the request has the wrong epoch, or switches
+    /// between topic names and topic ids.
     pub fn admit(&mut self, now: MonoMillis, ask: &SessionAsk) -> Result<Admission, SessionError> {
         let slot = self.slots.get_mut(&ask.session_id);
         let slot = slot.filter(|slot| slot.owner == ask.owner);
@@ -370,7 +373,8 @@ impl SessionCache {
         for key in &ask.forgotten {
             partitions.forget(key);
         }
-        // Deduplicate the list of partitions to read now. Otherwise requests that are never served (over quota, say) would keep growing it.
+        // Deduplicate the list of partitions to read. Otherwise the list would keep growing with requests that are admitted but never read,
+        // such as throttled requests.
         partitions.sort_awake();
         partitions.end_wait();
         self.size = self.size - slot.size + partitions.size();
@@ -391,7 +395,7 @@ impl SessionCache {
 
     /// Creates a session from the partitions of a full request. Returns its id, or 0 if no session was created.
     ///
-    /// `candidate` must return random numbers, so that one session's id cannot be guessed from another's.
+    /// `candidate` supplies session ids to try. It must return random numbers, so that clients cannot guess the ids of other sessions.
     pub fn create(
         &mut self,
         now: MonoMillis,
@@ -458,7 +462,8 @@ impl SessionCache {
         }
     }
 
-    /// Like [`SessionCache::make_room`], but first checks that the client may hold more memory. A full cache is reported as a problem.
+    /// Like [`SessionCache::make_room`], but first checks the memory limit of the client `holder`. If the cache has no room, that is
+    /// reported in the node's list of problems.
     fn make_room_for(&mut self, holder: &Holder, now: MonoMillis, new: &Slot) -> bool {
         if holder.admit(Kind::Sessions, new.held_size()).is_err() {
             return false;

@@ -112,7 +112,7 @@ use ottla_wire::api::ApiKey;
 use super::context::{Body, Context};
 use super::reply::Reply;
 
-/// Rejects a request whose version is recognized but not supported: a future version of `ApiVersions`, or Produce 0 to 2.
+/// Answers a request in an unsupported version with an error. Only newer versions of `ApiVersions` and `Produce` v0 to v2 get here.
 pub(crate) fn unserved(cx: &Context, body: &Body) -> Reply {
     match cx.api {
         ApiKey::ApiVersions => api_versions::unsupported_version(cx),

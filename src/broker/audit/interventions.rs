@@ -1,7 +1,8 @@
 //! Audits *interventions*: requests with which an operator changes an application's state, such as an `OffsetCommit` that resets offsets.
 //!
-//! Applications use the same APIs all the time, so only some requests are recorded. The protocol does not mark an operator's request,
-//! which leaves the client id as the only sign. The abort of an open transaction and the export of credentials are always recorded.
+//! Applications use these APIs all the time, so only some requests are recorded. The protocol does not mark an operator's request, so the
+//! broker recognizes admin tools by their client id. Two actions are recorded for any client id: an `InitProducerId` that aborts another
+//! producer's open transaction, and an export of credentials.
 
 use ottla_coordinator::transaction::request::{Answer, Operation};
 use ottla_coordinator::transaction::state::State;
@@ -25,7 +26,7 @@ const ADMIN_CLIENT: &str = "adminclient-";
 pub(super) enum Intervention {
     /// `InitProducerId` fences the producer of a transactional id, and aborts its open transaction.
     Takeover { id: String, was_open: bool },
-    /// `OffsetCommit` from outside the group.
+    /// An `OffsetCommit` without a member id, with which an admin tool resets a group's offsets.
     Reset,
     /// `LeaveGroup` from a tool that removes members from a group.
     Removal,
@@ -33,8 +34,8 @@ pub(super) enum Intervention {
     Export,
 }
 
-/// Whether the request comes from an operator's tool. Mirrors are excluded: they use the command line's client id too, and copy
-/// offsets every few seconds.
+/// Whether the request comes from the `ottla` CLI or Kafka's admin client. Requests from mirrors do not count: mirrors use the CLI's client
+/// id too, and their offset commits every few seconds would flood the audit log.
 fn is_from_admin_tool(cx: &Context) -> bool {
     let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT);
     (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !cx.is_own_work()
@@ -46,7 +47,7 @@ impl Intervention {
         match cx.api {
             ApiKey::InitProducerId => {
                 let asked = InitProducerIdRequest::decode(&mut body.reader(), cx.version).ok()?;
-                // A producer that names its producer id only renews its own epoch.
+                // A request with a producer id only bumps the sender's own epoch, so it is not audited.
                 let id = asked.transactional_id.filter(|_| asked.producer_id < 0)?;
                 Some(Self::Takeover {
                     id: id.into_owned(),
@@ -66,7 +67,8 @@ impl Intervention {
         }
     }
 
-    /// Whether the request must be recorded. The ordinary start of a producer is not. Call this before the request is handled.
+    /// Whether the request must be audited. An `InitProducerId` is audited only if a transaction is open or an admin tool sent it. Call
+    /// this before the request is handled, because handling aborts the open transaction.
     pub(super) async fn confirm(&mut self, cx: &Context) -> bool {
         let Self::Takeover { id, was_open } = self else {
             return true;
@@ -128,7 +130,7 @@ fn group_resource(name: &str) -> String {
     format!("Group:{}", shortened(name))
 }
 
-/// Returns a target for each committed partition. It relies on the response listing the partitions in the order of the request.
+/// Returns an audit entry for each partition of an `OffsetCommit`. The response must list the partitions in the order of the request.
 fn offset_reset_targets(
     image: &MetadataImage,
     asked: &OffsetCommitRequest<'_>,

@@ -1,4 +1,4 @@
-//! Defines which APIs are administrative, and extracts the affected resources and their outcomes from each request and its response.
+//! Defines which admin APIs are audited, and extracts the affected resources and their outcomes from each request and its response.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) struct Target {
     pub(super) error: ErrorCode,
 }
 
-/// Extracts the targets from the body of a request, the body of its response, and their API version.
+/// A function that lists the resources that a request affected. Its arguments are the request body, the response body and the API version.
 pub(super) type Read =
     fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
 
@@ -59,7 +59,7 @@ fn mark_validate_only(validate_only: bool, mut targets: Vec<Target>) -> Vec<Targ
     targets
 }
 
-/// Builds a `Read` function that decodes the request and the response, and then evaluates `$targets`.
+/// Builds a closure that decodes the request as `$asked` and the response as `$told`, and returns the audit entries `$targets`.
 macro_rules! read {
     ($module:ident :: $request:ident, $response:ident, |$asked:pat_param, $told:ident| $targets:expr) => {
         |request, response, version| {
@@ -70,7 +70,8 @@ macro_rules! read {
     };
 }
 
-/// Returns the function that extracts the targets of `api`, or `None` if the API is not administrative.
+/// Returns the function that lists the resources that a request of `api` affected. Returns `None` if the API is not audited, or if only
+/// some of its requests are audited (see `interventions`).
 pub(super) fn reader(api: ApiKey) -> Option<Read> {
     Some(match api {
         ApiKey::CreateTopics => read!(
@@ -518,7 +519,7 @@ fn partition_target(name: &str, index: i32, error: ErrorCode) -> Target {
     target(topic(name), format!("partition {index}"), error)
 }
 
-/// Returns `parts`, or a single target named `whole` if there are none, so that a rejected or empty request still gets a line.
+/// Returns `parts` unless it is empty. Otherwise returns one target named `whole`, so that a rejected or empty request is still audited.
 pub(super) fn targets_or_fallback(
     parts: Vec<Target>,
     whole: String,
@@ -586,7 +587,7 @@ fn format_redacted_setting(kind: i8, key: &str, value: Option<&str>) -> String {
         || group_keys::GROUP_KEYS
             .iter()
             .any(|known| known.key.name == key)
-        // A URL may hold a password.
+        // Endpoint URLs are hidden too, because a URL may contain a password.
 || broker_keys::find_given(key).is_some_and(|key| !key.is_sensitive() && !key.name.ends_with("endpoint.url"));
     match value {
         Some(value) if is_public => format!("{key}={value}"),

@@ -1,7 +1,7 @@
 //! The client instances that a node knows, and Kafka's rules for how often each may request its subscription and push metrics. Pure.
 //!
 //! - There are at most [`COUNT_MAX`] instances, and their series use at most [`SIZE_MAX`] bytes in total.
-//! - An instance keeps only the series that a current subscription requests from it.
+//! - A client's metric series is kept only while a subscription that matches the client requests the metric.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,20 +14,21 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use super::series::{Point, Series};
 use super::terms::{Client, Key, Subscriptions, Terms};
 
-/// The most instances that a node tracks. Kafka has the same limit.
+/// The maximum number of client instances that a node tracks. Kafka has the same limit.
 pub(super) const COUNT_MAX: usize = 16_384;
 pub(super) const SIZE_MAX: usize = 32 << 20;
 /// The most bytes that the series of one instance may use.
 pub(super) const INSTANCE_SIZE_MAX: usize = 2 << 20;
-/// How long an instance is kept after its last request, so that a scrape can still see its last values. While its connection is
-/// open, it is kept for at least three push intervals.
+/// The minimum time for which a client instance is kept after its last request, so that a scrape can still see its last values. A client
+/// that is still connected and not terminating is kept for three push intervals, if that is longer.
 const RETENTION_MIN: Duration = Duration::from_mins(1);
 /// A request triggers a scan for expired instances only if the last scan was at least this long ago.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// How early a request may arrive. Clients count whole milliseconds on their own clocks, so a punctual client can appear early.
+/// How long before the end of the push interval a request is already accepted. Clients count whole milliseconds on their own clocks, so a
+/// punctual client can appear early.
 const EARLY_REQUEST_TOLERANCE: Duration = Duration::from_millis(5);
 
-/// Why a request is refused.
+/// Why the broker refuses a `GetTelemetrySubscriptions` or `PushTelemetry` request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// The client's previous push had the `terminating` flag.
@@ -53,7 +54,7 @@ pub(crate) struct Push<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// Charges the memory of one instance's series to its client. Dropping the account releases the charge.
+/// Counts the memory of a client instance's metric series against the client's memory limit, until the account is dropped.
 pub(super) trait Account: std::fmt::Debug + Send {
     /// Whether the client may have `growth` more bytes of series.
     fn admits(&self, growth: usize) -> bool;
@@ -76,7 +77,7 @@ pub(super) struct Instances {
 struct Instance {
     /// The client's details at the time of its first request.
     client: Arc<Client>,
-    /// The connection that carried the client's last request.
+    /// A weak reference that shows whether the connection of the client's last request is still open.
     connection: Weak<()>,
     seen_at: MonoMillis,
     terms: Arc<Terms>,
@@ -86,23 +87,24 @@ struct Instance {
     is_terminating: bool,
     series: Arc<Series>,
     pushed_at: WallMillis,
-    /// `None` until the first push.
+    /// Counts the memory of `series` against the client's limit. `None` until the first push is stored.
     account: Option<Box<dyn Account>>,
 }
 
-/// The state that decides whether a request comes too early.
+/// The rate limit of one client's telemetry requests, which rejects requests that arrive before the push interval has elapsed.
 #[derive(Debug, Default)]
 struct Pace {
     /// The time of the last request that was not too early.
     last_at: Option<MonoMillis>,
-    /// Whether the request at `last_at` was a push. A first push is never too early, because clients send it after a random delay.
+    /// Whether the request at `last_at` was a push. The first push after a subscription request is accepted at any time, because clients
+    /// send that push after a random delay.
     has_pushed: bool,
-    /// Set after an error to which clients react by requesting their subscription again at once.
+    /// Exempts the next subscription request from the rate limit. Set after a push error that makes clients resubscribe at once.
     may_ask_again: bool,
 }
 
 impl Pace {
-    /// Returns `false` if the request is too early. Otherwise starts the next interval.
+    /// Starts the next push interval at `now` and returns `true`, unless the request arrives too early in the current interval.
     fn try_start_interval(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
         let is_due = self
             .last_at
@@ -116,7 +118,7 @@ impl Pace {
 }
 
 impl Instances {
-    /// The answer to `GetTelemetrySubscriptions`.
+    /// Handles `GetTelemetrySubscriptions`: returns which metrics the client must push, and how often.
     pub(super) fn subscribe(
         &mut self,
         now: MonoMillis,
@@ -132,7 +134,7 @@ impl Instances {
         }
     }
 
-    /// Makes the checks on a push that do not require decoding its payload. Returns the metrics and the interval requested from the client.
+    /// Validates a push without decoding its payload. On success, returns which metrics the client must push, and how often.
     pub(super) fn admit(
         &mut self,
         now: MonoMillis,
@@ -163,8 +165,8 @@ impl Instances {
         admitted
     }
 
-    /// Stores the points of an admitted push, and returns how many were dropped for lack of room. A client that has reached its
-    /// limit can still update its existing series.
+    /// Stores the data points of a push that `admit` has accepted. Returns the number of points dropped because of a limit on memory or on
+    /// the number of series. A client at its memory limit can still update its existing series.
     pub(super) fn store(
         &mut self,
         now: WallMillis,
@@ -213,7 +215,7 @@ impl Instances {
             .collect()
     }
 
-    /// Finds or creates the instance of a client that has sent a request, and brings its terms up to date.
+    /// Finds or creates the entry for `client`, and records the time of the request. Also applies any changed subscriptions to the entry.
     fn touch_instance(
         &mut self,
         now: MonoMillis,
@@ -278,7 +280,8 @@ impl Instance {
         }
     }
 
-    /// Recomputes the terms if the subscriptions have changed. Returns the bytes freed by dropping series that are no longer requested.
+    /// If the subscriptions have changed, recomputes which metrics this client must push and how often. Drops the series that are no longer
+    /// requested, and returns their size in bytes.
     fn refresh_terms(&mut self, subscriptions: &Subscriptions) -> usize {
         if self.version == subscriptions.version {
             return 0;

@@ -12,13 +12,14 @@ use super::instances::{Push, Refusal};
 use super::series::{COUNT_MAX, Point, SeriesId};
 use super::terms::Terms;
 
-/// The most bytes in a metric's name, or in an attribute's name or value. The longest topic name fits.
+/// The maximum bytes in a metric's name, or in an attribute's name or value. The limit leaves room for any topic name as a value.
 pub(super) const TEXT_SIZE_MAX: usize = 256;
 pub(super) const ATTRIBUTE_COUNT_MAX: usize = 16;
 /// OTLP's `AGGREGATION_TEMPORALITY_DELTA`, which marks a sum whose values are increments since the previous push.
 pub(super) const DELTA: i32 = 1;
 
-/// Decodes a push. Returns the points that `terms` requests, and the number of points dropped for exceeding a limit.
+/// Decodes a `PushTelemetry` payload. Returns the data points of the metrics that `terms` subscribes to. Also returns how many points were
+/// dropped because the payload had too many, or because their names or attributes were too large.
 pub(super) fn decode_points(
     push: &Push<'_>,
     size_max: usize,
@@ -71,7 +72,8 @@ pub(super) fn decode_points(
     Ok((points, dropped_count))
 }
 
-/// Returns `None` if the name or the attributes exceed a limit. They are not truncated, because that could merge two series.
+/// Builds the key of a series. Returns `None` if there are too many attributes, or if a name or value is too long. Nothing is truncated,
+/// because truncation could give two series the same key.
 fn series_id(name: &str, attributes: Vec<KeyValue>) -> Option<SeriesId> {
     if name.len() > TEXT_SIZE_MAX || attributes.len() > ATTRIBUTE_COUNT_MAX {
         return None;

@@ -1,6 +1,7 @@
 //! The series of one client instance: the values of its last push, and the sums of its deltas. Pure.
 //!
-//! - The series are limited in number and in bytes. A series' size estimates its cost in memory or on the metrics page.
+//! - The number of series and their total size are limited. The size of a series is an estimate of the bytes that the series takes in
+//!   memory or on the metrics page.
 //! - Every value is finite.
 
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::clients::PushedMetric;
 
-/// The most series of one instance. A Java consumer has about seven for each of its partitions.
+/// The maximum number of metric series per client instance. A Java consumer pushes about seven series per assigned partition.
 pub(super) const COUNT_MAX: usize = 4_000;
 /// The estimated bytes of a series or a label, not counting its strings.
 const OVERHEAD_SIZE: usize = 96;
@@ -29,7 +30,7 @@ impl SeriesId {
     }
 }
 
-/// One value of a push.
+/// One data point that a client has pushed.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Point {
     pub(super) id: SeriesId,
@@ -42,7 +43,7 @@ pub(super) struct Point {
 struct Sample {
     value: f64,
     is_sum: bool,
-    /// The bytes that this series counts towards the limits.
+    /// The estimated size of this series in bytes, which counts towards the memory limits for client metrics.
     size: usize,
 }
 
@@ -65,10 +66,10 @@ impl Series {
         self.samples.contains_key(id)
     }
 
-    /// Applies a push. Returns the new series, limited to `room` bytes, and the number of dropped points. `client_size` is added to
-    /// the size of each series.
+    /// Returns the client's series after applying `points`, and the number of points that did not fit. The returned series use at most
+    /// `room` bytes. Each series also counts `client_size` bytes for the strings that identify the client.
     ///
-    /// A gauge that is missing from the push is removed. A missing sum stays if there is room, because a client may omit a delta of 0.
+    /// A gauge that is missing from `points` is removed. A sum of deltas is kept if it fits, because a client may omit a delta of 0.
     pub(super) fn after_push(
         &self,
         points: Vec<Point>,
@@ -87,7 +88,7 @@ impl Series {
                 is_sum: point.is_delta,
                 size: client_size + point.id.size(),
             };
-            // Clients send NaN for an average over no samples.
+            // Skip values that are not finite, without counting them as dropped. Clients send NaN for an average over no samples.
             if sample.value.is_finite() && !next.try_insert(point.id, sample, room) {
                 dropped_count += 1;
             }
@@ -118,7 +119,7 @@ impl Series {
         metrics.collect()
     }
 
-    /// Inserts or updates a series. Returns `false` if there is no room for a new one.
+    /// Inserts or updates a series. Returns `false` if a new series would exceed `COUNT_MAX` series or `room` bytes in total.
     fn try_insert(&mut self, id: SeriesId, sample: Sample, room: usize) -> bool {
         if !self.samples.contains_key(&id) {
             if self.samples.len() >= COUNT_MAX || self.size + sample.size > room {

@@ -1,6 +1,6 @@
 //! Combines the subscriptions that match a client into its *terms*: which metrics it must push, and how often. Pure.
 //!
-//! Every node computes the same terms, so a client can switch nodes without requesting them again.
+//! Every node computes the same terms, so a client can switch nodes without sending `GetTelemetrySubscriptions` again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -25,17 +25,18 @@ pub(super) struct Subscriptions {
 pub(crate) struct Client {
     pub(crate) instance_id: String,
     pub(crate) principal: Arc<str>,
-    /// `client.id`.
+    /// The `client.id` from the request header.
     pub(crate) id: Option<String>,
     pub(crate) software_name: String,
     pub(crate) software_version: String,
     pub(crate) address: String,
     pub(crate) port: String,
-    /// Shows whether the client's connection is still open: this reference is dead once it has closed.
+    /// Shows whether the client's connection is still open. The strong count drops to 0 when the connection closes.
     pub(crate) connection: Weak<()>,
 }
 
-/// The instance id and the principal. Instance ids are not secret, so the id alone must not give access to another user's series.
+/// Identifies a client by instance id and principal. Instance ids are not secret, so without the principal one user could overwrite another
+/// user's metrics.
 pub(super) type Key = (String, Arc<str>);
 
 impl Client {
@@ -43,7 +44,7 @@ impl Client {
         (self.instance_id.clone(), self.principal.clone())
     }
 
-    /// The bytes of the client's identifying strings, which are shown with each of its series.
+    /// The total length of the strings that identify the client. The strings are shown with each of the client's series.
     pub(super) fn size(&self) -> usize {
         let id = self.id.as_deref().unwrap_or_default();
         let software = self.software_name.len() + self.software_version.len();
@@ -62,10 +63,10 @@ impl Client {
     }
 }
 
-/// The metrics that a client must push, and their interval.
+/// Which metrics a client must push, and how often.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Terms {
-    /// The subscription id, a hash of the instance id and the two other fields.
+    /// The subscription id: a hash of the client's instance id, `metrics` and `interval_ms`.
     pub(crate) id: i32,
     /// Prefixes of metric names, or only `*` for all metrics.
     pub(crate) metrics: Vec<String>,
@@ -73,7 +74,8 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    /// Requests the metrics of all subscriptions that match `client`, at the shortest of their intervals and the default interval.
+    /// Combines the subscriptions that match `client`. The client must push the metrics of every matching subscription. The shortest of the
+    /// subscriptions' intervals applies, capped at the default interval.
     pub(super) fn new(subscriptions: &Subscriptions, client: &Client) -> Self {
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
         for subscription in &subscriptions.all {

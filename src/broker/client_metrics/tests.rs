@@ -83,7 +83,7 @@ impl World {
         self.admit(self.client(id), push)
     }
 
-    /// Pushes points, and returns how many were dropped.
+    /// Pushes `points` as the client `id`, and returns how many points the broker dropped.
     fn store(&mut self, id: &str, points: Vec<Point>) -> u64 {
         self.push(id, &self.valid_push(id)).unwrap();
         let key = self.client(id).key();
@@ -289,7 +289,7 @@ fn series_memory_is_limited_and_is_freed_on_expiry() {
     assert_eq!(world.store("late", points()), 1);
 }
 
-/// Regression: one application used all 32 MiB, and the metrics of all other clients were dropped silently.
+/// Regression: one application filled the node's 32 MiB for client metrics, and the metrics of all other clients were dropped silently.
 #[test]
 fn one_client_may_use_all_bytes_and_a_refusal_names_it() {
     let mut world = World::with(&[["*", "1000", ""]]);
@@ -345,7 +345,7 @@ fn sums_that_are_not_pushed_any_more_make_room() {
     assert!(lines(&new).iter().all(|line| line.starts_with("new")));
 }
 
-/// Encodes a payload with one delta sum of value 7 for each name and its attributes.
+/// Encodes an OTLP payload. Each `(name, attributes)` pair becomes a delta sum with the value 7.
 fn payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
     let attribute = |&(key, value): &(&str, &str)| otlp::KeyValue {
         key: key.to_owned(),

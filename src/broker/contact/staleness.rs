@@ -7,8 +7,8 @@ use std::time::Duration;
 use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
 
-/// The metadata must be stuck for this long, and for `STALE_AFTER_ANSWERS` heartbeats, to count as stale. A single answer proves nothing,
-/// because after an election it can arrive before the new leader's entries.
+/// A broker's metadata become stale once they have been stuck for this long and for `STALE_AFTER_ANSWERS` heartbeat answers. One answer
+/// with a newer version is not enough: after a quorum election, the answer can arrive before the new leader's Raft entries.
 const STALE_AFTER: Duration = Duration::from_secs(4);
 const STALE_AFTER_ANSWERS: u32 = 3;
 
@@ -19,7 +19,7 @@ pub(super) struct Staleness {
     fenced_in: ImageVersion,
     /// Whether calls from other nodes fail to reach this node, in which case metadata changes cannot reach it either.
     is_deaf: bool,
-    /// The version at which the metadata are stuck, the time since when, and the number of heartbeat answers since then.
+    /// Set while the metadata are behind or cannot be updated: (this broker's version, when it got stuck, heartbeat answers since).
     stuck: Option<(ImageVersion, MonoMillis, u32)>,
     /// While the metadata are stale, the version that they must reach to count as current again.
     awaited: Option<ImageVersion>,
@@ -46,14 +46,15 @@ impl Staleness {
         self.is_deaf = is_deaf;
     }
 
-    /// Compares this broker's metadata version with the one in the controller's answer to a heartbeat.
+    /// Updates `is_stale` after a heartbeat. `own` is this broker's metadata version, and `controllers` is the controller's version.
     pub(super) fn compare(
         &mut self,
         now: MonoMillis,
         own: ImageVersion,
         controllers: ImageVersion,
     ) {
-        // Cap the version of a reported fence at the controller's version. A node that reported a higher one has diverged metadata.
+        // No valid metadata version is newer than the controller's, so cap `fenced_in`. A higher value came from a node whose metadata have
+        // diverged.
         self.fenced_in = self.fenced_in.min(controllers);
         let is_behind = own < controllers;
         let before = self.stuck.filter(|(version, ..)| *version == own);
@@ -119,7 +120,8 @@ mod tests {
         );
     }
 
-    /// Invariant N1: a broker must not act on its metadata while they lack a fence that another node has reported.
+    /// Invariant N1: once another node reports a broker as fenced, the broker must not act on its metadata until it has applied the version
+    /// that fenced it.
     #[test]
     fn a_broker_counts_as_replaced_until_it_has_the_fence_that_another_node_has_seen() {
         let mut staleness = Staleness::default();

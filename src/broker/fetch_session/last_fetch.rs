@@ -11,12 +11,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{PARTITION_BYTES, Session, SessionAsk, Visit};
 
-/// The memory limit for all connections together.
+/// The memory limit for the cached fetch requests of all connections together.
 const BYTES_MAX: usize = 64 << 20;
-/// The memory limit for one connection, enough for about 50 000 partitions.
+/// The memory limit for one connection's cached fetch request, enough for about 50 000 partitions.
 const CONNECTION_BYTES_MAX: usize = BYTES_MAX / 4;
 
-/// The memory that the connections of a node have left for their last fetches.
+/// The node's remaining memory for caching each connection's last fetch request. One permit stands for one byte.
 #[derive(Debug)]
 pub(crate) struct LastFetchBudget(Arc<Semaphore>);
 
@@ -38,7 +38,7 @@ impl Clone for LastFetch {
 }
 
 impl LastFetch {
-    /// Starts a full request from the cached partitions. If the previous fetch is still using them, it starts with an empty set.
+    /// Starts a full fetch request, reusing the cached partition state. If the previous fetch still uses that state, starts from scratch.
     pub(crate) fn visit(&self, room: &LastFetchBudget, ask: &SessionAsk) -> Visit {
         let mut last = self.0.borrow_mut();
         // `Partitions` never frees memory, so also discard the cache if the client now fetches far fewer partitions.

@@ -1,12 +1,12 @@
 //! The queue of one session's pending fetches, and the flow-control window that limits their responses (decision 0013). Pure.
 //!
-//! A follower's fetches are answered in the order of their arrival, and each answer continues where the previous one ended. A fetch
-//! without a [`Grant`], such as a consumer's, takes the place of all earlier ones.
+//! A follower's fetches are answered in arrival order, and each response continues where the previous response ended. A fetch without a
+//! [`Grant`], such as a consumer's fetch, supersedes all earlier fetches of its session.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
-/// The cap on the number of fetches in flight that a follower reports. It limits the length of `FetchQueue::unconfirmed`.
+/// A follower's reported number of fetches in flight is capped at this value, to limit the length of `FetchQueue::unconfirmed`.
 const IN_FLIGHT_MAX: u64 = 128;
 
 /// The flow-control window: how much a follower allows its leader to send without an acknowledgement.
@@ -23,12 +23,12 @@ pub struct Grant {
 /// The queue of pending fetches, which are numbered in arrival order.
 #[derive(Debug, Default)]
 pub(super) struct FetchQueue {
-    /// The oldest fetch that may still be answered.
+    /// The number of the oldest fetch that may still be answered. Fetches with lower numbers are answered or superseded.
     front: u64,
     latest: u64,
     /// The flow-control window that came with the latest fetch, if any.
     grant: Option<Grant>,
-    /// The fetch number and the bytes of records of each response that the follower has not confirmed.
+    /// The responses whose receipt the follower has not confirmed yet, as (fetch number, bytes of records).
     unconfirmed: VecDeque<(u64, u64)>,
     waiting: BTreeMap<u64, Waker>,
 }
@@ -57,7 +57,7 @@ impl FetchQueue {
         number >= self.front
     }
 
-    /// Whether this fetch may read records now.
+    /// Whether fetch `number` may read now: it is first in the queue, and the unconfirmed responses are below the follower's byte limit.
     pub(super) fn is_turn_of(&self, number: u64) -> bool {
         let bytes: u64 = self.unconfirmed.iter().map(|(_, bytes)| bytes).sum();
         number == self.front
@@ -76,13 +76,14 @@ impl FetchQueue {
         Poll::Pending
     }
 
-    /// Whether more fetches are pending than the follower's grant allows.
+    /// Whether more fetches are pending than the follower allows (`Grant::fetch_count`).
     pub(super) fn exceeds_grant(&self) -> bool {
         self.grant
             .is_some_and(|it| self.front + u64::from(it.fetch_count) <= self.latest)
     }
 
-    /// Records that the fetch at the front was answered with `bytes` of records, and wakes the next one.
+    /// Records that the first fetch in the queue was answered with `bytes` of records, and wakes the next fetch. Does nothing without a
+    /// flow-control window, because each fetch then supersedes the previous fetch.
     pub(super) fn advance(&mut self, bytes: u64) {
         if self.grant.is_some() {
             self.unconfirmed.push_back((self.front, bytes));

@@ -4,11 +4,11 @@
 //! may rest only if reading it again would give the same result, which requires two things:
 //!
 //! - The reader has all records that it may read, and there is no error to report.
-//! - The replica has been watched since before the last fetch began, and has not changed since. So the progress that a follower
-//!   reported at the start of that fetch is still valid too.
+//! - The session has watched the replica for changes since before the last fetch began, and has seen no change. The leader therefore need
+//!   not process a follower's fetch offset again either.
 //!
-//! A partition wakes when its replica changes, when the reader changes its fetch parameters, or when the [`Viewpoint`] changes. A change
-//! of the partition's metadata also wakes it, because the replica then publishes a new view.
+//! A partition wakes when its replica changes, when the reader changes its fetch parameters, or when the [`Viewpoint`] changes. A change of
+//! the partition's metadata counts as a change of the replica.
 //!
 //! Only a response puts a partition to rest, so no change is lost if a fetch is dropped or superseded.
 
@@ -25,15 +25,16 @@ use ottla_replica::{Replica, Watching};
 use super::{PARTITION_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
 use crate::handler::fetch::Follower;
 
-/// Replicas stop queueing change notices for a client that no longer fetches. The limit is `UNREAD_CHANGES_BASE` notices, plus
-/// `UNREAD_CHANGES_PER_PARTITION` for each partition. By then, the notices have cost about as much as watching all partitions anew.
+/// Limits the change notifications that replicas queue for a session whose client has stopped fetching. The limit is this number plus
+/// `UNREAD_CHANGES_PER_PARTITION` for each partition. Beyond the limit, it is cheaper to stop the notifications and to subscribe to all
+/// replicas again at the next fetch.
 const UNREAD_CHANGES_BASE: usize = 256;
 const UNREAD_CHANGES_PER_PARTITION: usize = 16;
 
 /// The inputs, other than the replica, on which a partition's fetch result depends. If they change, all partitions are read again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Viewpoint {
-    /// The version of the brokers' registrations and of the ACLs.
+    /// A metadata version that changes whenever the brokers' registrations or the ACLs change.
     pub rules: ImageVersion,
     /// The follower that fetches, if the client is authorized to fetch as one.
     pub follower: Option<Follower>,
@@ -75,12 +76,13 @@ impl Offsets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Resting,
-    /// The current fetch reads the partition. If the result has nothing more to report, later fetches skip it.
+    /// The current fetch reads the partition. If the client is caught up and gets no records or error, later fetches may skip the
+    /// partition.
     Awake,
     /// The partition has changed since the current fetch began, so the next fetch must read it again.
     Changed,
-    /// The partition's stream has ended with an error or a divergence. It is skipped until the follower starts a new stream, because
-    /// repeating that result would use up the queued fetches.
+    /// A follower with several fetches in flight got an error or a diverging epoch for the partition. The partition is skipped until the
+    /// follower sends a new `stream_id`. Otherwise every queued fetch would return at once with the same result.
     Suspended,
 }
 
@@ -92,13 +94,13 @@ struct Entry {
     /// The partition's position in the serving order. Lower values are served first.
     turn: u64,
     state: State,
-    /// The partition that followed this one in the last full request. It saves a hash lookup in the next one.
+    /// The partition that came next in the last full request. Clients tend to keep their order, so this usually saves a hash lookup.
     successor: Place,
     watched: Option<(Arc<Replica>, Watching)>,
 }
 
 impl Entry {
-    /// Ends a suspension, so that the partition can wake again. Returns whether it was suspended.
+    /// Changes the state from `Suspended` to `Resting`, so that fetches can read the partition again. Returns whether it was suspended.
     fn resume(&mut self) -> bool {
         let was_suspended = self.state == State::Suspended;
         if was_suspended {
@@ -108,7 +110,7 @@ impl Entry {
     }
 }
 
-/// One reader's partitions.
+/// The partitions that one consumer or follower fetches, with the state that lets a fetch skip unchanged partitions.
 #[derive(Debug)]
 pub struct Partitions {
     entries: Vec<Option<Entry>>,
@@ -153,7 +155,7 @@ impl Partitions {
         self.entries.len() * PARTITION_BYTES + self.name_bytes
     }
 
-    /// The memory that these partitions would add.
+    /// How many bytes of memory adding `keys` would take. Keys that are already present take none.
     pub(super) fn growth<'k>(&self, keys: impl Iterator<Item = &'k PartitionKey>) -> usize {
         let new = keys.filter(|key| !self.places.contains_key(*key));
         let (count, names) = new.fold((0_usize, 0), |(count, names), key| {
@@ -162,8 +164,8 @@ impl Partitions {
         count.saturating_sub(self.free.len()) * PARTITION_BYTES + names
     }
 
-    /// Adds or updates a partition from an incremental request. The response will include it, because the client may have discarded
-    /// the previous result. The exception is a request that continues a stream, which only acknowledges records.
+    /// Adds or updates a partition from an incremental request. The response will include the partition, because the client may have
+    /// discarded the previous result. The exception is a follower's request with an unchanged `stream_id`, which only acknowledges records.
     pub(super) fn set(&mut self, key: &PartitionKey, ask: PartitionAsk) {
         let place = self.place_for(key, ask);
         if let Some(entry) = self.entry(place) {
@@ -255,7 +257,8 @@ impl Partitions {
         place
     }
 
-    /// Begins a fetch. Load the metadata for [`Partitions::find`] afterwards, so that they are no older than the changes collected here.
+    /// Begins a fetch by collecting the replicas' change notifications. Load the metadata for [`Partitions::find`] after this call, so that
+    /// the metadata are at least as new as the notifications.
     pub fn begin(&mut self) {
         // Wake an earlier fetch that is still waiting, because it would miss the changes that this fetch collects.
         self.end_wait();
@@ -275,7 +278,8 @@ impl Partitions {
         self.begun_count
     }
 
-    /// Marks the partitions whose replicas have changed for reading. Returns `true` if the caller must call [`Partitions::find`] again.
+    /// Marks each partition whose replica has changed, so that the fetch reads it. Returns `true` if there are now more partitions to read,
+    /// in which case the caller must call [`Partitions::find`] again.
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
         let Ok(changed) = self.news.take(self.unread_changes_max()) else {
@@ -288,8 +292,9 @@ impl Partitions {
         self.awake.len() > before
     }
 
-    /// Calls `find` for each awake partition in serving order, and returns the results. `replica` extracts the replica from a result,
-    /// and that replica is watched from then on. Read the replicas' views only after this call, so that no change is missed.
+    /// Calls the closure `find` for each partition that the fetch must read, in serving order, and returns the results. The closure
+    /// `replica` extracts the replica from a result, and the session subscribes to that replica's changes. Read the replicas' state only
+    /// after this call, so that no change is missed.
     pub fn find<T>(
         &mut self,
         viewpoint: &Viewpoint,
@@ -344,7 +349,7 @@ impl Partitions {
         let has_moved = before.high_watermark != answer.offsets.high_watermark
             || before.log_start_offset != answer.offsets.log_start_offset;
         if answer.has_error {
-            // This makes a later response include the partition once the error clears, even if its offsets are unchanged.
+            // Forget the sent offsets, so that a response includes the partition once the error clears, even if the offsets are unchanged.
             entry.last_sent = Offsets::NONE;
         }
         if answer.has_records {
@@ -404,7 +409,8 @@ impl Partitions {
         if self.viewpoint == *viewpoint {
             return;
         }
-        // Followers and consumers wait for different changes.
+        // Followers and consumers subscribe to different kinds of changes, so subscribe again if the client has switched between these
+        // roles.
         if self.viewpoint.follower.is_some() == viewpoint.follower.is_some() {
             self.mark_all_changed();
         } else {
@@ -413,7 +419,7 @@ impl Partitions {
         self.viewpoint = viewpoint.clone();
     }
 
-    /// Removes duplicates and partitions that are not awake from `awake`, and sorts the list in serving order.
+    /// Removes duplicates from `awake`, as well as partitions that need not be read. Sorts the remaining partitions in serving order.
     pub(super) fn sort_awake(&mut self) {
         let entries = &self.entries;
         let turn = |place: &Place| {

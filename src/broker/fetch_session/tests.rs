@@ -80,7 +80,8 @@ fn create(
     cache.create(now, ask, &Visit::first(ask), candidate)
 }
 
-/// A cache with one session over `partitions`. Each was answered without records, and is still marked to be read by the next fetch.
+/// Returns a cache with one session over `partitions`, and the session's id. Each partition has had one empty result, and is still marked
+/// to be read by the next fetch.
 fn with_session(partitions: &[i32]) -> (SessionCache, i32) {
     let mut cache = SessionCache::new(10);
     let first = ask(0, 0, partitions);
@@ -101,7 +102,8 @@ fn expect_incremental(result: Result<Admission, SessionError>) -> Visit {
     }
 }
 
-/// The slot, index and fetch offset of each partition that a fetch would read. None is skipped, because these tests never call `begin`.
+/// Returns (place in the session, partition index, fetch offset) for each partition that a fetch would read. No partition is skipped as
+/// idle, because these tests never call `Partitions::begin`.
 fn awake(visit: &Visit) -> Vec<(Place, i32, i64)> {
     let find =
         |place, key: &PartitionKey, ask: &PartitionAsk| (place, key.partition, ask.fetch_offset);
@@ -167,7 +169,7 @@ fn a_full_request_closes_the_session_that_it_names() {
     }
 }
 
-/// Otherwise another principal could learn the session's topics, or disrupt its client by advancing the epoch or closing it.
+/// With access to a session, another principal could learn the session's topics, advance its epoch, or close it.
 #[test]
 fn a_session_does_not_exist_for_another_principal() {
     let (mut cache, id) = with_session(&[0]);
@@ -254,7 +256,8 @@ fn a_response_includes_only_changed_partitions() {
     assert!(!record_result(&session, 0, &started));
 }
 
-/// A follower discards a response that arrives while its log is busy, so the leader must send the high watermark again.
+/// A follower discards a response that arrives while its log is busy, and lists the partition again in its next request. The leader must
+/// then resend the high watermark, even if it is unchanged.
 #[test]
 fn a_partition_that_the_request_names_is_named_in_the_answer() {
     let (mut cache, id) = with_session(&[0, 1]);
@@ -312,8 +315,8 @@ impl std::task::Wake for WakeCounter {
     }
 }
 
-/// Regression: a waiting fetch holds all partitions of its session, although its request is tiny. A client could multiply that memory
-/// by sending more fetches without waiting for responses, or by closing the session.
+/// Regression: a client could use unbounded memory by piling up waiting fetches, each of which holds all partitions of its session. A
+/// waiting fetch must therefore end when the session gets another fetch or is closed.
 #[test]
 fn a_later_fetch_or_a_close_wakes_the_waiting_fetch() {
     let woken = Arc::new(WakeCounter::default());
@@ -511,7 +514,7 @@ proptest! {
     }
 }
 
-/// Creates sessions for a client until one is refused, and returns how many it got.
+/// Creates sessions for the client `holder` until the cache refuses, and returns the number of sessions created.
 fn create_all(cache: &mut SessionCache, holder: &Holder, now: MonoMillis) -> usize {
     let first = ask(0, 0, &[0]);
     let create =
@@ -519,7 +522,7 @@ fn create_all(cache: &mut SessionCache, holder: &Holder, now: MonoMillis) -> usi
     (0..1000).take_while(create).count()
 }
 
-/// Regression: a client that leaked consumers took every slot, and no problem was reported to the operator.
+/// Regression: a client that leaked consumers filled the whole session cache, and no problem was reported to the operator.
 #[test]
 fn one_client_may_use_every_slot_and_a_refusal_names_it() {
     let ledger = Arc::<ottla_telemetry::holdings::Holdings>::default();

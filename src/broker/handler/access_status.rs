@@ -1,4 +1,5 @@
-//! Reports a node's access control rules, and the requests that were or would be denied, as an ottla-specific `DescribeConfigs` resource.
+//! Builds an ottla-specific `DescribeConfigs` resource with the status of a node's access control. The resource lists the requests that
+//! were denied, or that would be denied if the ACLs were enforced.
 
 use ottla_config::ConfigSource;
 use ottla_config::describe::ConfigEntry;

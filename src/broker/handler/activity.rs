@@ -17,15 +17,17 @@ use crate::activity::GroupSample;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
-/// The protocol's maximum string length. A group id alone can be this long, so it appears only in the entry's name and not in the row.
+/// The maximum size of a row's JSON, which is the Kafka protocol's maximum string length. A group id alone can be this long, so the id is
+/// sent as the config entry's name and is left out of the JSON.
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_PER_ROW_MAX: usize = 16;
-/// Record ages that differ by at most this much count as equal, because the partitions' leaders report them at different moments.
+/// When choosing the partition in which a group is furthest behind, ages of unread records within this tolerance count as equal. The
+/// partitions' leaders measure the ages at slightly different times.
 const AGE_TOLERANCE_MS: u64 = 1000;
 
-/// Returns the rows of one section. Each entry is named after its topic, group or client id. `names` selects the topics or groups, and an
-/// empty set selects all of them.
+/// Returns one config entry for each row of `section` (such as topics, groups or clients). An entry is named after its topic, group or
+/// client id. `names` filters the topics or groups; an empty set means no filter.
 pub(super) async fn entries(
     cx: &Context,
     section: &str,
@@ -124,8 +126,8 @@ pub(super) async fn entries(
     Ok(entries.0)
 }
 
-/// Says why groups may be missing from the section that [`entries`] has just returned. Only the broker can tell, because the caller
-/// may lack the permission to describe the offsets topic.
+/// Returns a warning if the groups that [`entries`] lists for `section` may be incomplete. The client cannot work this out itself, because
+/// it may lack the permission to describe `__consumer_offsets`.
 pub(super) fn missing_groups_reason(cx: &Context, section: &str) -> Option<String> {
     Section::named(section).filter(|it| matches!(it, Section::Groups | Section::Lag))?;
     let image = cx.broker.metadata.image();
@@ -202,8 +204,8 @@ fn without_group_id(row: &LagRow) -> LagRow {
     }
 }
 
-/// Summarizes a group over `seen`, the partitions that the caller may describe. The rate and the history cover the whole group, so they are
-/// included only if the caller may describe all of its partitions.
+/// Summarizes a group's lag over `seen`, the partitions that the caller may describe. The consumption rate and the history cover the whole
+/// group, so they are included only if the caller may describe all of the group's partitions.
 fn summarize_group(
     image: &MetadataImage,
     (group, all): &GroupSample,
@@ -212,7 +214,7 @@ fn summarize_group(
 ) -> GroupRow {
     let is_whole = seen.len() == all.len();
     let lag: Option<Vec<u64>> = seen.iter().map(|row| row.lag).collect();
-    // A deleted topic has no lag to measure, so its partitions do not count as unknown.
+    // Partitions of a deleted topic have no lag to measure, so they do not count towards `unknown_partitions`.
     let is_unknown =
         |row: &LagRow| row.lag.is_none() && image.topics().by_name(&row.topic).is_some();
     let behind = seen.iter().filter(|row| row.lag > Some(0));

@@ -1,4 +1,4 @@
-//! `AddOffsetsToTxn`: the partition of `__consumer_offsets` that holds a group becomes part of a transaction.
+//! `AddOffsetsToTxn`: adds a group's partition of `__consumer_offsets` to a transaction.
 
 use ottla_coordinator::core::TopicPartition;
 use ottla_coordinator::transaction::request::{self, Partitions};
@@ -32,7 +32,7 @@ async fn add_offsets_partition(
 ) -> Result<(), ErrorCode> {
     transaction::check_access(cx, Operation::Write, &request.transactional_id)?;
     group::check_access(cx, Operation::Read, &request.group_id)?;
-    // The offsets topic may not exist yet, because a producer looks up the group's coordinator only after this request.
+    // Create `__consumer_offsets` if it is missing. `FindCoordinator` normally does that, but a producer sends this request first.
     coordinator_topic::make_for_groups(cx).await;
     let partition =
         group::partition(cx, &request.group_id).ok_or(ErrorCode::CoordinatorLoadInProgress)?;

@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::partitions::{Named, find_partition, find_topic};
 use crate::transactions;
 
-/// The first version that brokers send instead of producers.
+/// The first `AddPartitionsToTxn` version that is for requests between brokers. Producers send the earlier versions.
 pub(crate) const SENT_BY_BROKERS_SINCE: i16 = 4;
 
 pub(crate) async fn handle<'r>(

@@ -27,8 +27,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Validates the request. As in Kafka, it must name an endpoint for the quorum's listener. The endpoint's address is not used, because the
-/// leader already replicates to the observer.
+/// Validates the request, and converts it into a command to add the voter. As in Kafka, the request must name an endpoint for the quorum's
+/// listener. The endpoint's address is unused: the new voter is already an observer, so the leader knows its address.
 fn parse_add_order(cx: &Context, request: &AddRaftVoterRequest<'_>) -> Result<Order, String> {
     let (node, directory) = parse_voter(request.voter_id, request.voter_directory_id)?;
     let name = &cx.broker.config.security.quorum.name;

@@ -1,5 +1,5 @@
-//! `AlterClientQuotas`: sets and removes quotas. One invalid change rejects all changes to its entity. The changes to the other entities go
-//! to the controller in one command.
+//! `AlterClientQuotas`: sets and removes quotas. If one change to an entity (such as a user) is invalid, all changes to that entity are
+//! rejected. The changes to the remaining entities go to the controller in one command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,6 +1,7 @@
-//! `AlterShareGroupOffsets`: sets the start offsets of a share group without members, and creates the group if necessary.
+//! `AlterShareGroupOffsets`: sets the start offsets of a share group, which must have no members. A missing group is created.
 //!
-//! A request from a cluster mirror also carries the group's complete `Progress` in each partition, which replaces the start offset.
+//! A request from a cluster mirror also carries the group's complete delivery state (`Progress`) for each partition. That state is then
+//! used instead of the start offset.
 
 use std::collections::BTreeMap;
 
@@ -97,13 +98,13 @@ async fn alter_offsets<'r>(
         },
     )
     .await?;
-    // Notify the partitions' leaders of the reset. A leader that misses this call notices the reset at its next session, fetch or
-    // acknowledgement.
+    // Notify the partitions' leaders that the offsets were reset. A leader that misses the notification detects the reset when a member
+    // next opens a share session, fetches or acknowledges.
     inspect::ask_all_leaders(cx, &group, keys, true, &|_| false).await;
     Ok(responses)
 }
 
-/// Decodes the progress that a mirror has sent, keyed by partition index.
+/// Decodes the share group's delivery state that a cluster mirror has copied from its source. The result is keyed by partition index.
 fn decode_copied_progress(
     copies: &[CopiedProgress<'_>],
 ) -> Result<BTreeMap<i32, Progress>, ErrorCode> {

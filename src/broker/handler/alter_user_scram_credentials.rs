@@ -1,6 +1,6 @@
 //! `AlterUserScramCredentials`: sets or deletes SCRAM credentials. A client may make one change per user in a request.
 //!
-//! The handler derives the keys from the salted password, so the salted password itself is never stored.
+//! The handler derives SCRAM's stored key and server key from the salted password. The salted password itself is never stored.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -14,15 +14,15 @@ use crate::dispatch::is_on_quorum_listener;
 use crate::reply::Reply;
 use crate::transactions;
 
-/// The first version that names the client's software.
+/// The first `ApiVersions` version whose request has the name and version of the client's software.
 const SOFTWARE_NAME_SINCE: i16 = 3;
 /// The software name of ottla's own client. The response lists the ottla-specific APIs only to a client with this name.
 const OWN_SOFTWARE: &str = "ottla";
-/// The Kafka feature that tells clients that the producer epoch can be bumped with each transaction (KIP-890). It is enabled whenever
-/// transactions are, and cannot be set separately.
+/// The Kafka feature that tells clients that the producer epoch can be bumped with each transaction (KIP-890). The broker advertises the
+/// feature whenever transactions are enabled. Operators cannot set it separately.
 const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_VERSION: i16 = 2;
-/// The Kafka feature for share groups with dead letters. It is derived from the cluster's feature level.
+/// The Kafka feature for share groups. The broker advertises it once the cluster's own feature level supports share groups.
 const SHARE_FEATURE: &str = "share.version";
 const SHARE_VERSION: i16 = 2;
 
@@ -65,8 +65,8 @@ pub(crate) async fn handle<'r>(
             ..ApiVersionsResponse::default()
         };
     }
-    // Hide the telemetry APIs while there is no subscription. A client that sees them calls them at once and logs the response, even if no
-    // metrics are requested (decision 0027).
+    // Hide the telemetry APIs while there is no client metrics subscription. If the APIs are listed, clients call them at once and log the
+    // response, even if no metrics are requested (decision 0027).
     let wants_metrics = cx.broker.client_metrics.has_subscriptions();
     let is_shown = |api: &ApiKey| match api {
         _ if cx.connection.is_to_quorum && !is_on_quorum_listener(*api) => false,

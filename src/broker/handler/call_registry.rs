@@ -1,4 +1,4 @@
-//! `CallRegistry`: carries a call to the schema registry's REST API, sent by the command line or forwarded by another broker.
+//! `CallRegistry`: carries a call to the schema registry's REST API. The `ottla` CLI sends this request, as do brokers that forward a call.
 
 use bytes::Bytes;
 use ottla_registry::{BODY_BYTES_MAX, Code};

@@ -19,7 +19,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize};
 use crate::context::Context;
 
-/// The values of `member_type`.
+/// The values of the response field `member_type`, which tells whether a member uses the classic or the new consumer protocol.
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 

@@ -1,4 +1,4 @@
-//! `CoordinateRemote`: another broker asks for a step of a backup, or for this broker's state.
+//! `CoordinateRemote`: another broker asks this broker to perform one step of a backup, or to report its own status.
 
 use ottla_wire::messages::coordinate_remote::{CoordinateRemoteRequest, CoordinateRemoteResponse};
 

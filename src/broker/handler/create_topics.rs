@@ -24,7 +24,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 
-/// The timeout of an automatic topic creation, for which the client supplies none. A controller normally needs less time than this.
+/// The timeout of an automatic topic creation. The requests that trigger a creation, such as `Metadata`, have no timeout field.
 const CREATE_TIMEOUT_MS: i32 = 5_000;
 /// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
 const QUOTA_ERROR_SINCE: i16 = 6;
@@ -134,7 +134,7 @@ pub(crate) async fn create_needed(
         timeout_ms: CREATE_TIMEOUT_MS,
         validate_only: false,
     };
-    // Internal topics are created as the node's principal, because the cluster needs them whatever this client's permissions are.
+    // If all topics are internal, create them as the node's principal. The cluster needs them regardless of this client's permissions.
     let connection = if request.topics.iter().all(|topic| is_internal(&topic.name)) {
         ConnectionContext::of_node(principal::NODE)
     } else {
@@ -147,9 +147,10 @@ pub(crate) async fn create_needed(
         Ok(response) => {
             for topic in response.topics {
                 match topic.error_code {
-                    // If the topic already exists, another request has just created it.
+                    // `TopicAlreadyExists` counts as success: a concurrent request has just created the topic.
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
-                    // The creation may still succeed. Without an entry here, the topic is reported as unknown, which makes clients retry.
+                    // These errors are temporary, so leave them out of `refusals`. The client is then told that the topic is unknown, and
+                    // retries.
                     ErrorCode::NotController
                     | ErrorCode::RequestTimedOut
                     | ErrorCode::ThrottlingQuotaExceeded => {
@@ -229,7 +230,7 @@ fn topic_result<'r>(
     result
 }
 
-/// Removes the settings of a created topic unless the client may describe them.
+/// Removes the configs, partition count and replication factor from `result`, unless the client has `DescribeConfigs` on the topic.
 pub(crate) fn redact(cx: &Context, result: &mut CreatableTopicResult<'_>) {
     if result.error_code == ErrorCode::None
         && !permits(

@@ -1,4 +1,5 @@
-//! `DeferTxnMarker`: a coordinator records the outcome of a transaction that includes a deleted topic.
+//! `DeferTxnMarker`: a transaction coordinator records a commit or abort in the metadata, because the transaction includes a deleted topic.
+//! The marker is written later if the topic is restored.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::defer_txn_marker::{DeferTxnMarkerRequest, DeferTxnMarkerResponse};

@@ -14,8 +14,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::Operation;
 use crate::context::Context;
 
-/// The number of groups that are deleted concurrently, so that their records can share log batches. The limit leaves room in the
-/// coordinator's queues for other clients.
+/// The maximum number of groups that one request deletes concurrently. Concurrent deletions can share a batch in `__consumer_offsets`. The
+/// limit leaves room in the coordinator's queues for other clients.
 const CONCURRENT_DELETIONS_MAX: usize = 64;
 
 pub(crate) async fn handle<'r>(

@@ -1,5 +1,5 @@
-//! `DeleteRecords`: advances the log start offset of partitions. The records below it become unreadable at once, and their files are
-//! deleted as soon as possible.
+//! `DeleteRecords`: advances the log start offset of partitions. Records below the new offset become unreadable at once. Segment files that
+//! hold only such records are deleted as soon as possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -137,8 +137,8 @@ async fn prepare_deletion(
     if image.mirrors().writer_of(replica.key().topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
-    // Record the partition's new log start offset in the metadata first, because it also applies to the records in the object store. The
-    // caller then advances the start of the local log, as for any other topic.
+    // Record the new log start offset in the metadata first, because the offset also applies to the records in the object store. The caller
+    // then advances the start of the local log, as for a topic that is not tiered.
     let led = partitions::find_led(cx, named, asked.partition_index, -1).await?;
     let (key, before) = (
         replica.key(),

@@ -1,4 +1,4 @@
-//! `DescribeClientQuotas`: the entities that a filter matches, with their quotas.
+//! `DescribeClientQuotas`: returns the quotas of the entities (users, client ids or IP addresses) that match a filter.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use super::security::{Failure, check_cluster_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
-/// The values of `match_type`.
+/// The values of a filter component's `match_type`: match one exact name, the default entity, or any name.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY_NAME: i8 = 2;
 
-/// Maps each required entity type to the required name. `None` matches any name.
+/// A parsed filter: for each entity type (such as `user`), the name that a matching entity must have. `None` matches any name.
 type Filter<'a> = BTreeMap<&'a str, Option<EntityName>>;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

@@ -200,7 +200,7 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
         cluster: set,
         ..Layers::of_static(&StaticConfig::default())
     });
-    // As in Kafka, synonyms of lower precedence are left out, because they differ from broker to broker.
+    // As in Kafka, keep only the cluster-wide synonyms. Synonyms from other sources can differ from broker to broker.
     for entry in &mut entries {
         entry
             .synonyms
@@ -209,7 +209,8 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
     entries
 }
 
-/// Returns only the dynamic configs, which are stored in the metadata. This node does not know the static configs of other brokers.
+/// Returns the configs that are set dynamically in the broker or cluster layer of `layers`. Static configs are left out, because this node
+/// does not know the static configs of other brokers.
 fn dynamic_entries(layers: Layers<'_>) -> Vec<ConfigEntry> {
     let mut entries = describe::broker_entries(&layers, 1);
     let is_set = |name: &str| {

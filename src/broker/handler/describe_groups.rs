@@ -13,7 +13,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
 use crate::context::Context;
 
-/// The first version that returns an error for an unknown group. Earlier versions only report its state as `Dead`.
+/// The first version that returns `GROUP_ID_NOT_FOUND` for an unknown group. Earlier versions succeed and report the group as `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
 
 pub(crate) async fn handle<'r>(

@@ -158,7 +158,7 @@ fn describe_directory(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResul
         };
     }
     let (total_bytes, usable_bytes) = match dir.space() {
-        // Report no usable space on a full disk. The remaining bytes are reserved for the partition journal and for deletions.
+        // Report no usable space on a full disk. The remaining bytes are reserved for recording partition state and for deleting data.
         Ok(space) if dir.is_disk_full() => (wire_bytes(space.total), 0),
         Ok(space) => (wire_bytes(space.total), wire_bytes(space.available)),
         Err(error) => {

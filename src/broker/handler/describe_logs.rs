@@ -1,4 +1,5 @@
-//! `DescribeLogs`: reports the offsets and the damage of this broker's replicas, and the scrubber's progress.
+//! `DescribeLogs`: reports the offsets of this broker's replicas, any corruption in them, and the progress of the background checks
+//! (scrubs).
 //!
 //! The handler reads no log and never waits. If a log has to be opened first, the client retries.
 
@@ -22,9 +23,9 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::scrub::Pass;
 
-/// The maximum number of replicas listed for a request that names no partitions. It lists those that are damaged or may have lost records.
+/// A request that names no partitions gets the replicas that are damaged or may have lost records. At most this many are listed.
 const DAMAGED_REPLICAS_MAX: usize = 10_000;
-/// The most holes that are listed for one replica.
+/// The maximum number of holes (offset ranges that are missing because of corruption) listed for one replica.
 const HOLES_MAX: usize = 100;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
@@ -41,7 +42,8 @@ pub(crate) async fn handle(
         };
     }
     let broker = &*cx.broker;
-    // Read the scrubber's status before the replicas. If it shows a finished pass, the replicas then show all damage that the pass found.
+    // Read the status of the background check (scrub) before the replicas' state. If the response shows a finished check, it then also
+    // shows all damage that the check found.
     let scrub = broker.scrub_status();
     let image = broker.metadata.image();
     let possible_losses = broker.replicas.possible_losses(&image);
@@ -59,8 +61,8 @@ pub(crate) async fn handle(
             .keys()
             .filter_map(|key| replicas.find(key.topic, key.partition));
         let in_doubt = replicas.with_logs_in_doubt().chain(unreplicated);
-        // Of the logs that may have lost records, list only those that can be described now. A client would take an entry with an error
-        // for a damaged log that is being salvaged.
+        // List a log that may have lost records only if it can be described without an error. Clients interpret an entry with an error as a
+        // damaged log that is under repair.
         let in_doubt = in_doubt
             .take(DAMAGED_REPLICAS_MAX + 1)
             .filter(|it| describe_replica(broker, &image, it, false).is_ok());
@@ -79,8 +81,8 @@ pub(crate) async fn handle(
             let described =
                 find_replica(broker, &image, topic_id, partition_index).and_then(|replica| {
                     let mut log = describe_replica(broker, &image, &replica, request.open)?;
-                    // Also flag an unreplicated log that may have lost records. This affects no election, because a partition's only
-                    // replica is elected without a comparison of logs.
+                    // Also flag a log without other replicas if it may have lost records. The flag cannot affect a leader election here,
+                    // because a partition's only replica is elected without comparing logs.
                     log.is_in_doubt |= possible_losses.contains_key(&replica.key());
                     Ok(log)
                 });
@@ -162,7 +164,8 @@ fn describe_replica(
     })
 }
 
-/// Describes a cleanly closed log from the partition journal. Returns `None` if the log must be opened to learn its condition.
+/// Describes a cleanly closed log without opening it, from the state saved in its directory's partition journal. Returns `None` if the log
+/// was not closed cleanly or may be damaged, or if its partition or directory is unavailable.
 fn closed_log_condition(
     broker: &Broker,
     image: &MetadataImage,

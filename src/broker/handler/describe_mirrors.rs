@@ -1,5 +1,5 @@
-//! `DescribeMirrors`: reports the status of mirrors, or this broker's part of that status. Mirrors on other clusters also use this API, to
-//! read this cluster's inventory and users.
+//! `DescribeMirrors`: reports the status of cluster mirrors, for the whole cluster or for this broker alone. A mirror that copies from this
+//! cluster also uses this API, to learn what there is to copy and to export the users' credentials.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -103,7 +103,7 @@ impl<'a> UserExportAccess<'a> {
 mod tests {
     use super::*;
 
-    /// Invariant A3: the export to a standby is the only response that may contain credentials.
+    /// Invariant A3: the only response that may contain credentials is the export of users to a standby cluster.
     #[test]
     fn only_the_named_principal_gets_the_users_and_only_with_an_authorizer_and_tls() {
         let allowed = UserExportAccess {

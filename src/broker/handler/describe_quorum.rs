@@ -38,7 +38,8 @@ pub(crate) async fn handle<'r>(
     if metrics.leader != Some(metrics.node) {
         return error_response(ErrorCode::NotLeaderOrFollower);
     }
-    // Reject the request if this leader has lost its majority. Kafka's leader would have resigned, and would return the same code.
+    // Reject the request if this leader cannot reach a majority of the voters. In Kafka, such a leader resigns and then also returns
+    // `NOT_LEADER_OR_FOLLOWER`.
     if let Some(silent) = metrics.lost_majority() {
         return DescribeQuorumResponse {
             error_message: Some(majority::describe(metrics.node, &silent).into()),
@@ -134,7 +135,8 @@ fn replica_state(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaSta
     }
 }
 
-/// Lists the voters' endpoints. Only ottla's own client also gets the observers, because Kafka omits them and its tool prints every entry.
+/// Lists the voters' endpoints. The observers' endpoints are added only for ottla's own client: Kafka omits them, and they would change the
+/// output of Kafka's quorum tool.
 fn node_endpoints(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
     let observers = metrics.observers.iter().filter(|_| cx.is_own_client());
     let nodes = metrics

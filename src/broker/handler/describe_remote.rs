@@ -1,4 +1,4 @@
-//! `DescribeRemote`: the state of the object store, of sweeps and of backups.
+//! `DescribeRemote`: reports the status of the object store, of backups, and of the deletion of unneeded objects (sweeps).
 
 use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemoteResponse};
 

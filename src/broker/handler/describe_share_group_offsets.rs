@@ -1,5 +1,5 @@
-//! `DescribeShareGroupOffsets`: reports the start offsets and the lag of share groups. On request, it adds record counts and the complete
-//! `Progress` of each partition.
+//! `DescribeShareGroupOffsets`: reports the start offsets and the lag of share groups. On request, the response adds each partition's
+//! record counts (such as dead, redelivered and expired) and its complete delivery state (`Progress`).
 //!
 //! Some values, such as the lag, need information from the partition's leader. They are -1 if the leader does not answer.
 
@@ -66,7 +66,8 @@ pub(crate) async fn handle<'r>(
 }
 
 impl Broker {
-    /// Describes all partitions of a share group that this broker coordinates, with their counts, for the metrics.
+    /// Returns the offsets, lag and record counts (such as dead, redelivered and expired) of each partition of a share group, for the
+    /// metrics. Returns `None` on any failure, for example if this broker is not the group's coordinator.
     pub async fn share_group_offsets(
         self: &Arc<Self>,
         group: String,
@@ -145,7 +146,8 @@ async fn describe<'r>(
             }
             if extras.with_counts {
                 add_counts(partition, progress, log, store::has_tally(&cx.broker));
-                // Prefer a configuration error found here: a restarted leader reports no error until it has failed to write a dead letter.
+                // If records are waiting to be dead-lettered, prefer an error in the group's settings to the leader's error. A restarted
+                // leader reports no error until a write to the dead-letter topic has failed.
                 let is_dying = progress
                     .spans
                     .iter()
@@ -179,8 +181,8 @@ fn add_counts(
         fate == Fate::Delayed
     });
     if has_tally {
-        // The leader counts deleted records as expired only at the next fetch, so add them here. While any record is locked, add only those
-        // that were never delivered, because a member can still accept a deleted record that it has locked.
+        // Unprocessed records below the log start offset count as expired. The leader counts them only at the next fetch, so add them here.
+        // While members hold locks, add only records that were never delivered: a member can still accept a locked record.
         let uncertain = progress.spans.last().filter(|_| log.lent > 0);
         let deleted = uncertain.map_or(0, |it| it.end)..log.log_start_offset;
         partition.expired = progress
@@ -206,8 +208,8 @@ fn describable_topics(
     topics.collect()
 }
 
-/// Builds a topic's response without offsets or counts. A topic that the client may not describe gets a nil id, so the caller finds no
-/// values to fill in.
+/// Builds a topic's response without offsets or record counts. A topic that is unknown, or that the client may not describe, gets the nil
+/// id. The caller looks up offsets by id, and so fills in nothing for such a topic.
 fn empty_topic_response<'r>(cx: &Context, image: &MetadataImage, wanted: Wanted<'r>) -> Topic<'r> {
     let (topic, refusal) =
         if authorize(cx, Operation::Describe, Resource::Topic(&wanted.topic_name)) {

@@ -58,7 +58,7 @@ pub(crate) async fn handle<'r>(
     )
 }
 
-/// Whether the request's cursor, if it has one, names a requested topic and a non-negative partition.
+/// Whether the request's pagination cursor is absent or valid. A valid cursor names a requested topic and a non-negative partition.
 fn has_valid_cursor(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
     request.cursor.as_ref().is_none_or(|cursor| {
         let is_asked_for = request.topics.is_empty()

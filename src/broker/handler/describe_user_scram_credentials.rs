@@ -22,7 +22,7 @@ pub(crate) async fn handle<'r>(
     let access = check_cluster_access(cx, Operation::Describe);
     let image = cx.broker.metadata.image();
     let asked = request.users.unwrap_or_default();
-    // Maps each user to whether the request names it more than once. A request that names no user selects all users.
+    // The users to describe. The value is `true` if the request lists the user more than once. An empty request selects all users.
     let mut users: BTreeMap<&str, bool> = BTreeMap::new();
     for user in &asked {
         users

@@ -57,7 +57,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Waits for the old leaders to hand over to the elected leaders, and replaces each successful result with the outcome of that handover.
+/// Waits until the old leaders have handed their partitions over to the preferred replicas. A successful result in `outcome` becomes an
+/// error if the preferred replica has not become the leader in time.
 async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeout_ms: i32) {
     // Wait for only half of the request's timeout, so that the response arrives before the client times out.
     let deadline = clock::mono().saturating_add(controller_timeout(timeout_ms) / 2);

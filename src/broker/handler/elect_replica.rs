@@ -10,7 +10,7 @@ use crate::ToErrorCode;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// Whether the cluster's feature level is too low for this API. The controller may then run an older release that does not know it.
+/// Whether the cluster's feature level is too low for `ElectReplica`. If so, the controller may run an older release without this API.
 pub(crate) fn is_level_too_low(cx: &Context) -> bool {
     !cx.broker.metadata.load().supports(Feature::Repair)
 }

@@ -8,15 +8,15 @@
 //!
 //! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset. Both
 //!   offsets and the records come from one view of the partition, so they are consistent.
-//! - A follower reads up to the log end, and its fetch offset acknowledges all records below it (invariant R4). A fetch acknowledges
-//!   nothing if its broker epoch is stale (KIP-903), or if the broker holds no replica.
+//! - A follower reads up to the log end, and its fetch offset acknowledges all records below that offset (invariant R4). A fetch
+//!   acknowledges nothing if its broker epoch is stale (KIP-903), or if the sender holds no replica of the partition.
 //! - A follower may have several fetches in flight. Their acknowledgements are processed on arrival, but each fetch reads only after the
 //!   earlier fetches are answered (decision 0013).
-//! - Permissions apply to each request, not to its session. A client that fetches as a follower without permission gets an error for every
-//!   partition, and has none of a follower's privileges in quotas and sessions.
+//! - Permissions are checked for each request, not once per session. A client that claims to be a follower without permission gets an error
+//!   for every partition, and is treated as a consumer for quotas and sessions.
 //! - The response refers to records as file ranges, so the handler never copies them into memory. The log reads them only for verification,
 //!   if it has not recently written or verified them (invariant S9).
-//! - A wake-up is only a hint, so a waiting fetch reads all awake partitions again when it is woken.
+//! - A wake-up does not say which partition has new records, so a waiting fetch reads all awake partitions again when it is woken.
 //! - As in Kafka, a consumer's fetch still waits if some of its partitions are unknown or unauthorized. Other errors are returned at once.
 //!   A follower's fetch with an unknown partition returns at once too: the follower may have learned of a new topic before the leader, and
 //!   the topic's producers are waiting for that follower.
@@ -67,8 +67,8 @@ struct Fetch {
     max_bytes: u64,
     viewpoint: Viewpoint,
     session: SessionAsk,
-    /// The arrival time, set only for a follower that pipelines its fetches (it sends a `Grant`). The response reports how long the leader
-    /// held the fetch, which the follower needs to measure its network link.
+    /// When the request arrived. Set only for a follower that keeps several fetches in flight. The response reports how long the leader
+    /// held the fetch, so that the follower can subtract that time when it measures the network's latency.
     arrived_at: Option<Duration>,
 }
 
@@ -89,7 +89,7 @@ enum SessionMode {
     Incremental,
 }
 
-/// The state of a fetch that has passed the session checks.
+/// The state of a fetch whose session id and session epoch have been accepted.
 #[derive(Clone, Debug)]
 struct AdmittedFetch {
     fetch: Fetch,
@@ -101,7 +101,7 @@ struct AdmittedFetch {
     resting_count: usize,
     /// The version of the metadata from which `targets` was computed.
     judged_by: ImageVersion,
-    /// The number of fetches that the session had started when `targets` was computed. It reveals whether a later fetch has arrived since.
+    /// How many fetches the session had begun when `targets` was computed. If the session's count differs, `targets` is out of date.
     begun_count: u64,
     /// Gives access to tiered records, if the cluster has an object store.
     remote: Option<Arc<crate::remote::Remote>>,
@@ -139,7 +139,8 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     }
     let room = &cx.broker.last_fetches;
     let visit = visit.unwrap_or_else(|| learned.last_fetch.visit(room, &fetch.session));
-    // `visit` now holds the partitions. Free the request's lists, because the fetch may wait for a long time.
+    // The requested partitions have been copied into the session state (`visit`). Free the request's lists, because the fetch may wait for
+    // a long time.
     (fetch.session.partitions, fetch.session.forgotten) = (Vec::new(), Vec::new());
     let mut admitted = AdmittedFetch {
         fetch,
@@ -155,8 +156,8 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
         return serve_in_turn(cx, admitted);
     }
-    // Record a follower's fetch offsets before waiting for the metadata. An earlier fetch may be answered during the wait and mark these
-    // partitions as resting (fully read), and this fetch would then skip them.
+    // Record a follower's fetch offsets before waiting for this broker to apply the metadata. During the wait, the response to an earlier
+    // fetch may mark the partitions as fully read. This fetch would then skip them and never record its offsets.
     read::report_follower_progress(&admitted);
     Reply::waiting(async move {
         partitions::catch_up(&cx.broker, admitted.judged_by).await;
@@ -178,7 +179,8 @@ fn lock_sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
     sessions
 }
 
-/// Records a follower's acknowledgements, and then reads the partitions as soon as it is this fetch's turn in its session.
+/// Records a follower's fetch offsets as its acknowledgements. Then serves the fetch, once the session's earlier fetches are answered and
+/// the follower's limit on bytes in flight allows a response.
 fn serve_in_turn(cx: Context, admitted: AdmittedFetch) -> Reply {
     read::report_follower_progress(&admitted);
     if admitted.fetch.session.grant.is_none() || admitted.visit.has_turn() {
@@ -188,7 +190,8 @@ fn serve_in_turn(cx: Context, admitted: AdmittedFetch) -> Reply {
     }
 }
 
-/// Reads the partitions, and then answers or parks the fetch. The read continues asynchronously if it needs the disk or several steps.
+/// Reads the partitions, and then either responds or waits for more records. The read continues asynchronously if it needs the disk or is
+/// too large to do without yielding.
 fn read_then_answer(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     let mut reading = Reading::new(&admitted);
     let progress = steps::read_on_core(&cx, &admitted, &mut reading);
@@ -201,7 +204,8 @@ fn read_then_answer(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     })
 }
 
-/// Answers at once if the response is due. Otherwise parks the fetch to wait for more records, provided that the purgatory accepts it.
+/// Responds at once if the fetch need not wait, for example because it has `min_bytes`. Otherwise the fetch waits for more records, unless
+/// the purgatory (the set of waiting requests) refuses it.
 fn answer_or_park(cx: Context, admitted: AdmittedFetch, reading: Reading) -> Reply {
     if reading.is_due(&admitted.fetch) {
         return answer(&cx, &admitted, reading);

@@ -2,8 +2,8 @@
 //!
 //! The first authorized request creates the coordinator's internal topic.
 //!
-//! If the cluster's feature level does not support transactions, a request for a transaction coordinator gets an authorization error. Every
-//! client treats that error as fatal, whereas it would retry other errors until its timeout.
+//! If the cluster's feature level does not support transactions, a request for a transaction coordinator gets an authorization error. That
+//! error makes clients fail at once. After other errors, clients would retry until they time out.
 
 use std::borrow::Cow;
 
@@ -22,7 +22,7 @@ use crate::transactions;
 
 /// The first version in which a request can name several keys.
 const MULTIPLE_KEYS_SINCE: i16 = 4;
-/// The values of `key_type`.
+/// The values of the request's `key_type`, which says whether the keys are group ids or transactional ids.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -76,7 +76,8 @@ fn locate_coordinator<'r>(
     key_type: i8,
     key: Cow<'r, str>,
 ) -> Coordinator<'r> {
-    // A new cluster has no feature level until all of its initial nodes have registered. That does not count as too low.
+    // A new cluster has no feature level until all of its initial nodes have registered. `needs_upgrade_for` is false during that time, so
+    // clients do not get the fatal error.
     let is_level_too_low =
         key_type == TRANSACTION && image.needs_upgrade_for(Feature::Transactions);
     let located = match key_type {

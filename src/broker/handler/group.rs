@@ -25,7 +25,7 @@ pub(super) async fn ask<Q: Question>(
     question: Q,
 ) -> Result<Q::Answer, GroupError> {
     let answer = submit(cx, group, question).answer().await;
-    // Log the reason, because most responses have no field for an error message.
+    // Log a `TooLarge` error for the operator, because most responses of the group APIs have no field for an error message.
     if let Err(error @ GroupError::TooLarge) = &answer {
         tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
     }
@@ -71,7 +71,8 @@ pub(super) fn check_access(
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     match read_only::refusal(cx) {
-        // The Java producer would treat `POLICY_VIOLATION` as fatal in these APIs, and could then not abort its transaction.
+        // Return an authorization error for these two APIs. The Java producer would treat `POLICY_VIOLATION` as fatal, and could then not
+        // abort its transaction.
         Some(_) if matches!(cx.api, ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit) => {
             Err(ErrorCode::GroupAuthorizationFailed)
         }
@@ -80,7 +81,7 @@ pub(super) fn check_access(
     }
 }
 
-/// The identity that a member claims in its request.
+/// Bundles the member id, group instance id and generation from a request, for the coordinator to verify.
 pub(super) fn identity(member: &str, instance: Option<&str>, generation: i32) -> Identity {
     Identity {
         member: member.into(),
@@ -89,7 +90,7 @@ pub(super) fn identity(member: &str, instance: Option<&str>, generation: i32) ->
     }
 }
 
-/// The client's id and host, in Kafka's format.
+/// The client id and host to record for a group member. As in Kafka, the host is an IP address with a leading slash.
 pub(super) fn client(cx: &Context) -> Client {
     Client {
         id: cx.client_id.as_deref().unwrap_or_default().into(),
@@ -103,7 +104,7 @@ pub(super) fn code(result: &Result<(), GroupError>) -> ErrorCode {
         .map_or_else(ToErrorCode::code, |()| ErrorCode::None)
 }
 
-/// Returns an error message that names the group. Common errors use Kafka's wording, because operators search for it.
+/// Returns an error message that names the group. Common errors use Kafka's exact wording, so that operators can search for the text.
 pub(super) fn message(group: &str, error: &GroupError) -> String {
     let group = shortened(group);
     match error {

@@ -26,8 +26,8 @@ async fn heartbeat(cx: &Context, request: &HeartbeatRequest<'_>) -> Result<(), E
         ),
     };
     match group::ask(cx, &request.group_id, heartbeat).await {
-        // As in Kafka, a heartbeat succeeds while the coordinator is loading. The member's session restarts once the group is loaded, and
-        // most clients would abandon their session after an error.
+        // As in Kafka, a heartbeat succeeds while the coordinator is loading, because most clients would abandon their session after an
+        // error. This is safe: the member's session timeout restarts once the group is loaded.
         Ok(()) | Err(GroupError::LoadInProgress) => Ok(()),
         Err(error) => Err(error.code()),
     }

@@ -47,7 +47,7 @@ pub(crate) async fn handle<'r>(
 /// The error code and the error message for one resource.
 pub(super) type CodeAndText = (ErrorCode, Option<Cow<'static, str>>);
 
-/// Asks the controller to change the resources that passed their check. Returns one result for each entry of `checked`, in order.
+/// Sends the `Ok` entries of `checked` to the controller. Returns one result for each entry, in order. An `Err` entry is returned as it is.
 pub(super) async fn alter_checked(
     cx: &Context,
     checked: Vec<Result<AlterResource, CodeAndText>>,
@@ -99,7 +99,7 @@ async fn alter_at_controller(cx: &Context, changes: AlterConfigs) -> Vec<CodeAnd
     }
 }
 
-/// The broker keys that a change sets although their values will have no effect.
+/// Returns the broker config keys in `change` that ottla stores but ignores. Keys that `change` deletes are left out.
 fn unused_keys(change: &AlterResource) -> Vec<&'static str> {
     let names: Vec<_> = match (&change.resource, &change.change) {
         (NamedResource::Broker(_), ConfigChange::Incremental(ops)) => {

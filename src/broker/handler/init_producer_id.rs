@@ -1,4 +1,5 @@
-//! `InitProducerId`: gives an idempotent producer an id from this broker's block of ids, or bumps the epoch of a transactional producer.
+//! `InitProducerId`: returns a producer id and epoch. An idempotent producer gets a new id from the range that the controller has allocated
+//! to this broker. A transactional producer gets its id and next epoch from the transaction coordinator.
 
 use ottla_coordinator::transaction::request::{self, Answer, Init};
 use ottla_coordinator::transaction::state::Producer;
@@ -65,7 +66,8 @@ async fn init_producer(
     }
 }
 
-/// Maps the controller's errors, which producers do not expect, to an error that they retry. Only `UNKNOWN_SERVER_ERROR` is passed on.
+/// Replaces an error from the controller, which producers would not expect, with the retriable `COORDINATOR_LOAD_IN_PROGRESS`. Only
+/// `UNKNOWN_SERVER_ERROR` is returned unchanged.
 fn to_retriable_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownServerError => code,

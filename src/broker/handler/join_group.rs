@@ -1,4 +1,4 @@
-//! `JoinGroup`: adds a member to the next generation of a classic group. The response waits until that generation is formed.
+//! `JoinGroup`: adds a member to the next generation of a classic group. The response waits until the rebalance's join phase has ended.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use super::group;
 use crate::ToErrorCode as _;
 use crate::context::Context;
 
-/// The maximum length of the client id or instance id at the start of a member id. Kafka's clients limit an instance id to 249 characters.
+/// A generated member id starts with the group instance id or client id, truncated to this many bytes. Kafka's clients limit an instance id
+/// to 249 characters, so their instance ids are not truncated.
 const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
 /// The first version with a rebalance timeout. Earlier versions use the session timeout instead (KAFKA-8653).
 const REBALANCE_TIMEOUT_SINCE: i16 = 1;
@@ -64,7 +65,8 @@ pub(crate) async fn handle<'r>(
     match group::ask(cx, &request.group_id, join).await {
         Ok(joined) => success_response(joined),
         Err(error @ GroupError::MemberIdRequired) => error_response(cx, new_member, error.code()),
-        // Use `GROUP_MAX_SIZE_REACHED`, because clients expect that code in a join response and report it to the application.
+        // The group's state would be too large to store. Return `GROUP_MAX_SIZE_REACHED`, because clients expect that code in a `JoinGroup`
+        // response and report it to the application.
         Err(GroupError::TooLarge) => {
             error_response(cx, String::new(), ErrorCode::GroupMaxSizeReached)
         }
@@ -79,7 +81,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Truncates a name for use in a member id, which is stored and must fit into a protocol string.
+/// Truncates a client id or group instance id for use as the start of a member id. The whole member id must fit into a protocol string.
 fn member_id_prefix(name: &str) -> &str {
     let end = name.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX);
     name.get(..end).unwrap_or(name)

@@ -11,7 +11,7 @@ use ottla_wire::error_code::ErrorCode;
 use crate::ToErrorCode as _;
 use crate::context::Context;
 
-/// The code and the message of a response.
+/// The error code and the error message for a response.
 pub(super) type Outcome = (ErrorCode, Option<Cow<'static, str>>);
 
 pub(super) fn refusal(error: &KeptTopicError) -> Outcome {
@@ -24,9 +24,10 @@ pub(super) fn name_of(cx: &Context, id: TopicId) -> Option<Arc<str>> {
     Some(image.deletions().kept(id)?.name().clone())
 }
 
-/// Sends a change to the controller, and waits until this node has applied it to its replicas.
+/// Sends `change` to the controller. On success, waits until this node has applied the resulting metadata to its replicas.
 pub(super) async fn alter(cx: &Context, timeout_ms: i32, change: AlterKeptTopics) -> Outcome {
-    // Below this feature level there are no kept topics, and the request was not forwarded to the controller.
+    // If the feature level is too low, deleted topics are not kept. Reject the request here, because it was not forwarded to the
+    // controller.
     if !cx.broker.metadata.load().supports(Feature::KeptTopics) {
         return refusal(&KeptTopicError::NotKept);
     }

@@ -1,4 +1,4 @@
-//! Tests of which partitions a fetch reads. The handler's tests cover partitions that wake because their replica has changed.
+//! Tests of which partitions a fetch reads. Reads that a change of the replica triggers are covered by the tests of the `Fetch` handler.
 
 use proptest::prelude::*;
 
@@ -26,7 +26,7 @@ fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
     named.iter().map(ask).collect()
 }
 
-/// Partitions 0, 1 and 2, all resting.
+/// Returns partitions 0, 1 and 2, all read to the end, so that the next fetch skips them.
 fn idle_partitions() -> Partitions {
     let mut partitions = Partitions::default();
     partitions.replace(&asks(&[(0, 5), (1, 5), (2, 5)]));
@@ -63,7 +63,7 @@ fn a_partition_stays_awake_while_there_is_more_to_tell() {
             must_be_named: true,
             ..empty_answer()
         },
-        // The other partitions have used up the response's bytes.
+        // Records remain but none were returned, as when other partitions have used up the response's byte limit.
         PartitionAnswer {
             is_at_end: false,
             ..empty_answer()
@@ -123,7 +123,8 @@ fn all_partitions_are_read_after_the_change_queue_overflows() {
 }
 
 proptest! {
-    /// After each full request, exactly its partitions remain, and a fetch reads only those whose parameters changed.
+    /// After each full request, the session holds exactly the request's partitions. The fetch reads only the partitions that are new or
+    /// have changed parameters.
     #[test]
     fn full_requests_agree_with_a_map(
         requests in prop::collection::vec(prop::collection::vec((0_i32..6, 0_i64..2), 0..8), 1..12),

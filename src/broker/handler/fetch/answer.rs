@@ -129,7 +129,7 @@ impl<'a> ResponseParts<'a> {
     }
 }
 
-/// Adds the read of one partition to the replication throttle and to the metrics.
+/// Counts the bytes read from one partition towards the replication throttle, and updates the partition's traffic metrics.
 fn record_traffic(target: &Target, read: &PartitionRead, is_follower: bool) {
     let bytes = read.range.as_ref().map_or(0, FileRange::len);
     if let Some(throttle) = &target.throttle {
@@ -215,7 +215,7 @@ fn partition_data(
     }
 }
 
-/// Whether the code counts as a failed fetch in the metrics. Errors that are normal in a healthy cluster do not count.
+/// Whether `code` counts as a failed fetch in the metrics. Errors caused by a leader change or an out-of-range offset do not count.
 fn is_failure(code: ErrorCode) -> bool {
     use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
     let is_usual = matches!(

@@ -1,10 +1,11 @@
-//! Makes a fetch wait for its turn in the session, or for more records.
+//! Makes a fetch wait, either for the earlier fetches of its session or for more records.
 //!
-//! The session already watches the fetch's partitions. The fetch first collects their change notifications, and then reads every partition
-//! that has changed or has unread records. No change is missed: the read sees earlier changes, and later changes count towards the next
-//! wake-up.
+//! The session subscribes to the changes of its partitions. A fetch first collects the change notifications, and then reads every partition
+//! that has changed or has unread records. No change is missed: the read sees the changes before the collection, and later changes leave
+//! new notifications.
 //!
-//! The client chooses how long the fetch waits. Topic ACLs are therefore checked again after the wait, in case a permission was revoked.
+//! A client can make its fetch wait for a long time. Topic ACLs are therefore checked again after the wait, in case a permission was
+//! revoked.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::context::Context;
 use crate::purgatory::Place;
 use crate::reply::Reply;
 
-/// The minimum time that a consumer's fetch waits for a log to open, if the response would otherwise be empty.
+/// If a consumer's response would be empty while a log is still opening, a shorter `max_wait` is extended to this time.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Waits until the follower's earlier fetches are answered and its limit on bytes in flight allows a response, and then serves the fetch.
@@ -43,7 +44,8 @@ pub(super) async fn wait_for_turn(cx: Context, mut admitted: AdmittedFetch) -> R
     read_then_answer(cx, admitted)
 }
 
-/// Waits until the response is due or the fetch times out, and then answers. `first` is the result of the initial read.
+/// Waits until the fetch has enough records, has another reason to respond, or times out. Then responds. `first` is the result of the read
+/// before the wait.
 pub(super) async fn wait_for_records(
     cx: Context,
     mut admitted: AdmittedFetch,
@@ -71,8 +73,8 @@ pub(super) async fn wait_for_records(
     answer(&cx, &admitted, reading)
 }
 
-/// Sleeps until a new read may find more than `reading`, and returns true. Returns false without sleeping if the fetch must stop waiting.
-/// The timeout is measured from `start`.
+/// Sleeps until the partitions should be read again, and then returns `true`. Returns `false` without sleeping if the fetch must respond
+/// now, for example because its timeout, measured from `start`, has expired.
 async fn sleep_until_change(
     cx: &Context,
     admitted: &AdmittedFetch,

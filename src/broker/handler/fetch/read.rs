@@ -27,15 +27,16 @@ pub struct PartitionRead {
     pub log_start_offset: i64,
     pub diverging_epoch: EpochEndOffset,
     pub range: Option<FileRange>,
-    /// The transactions in the range that a `read_committed` consumer skips.
+    /// The aborted transactions that overlap `range`. A `read_committed` consumer uses them to skip aborted records.
     pub aborted: Vec<AbortedTransaction>,
-    /// Another replica that the consumer should read from.
+    /// The preferred read replica (KIP-392): a replica in the consumer's rack, from which the consumer should fetch instead.
     pub nearby: Option<BrokerId>,
     /// Whether the response must send the log start offset to the follower, even if the session has sent it before.
     must_send_log_start: bool,
     /// Whether the fetch offset has reached the end of the range that the client may read.
     is_at_end: bool,
-    /// The end of the returned records, at which a follower's next in-flight fetch continues. It is set only if the fetch has a stream id.
+    /// The end of the returned records, where the follower's next fetch continues. Set only for a follower with several fetches in flight,
+    /// whose request has a nonzero `stream_id`.
     sent: Option<Sent>,
     /// Whether the read was postponed because it may need the disk. The partition has records for the client, but `range` is `None`.
     pub(super) is_deferred: bool,
@@ -93,21 +94,22 @@ pub struct Reader {
 pub(super) struct Reading {
     pub(super) partitions: Vec<PartitionRead>,
     pub(super) bytes: u64,
-    /// The number of partitions that may receive records while the fetch waits, including the unchanged partitions that it has skipped.
+    /// The number of partitions that may receive records while the fetch waits. Partitions that were skipped as unchanged count too.
     awaited_count: usize,
-    /// Whether the fetch must be answered at once, because waiting cannot improve some partition's result.
+    /// Whether the fetch must respond without waiting for `min_bytes`, for example because a partition has an error or more records than
+    /// fit.
     pub(super) is_urgent: bool,
-    /// Some partition's log is not open yet.
+    /// Whether the log of at least one partition is still being opened.
     pub(super) is_opening: bool,
-    /// Set if some partition waits for a download from the object store. The value is the number of downloads that had finished before the
-    /// first cache miss, so the fetch can wake up when another one finishes.
+    /// Set if a partition needs records that are not yet downloaded from the object store. The value is the broker's count of finished
+    /// downloads just before the first cache miss. The fetch wakes up when that count changes.
     pub(super) missed_at: Option<u64>,
-    /// Some read has waited for the disk.
+    /// Whether any of these reads went to the disk instead of being served from the page cache.
     pub(super) has_needed_disk: bool,
 }
 
 impl Reading {
-    /// Starts a pass in which no partition has been read yet.
+    /// Returns empty results, before any of the fetch's partitions has been read.
     pub(super) fn new(admitted: &AdmittedFetch) -> Self {
         Self {
             partitions: Vec::with_capacity(admitted.targets.len()),
@@ -120,7 +122,7 @@ impl Reading {
         }
     }
 
-    /// The partitions that are still to be read, in their order.
+    /// The fetch's partitions that have no result yet, in reading order.
     pub(super) fn unread<'a>(&self, admitted: &'a AdmittedFetch) -> &'a [Target] {
         admitted
             .targets
@@ -137,7 +139,7 @@ impl Reading {
         if !target.is_unknown {
             self.awaited_count += 1;
             self.bytes += found.range.as_ref().map_or(0, FileRange::len);
-            // Answer at once if the read left records behind, because waiting cannot add anything to this partition's result.
+            // Respond at once if the partition has more records than this read returned, because waiting would not enlarge the result.
             self.is_urgent |=
                 found.is_deferred || found.range.as_ref().is_some_and(FileRange::has_more);
             self.is_urgent |= found.error_code.is_error() && !is_opening(&found)
@@ -160,9 +162,10 @@ impl Reading {
         self.is_urgent || self.awaited_count == 0 || (is_enough && !is_worth_more)
     }
 
-    /// Whether the fetch should wait for a log to open, even beyond its `max_wait`. This applies to a consumer that has no records yet.
+    /// Whether the fetch should wait for a log to open, even beyond `max_wait`. Only a consumer's fetch that has found no records does.
     ///
-    /// A follower never waits for this. Its next fetch acknowledges its other partitions, so a delay would hold up `acks=all` producers.
+    /// A follower never waits for a log to open. The follower acknowledges the records of its other partitions with its next fetch, so a
+    /// delay would hold up `acks=all` producers.
     pub(super) fn waits_to_open(&self, fetch: &Fetch) -> bool {
         self.is_opening && self.bytes == 0 && fetch.viewpoint.follower.is_none()
     }
@@ -221,10 +224,10 @@ impl PartitionRead {
     }
 }
 
-/// Reads a log as [`LogView::read`] does, or defers the read by returning `None`.
+/// A function that reads a log like [`LogView::read`]. It may return `None` to postpone a read that could block on the disk.
 pub(super) type ReadFn = fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
-/// The error for a partition whose log is not open yet. Clients retry it, and it does not signal a change of leader.
+/// The error code for a partition whose log is not open yet. Clients retry after this code without assuming that the leader has changed.
 const LOG_OPENING_ERROR: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 fn is_opening(read: &PartitionRead) -> bool {
@@ -260,16 +263,16 @@ pub(super) fn read_target(
     match &**replica.view() {
         View::Led(led) => {
             let mut read = read_tiers(led.into());
-            // Redirect the consumer to the replica in its rack only if every in-sync replica has the fetch offset. They all have the
-            // committed records, but some may have advanced their log start earlier than others.
+            // Redirect the consumer to the replica in its rack only if every in-sync replica has the fetch offset. The offset must be at
+            // most the high watermark, and at least `common_start`, because replicas delete old records at different times.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
             if target.nearby.is_some() && is_there && !read.error_code.is_error() {
                 read.nearby = target.nearby;
                 read.range = None;
             }
-            // Do not throttle the response that lets a follower catch up. The follower may then join the ISR, and producers would wait for
-            // it.
+            // Throttle only if more records follow this response. After the last response the follower may join the ISR, and throttling
+            // would then delay `acks=all` producers.
             let is_far_behind = read.range.as_ref().is_some_and(FileRange::has_more);
             let throttle = target.throttle.as_ref().filter(|_| is_far_behind);
             if throttle.is_some_and(|throttle| throttle.closed_for(clock::mono()).is_some()) {
@@ -346,14 +349,14 @@ fn read_snapshot(
         }
         Ok(Some(range))
     });
-    // A follower that reaches offsets that the leader has lost to disk damage gets an empty response and waits. The response confirms that
-    // the two logs agree up to this offset, which allows the follower to supply records for repairs.
+    // If the leader has lost the requested offsets to disk damage, a follower gets an empty result instead of an error. The result confirms
+    // that the two logs agree up to the fetch offset, which allows the follower to supply records for the repair.
     if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
         return Ok(read);
     }
     let range = found.map_err(|error| {
         let code = error.code();
-        // Do not report damage here: the storage layer has already reported it once, when it found the damage.
+        // Log only unexpected errors. The storage layer has already logged any corruption when it found the corruption.
         if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. })
             && !log.is_suspect()
         {
@@ -392,8 +395,9 @@ pub(super) fn report_follower_progress(admitted: &AdmittedFetch) {
     }
 }
 
-/// Returns the progress that a follower's fetch proves, or `None` if it proves nothing. `is_eligible` says whether the follower may be in
-/// the ISR, according to the metadata version `judged_by`.
+/// Returns how far a follower has replicated the log, according to its fetch. Returns `None` if the fetch has the wrong leader epoch or an
+/// offset outside the log, or if the follower's log may have diverged. `is_eligible` says whether the follower may be in the ISR, according
+/// to the metadata version `judged_by`.
 pub fn progress_of(
     led: &Led,
     ask: &PartitionAsk,
@@ -421,8 +425,9 @@ pub fn progress_of(
     })
 }
 
-/// Whether the follower's records are all from earlier leader epochs and end exactly at this log's start. They may have diverged, and the
-/// leader has deleted the epochs needed to check that. The follower's progress counts only after it has dropped those records.
+/// Whether the follower has records that the leader cannot check for divergence: they are from earlier leader epochs, and end exactly at
+/// the leader's log start offset. The leader has deleted its epoch history below that offset. The follower's fetch offset counts as
+/// progress only after the follower has deleted these records.
 fn has_unverifiable_records(moment: &PartitionSnapshot<'_>, ask: &PartitionAsk) -> bool {
     ask.fetch_offset == moment.log.log_start().get()
         && (0..ask.fetch_offset).contains(&ask.log_start_offset)

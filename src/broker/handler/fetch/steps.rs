@@ -1,6 +1,7 @@
 //! Reads the partitions of a fetch in short steps, so that one fetch cannot block other clients.
 //!
-//! The read starts on the data core. As soon as a partition may need the disk, it continues on the `cold-read` threads.
+//! The read starts on the connection's thread (a data core). As soon as a partition may need the disk, the read moves to the `cold-read`
+//! thread pool, which may block.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +14,18 @@ use super::read::{ReadFn, Reading, read_target};
 use crate::cold_reads::{self, DiskReads};
 use crate::context::Context;
 
-/// The maximum number of partitions that a data core reads before it yields to its other connections.
+/// The maximum number of partitions that a fetch reads before it lets the thread serve other connections.
 const CORE_STEP_PARTITIONS_MAX: usize = 2048;
-/// After reading for this long, a data core checks whether it has accessed the disk. The check costs a system call.
+/// While a connection's thread reads partitions, it checks this often whether the reads went to the disk. Each check costs a system call.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_micros(500);
-/// The time slice of a fetch on a `cold-read` thread. When it is used up, the fetch yields to other readers before its next partition.
+/// How long a fetch may occupy a thread of the pool for disk reads. After this time, the fetch finishes its current partition and lets
+/// other fetches run.
 const THREAD_STEP_TIME: Duration = Duration::from_millis(20);
-/// After waiting this long for the disk, a fetch returns the records that it has, if any, and leaves the remaining partitions to the next
-/// fetch. Otherwise a client that reads thousands of cold partitions would time out again and again.
+/// After waiting this long for the disk, a fetch that has found some records returns them, and leaves the remaining partitions to the next
+/// fetch. Otherwise a client that reads thousands of uncached partitions would time out repeatedly.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The outcome of one step on the data core.
+/// Why `read_on_core` returned: all partitions are read, the thread must serve other connections first, or a read may need the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Done,
@@ -45,7 +47,7 @@ pub(super) async fn finish(
     mut reading: Reading,
     mut progress: Progress,
 ) -> Reading {
-    // The deadline is not reset when the read restarts, because a follower replaces a connection that stays silent for too long.
+    // The deadline for disk reads is set once, and survives restarts of the read. A follower reconnects if a response takes too long.
     let mut deadline = None;
     loop {
         match progress {
@@ -64,7 +66,7 @@ pub(super) async fn finish(
     }
 }
 
-/// Reads up to `CORE_STEP_PARTITIONS_MAX` more partitions on the data core. Stops at the first partition that may need the disk.
+/// Reads up to `CORE_STEP_PARTITIONS_MAX` more partitions on the connection's thread. Stops at the first partition that may need the disk.
 pub(super) fn read_on_core(
     cx: &Context,
     admitted: &AdmittedFetch,
@@ -112,8 +114,8 @@ pub(super) fn read_on_core(
     progress
 }
 
-/// Discards the results so far, because the data core has accessed the disk. The records may have come from the disk instead of the page
-/// cache, so they must be verified even if they were written recently (invariant S9).
+/// Discards the fetch's results so far, after this thread was found to have read from the disk. Records that come from the disk must have
+/// their checksums verified, even if they were written recently (invariant S9).
 fn restart_after_disk_access(admitted: &AdmittedFetch, reading: &mut Reading) -> Progress {
     reading.ranges().for_each(FileRange::distrust);
     *reading = Reading::new(admitted);

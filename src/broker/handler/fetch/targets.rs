@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::fetch_session::{PartitionAsk, PartitionKey, Place, TopicKey};
 use crate::partitions::{self, Missing, Named};
 
-/// One partition to be read.
+/// One partition that a fetch must read, with the results of its metadata lookup and access checks.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) place: Place,
@@ -37,7 +37,8 @@ pub(super) struct Target {
 }
 
 impl AdmittedFetch {
-    /// Collects the session's change notifications, and then calls `find_targets` and returns its result.
+    /// Begins this fetch in its session, and fills `targets` with the partitions to read. Returns `true` if this broker has not yet applied
+    /// the latest metadata to one of those partitions.
     pub(super) fn begin(&mut self, cx: &Context) -> bool {
         if let Some(mut session) = self.visit.open() {
             session.partitions.begin();
@@ -45,7 +46,7 @@ impl AdmittedFetch {
         self.find_targets(cx)
     }
 
-    /// Whether a later fetch has changed the session since the targets were found.
+    /// Whether `targets` is out of date, because the follower has begun another fetch in the same session since `find_targets` ran.
     pub(super) fn is_overtaken(&self) -> bool {
         self.fetch.session.grant.is_some()
             && self
@@ -54,7 +55,8 @@ impl AdmittedFetch {
                 .is_some_and(|it| it.partitions.begun_count() != self.begun_count)
     }
 
-    /// Fills `targets` with the partitions to read. Returns true if this broker has not yet applied the metadata of one of them.
+    /// Fills `targets` with the partitions to read. Returns `true` if this broker has not yet applied the latest metadata to one of those
+    /// partitions.
     pub(super) fn find_targets(&mut self, cx: &Context) -> bool {
         let Some(mut session) = self.visit.open() else {
             // A later fetch of the same client has superseded this fetch.
@@ -73,7 +75,8 @@ impl AdmittedFetch {
         let mut is_behind = false;
         let (follower, is_refused) = (viewpoint.follower, viewpoint.is_refused);
         let (reads_anywhere, rack) = (viewpoint.reads_anywhere, viewpoint.rack.as_str());
-        // Redirect consumers to their rack only from this feature level on. Followers of older releases would send them back to the leader.
+        // Redirect consumers to a follower in their rack only if the feature level supports `Reassignments`. Otherwise the follower may run
+        // an older release, which would send the consumers back to the leader.
         let sends_nearby = cx.broker.config.broker.reads_nearby
             && !rack.is_empty()
             && image.supports(Feature::Reassignments);
@@ -157,7 +160,7 @@ fn is_throttled(
 /// Validates a follower's fetch of one partition, and returns whether the follower may be in the ISR.
 ///
 /// # Errors
-/// Returns the partition's error code if the follower holds no replica of it, or if the follower's broker epoch is stale.
+/// Returns the error code for the response if the follower holds no replica of the partition, or if its broker epoch is stale.
 pub fn standing(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -168,7 +171,7 @@ pub fn standing(
     let found = partitions::find_partition(topic, partition).ok();
     let directory = found.and_then(|(_, partition)| partition.directory_of(follower.id));
     let Some(directory) = directory else {
-        // This broker's metadata may be out of date, so return an error that the follower retries.
+        // The metadata list no replica on the follower. They may be out of date, so return an error after which the follower retries.
         return Err(if ask.current_leader_epoch >= 0 {
             ErrorCode::UnknownLeaderEpoch
         } else {
@@ -178,7 +181,7 @@ pub fn standing(
     let Some(registration) = image.brokers().find(follower.id) else {
         return Ok(false);
     };
-    // A stale broker epoch means that an earlier process sent the fetch. The broker's log may have changed since then.
+    // Reject a fetch with a stale broker epoch. The follower sent it before registering again, and may have lost records in a restart.
     let is_older = |epoch| epoch < registration.epoch;
     if follower.epoch.is_some_and(is_older) {
         return Err(ErrorCode::NotLeaderOrFollower);

@@ -7,8 +7,8 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use super::*;
 use crate::handler::tests::with_world;
 
-/// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset before the high watermark and the records, so records
-/// appended in between reached consumers that must not see them.
+/// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset, the high watermark and the records at different times.
+/// Consumers could therefore get uncommitted records that were appended in between.
 #[test]
 fn offsets_and_records_come_from_one_view() {
     with_world(&[], |world| async move {

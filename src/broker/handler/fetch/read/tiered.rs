@@ -25,7 +25,8 @@ pub(super) fn read(
     let is_local = offset >= moment.log.log_start();
     let Some(log) = remote.log(replica.key()) else {
         if !is_local && moment.led.is_none() && replica.is_tiered() {
-            // Send the consumer to the leader. This follower may have dropped uploaded records before its metadata show the upload.
+            // Send the consumer to the leader. This follower may have deleted its local copy of uploaded records before its metadata list
+            // the upload, so the offset may still be valid.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return read_snapshot(moment, ask, reader, look);
@@ -46,8 +47,9 @@ pub(super) fn read(
         if let Some(chunk) = remote.view_at(replica.key(), offset) {
             // Answer at once: more records follow this downloaded chunk, so waiting for `min_bytes` would only slow the consumer down.
             reading.is_urgent = true;
-            // A chunk knows only its own leader epochs, so it cannot detect every divergence. Check for divergence only if the client's
-            // last epoch is older than that of the record before `offset`. A mirror has then copied a record that was later replaced.
+            // A chunk (one downloaded object) holds only part of the leader epoch history, so the usual divergence check is unreliable. Run
+            // the check only if the client's last epoch is older than the epoch of the record before `offset`. In that case the client,
+            // such as a mirror, has a record that was later replaced.
             let before = chunk.epoch_at(offset.saturating_sub(1));
             let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
             read_snapshot(
