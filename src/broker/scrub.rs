@@ -26,9 +26,9 @@ pub use driver::run;
 pub struct Pass {
     /// Whether the pass has logs left to read.
     pub is_running: bool,
-    /// The number of logs in the pass. After a restart, the counts cover only the logs that were left.
+    /// The number of logs in the pass. If the pass resumed after a restart, all counts here cover only the logs that it still had to read.
     pub logs_total: u32,
-    /// The logs that the pass has finished with, including the damaged and the unread ones.
+    /// The number of logs that the pass has finished with, including `logs_damaged` and `logs_unread`.
     pub logs_done: u32,
     /// The logs in which the pass found damage.
     pub logs_damaged: u32,
@@ -36,7 +36,7 @@ pub struct Pass {
     pub logs_unread: u32,
     /// The bytes that the pass has verified.
     pub bytes_done: u64,
-    /// When a pass of this kind last finished.
+    /// When a pass of the same kind (scheduled or requested) last finished.
     pub finished: Option<WallMillis>,
 }
 
@@ -51,7 +51,7 @@ pub struct ScrubStatus {
     pub bytes: u64,
 }
 
-/// The state that the scrubber's thread shares with the handlers.
+/// The state that the scrubber's thread shares with the request handlers.
 #[derive(Debug, Default)]
 pub(super) struct Scrubber {
     shared: Mutex<Shared>,
@@ -61,7 +61,7 @@ pub(super) struct Scrubber {
 #[derive(Debug, Default)]
 struct Shared {
     status: ScrubStatus,
-    /// The logs that were requested, until the thread adds them to its pass.
+    /// The logs for which a scrub was requested, and which the scrubber's thread has not yet added to the requested pass.
     request: Option<Request>,
 }
 
@@ -72,7 +72,7 @@ struct Request {
 }
 
 impl Scrubber {
-    /// Starts a pass over all logs, or extends the requested pass that is running.
+    /// Requests a scrub of all logs. If a requested pass is already running, the logs are added to that pass.
     pub(crate) fn request_all(&self) {
         self.extend(|request| request.is_for_all = true);
     }

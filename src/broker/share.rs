@@ -2,9 +2,10 @@
 //!
 //! For each group and partition, the leader keeps a *window*, which records which member holds which record. A [`lender`] owns one
 //! window, and its [`driver`] task saves the window's *progress* with the group's coordinator. A [`session`] connects a member with
-//! the lenders of its partitions. A lender exists only while a session uses it or it has work left.
+//! the lenders of the member's partitions. A lender is removed once no session uses it and its pending work is done.
 //!
-//! Locks are taken in this order: the sessions, one session, the lenders, one lender, an inbox. None is held during I/O.
+//! Mutexes are locked in this order: the map of sessions, one session, the map of lenders, one lender, a session's inbox.
+//! No mutex is held during I/O.
 
 pub(crate) mod acknowledge;
 pub(crate) mod bidding;
@@ -47,7 +48,8 @@ use crate::partitions::{self, Missing, Named};
 use crate::read_only;
 use lender::Lender;
 
-/// How long a request waits for its changes to be saved. It must stay below the 5 seconds that franz-go allows beyond a fetch's wait.
+/// How long a request waits for the group's coordinator to save the request's changes.
+/// This must stay below 5 seconds, because the franz-go client gives up 5 seconds after a fetch's maximum wait.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The longest member id, which is the length of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -60,7 +62,7 @@ pub(crate) type Key = (Uuid, i32);
 pub(crate) struct Shares {
     sessions: Arc<session::Sessions>,
     lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<Lender>>>,
-    /// Numbers this broker's loads of a group's progress, so that the coordinator can tell a later load from an earlier one.
+    /// A counter for this broker's requests to load a group's progress. The coordinator uses the numbers to order these requests.
     claims: AtomicI64,
     warned: Mutex<warnings::Recent>,
     /// When a `TakeShareTurn` request to each broker last timed out. Such a broker is not asked again for a while.
@@ -118,7 +120,8 @@ impl From<ErrorCode> for Refusal {
 /// Checks that the cluster supports share groups, that the client may perform `operation` on the group, and that the cluster is
 /// not read-only for this request.
 pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<GroupId, Refusal> {
-    // A new cluster has no feature level until its first nodes have registered. It passes this check, but has no coordinators yet.
+    // A new cluster has no feature level until its first nodes have registered. Such a cluster passes this check, which is harmless
+    // because it has no group coordinators yet.
     let level = cx.broker.metadata.load().feature_level();
     if Feature::ShareGroups.needs_upgrade_from(level) {
         let message = Feature::ShareGroups.refusal().to_string();
@@ -154,7 +157,7 @@ pub(crate) fn admit_member(
     ))
 }
 
-/// The deadline for a request that starts to wait now for its changes to be saved.
+/// The time until which a request may wait for the coordinator to save its changes, if the wait starts now.
 pub(crate) fn save_deadline() -> MonoMillis {
     clock::mono().saturating_add(SAVE_TIMEOUT)
 }

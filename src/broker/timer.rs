@@ -1,8 +1,9 @@
-//! The timers for the deadlines of one core's waiting requests. The core sleeps until a single *alarm*, and then fires all due timers.
+//! The timers for the deadlines of the requests that wait on one data thread. The thread sleeps until a single wake-up time, the
+//! *alarm*, and then fires all due timers.
 //!
 //! - Deadlines are rounded up to ticks of 4 ms, so a timer never fires early.
 //! - The alarm is never later than the first timer. Cancelling a timer does not move the alarm. Most requests are answered long before
-//!   their deadlines, and moving the alarm for each of them would cost more than one needless wake-up.
+//!   their deadlines, and moving the alarm for each answered request would cost more than an occasional needless wake-up.
 //! - The timers do not read a clock. The caller passes in the time.
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::task::Waker;
 
 use ottla_storage::time::MonoMillis;
 
-/// The length of a tick, and so the most by which a deadline is rounded up. Timers in the same tick share a wake-up.
+/// Deadlines are rounded up to a multiple of this many milliseconds (a tick). Timers in the same tick share one wake-up.
 const TICK_MILLIS: u64 = 4;
 
 /// Identifies a timer until it fires or is cancelled.
@@ -20,7 +21,7 @@ pub(crate) struct TimerId {
     serial: u64,
 }
 
-/// The deadlines of one core.
+/// The pending timers of one data thread.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     waiting: BTreeMap<TimerId, Waker>,
@@ -86,8 +87,8 @@ mod tests {
     }
 
     proptest! {
-        /// The core advances the timers only when the alarm rings. Each timer still fires once, within a tick of its
-        /// deadline, and a cancelled one never fires.
+        /// The test calls `advance` only at the times that `alarm` returns, as a data thread does. Each timer must still fire once, within
+        /// a tick of its deadline. A cancelled timer must never fire.
         #[test]
         fn a_timer_fires_once_and_in_time(
             steps in prop::collection::vec((0_u64..300, 0_u64..2000, any::<bool>()), 1..40),
@@ -121,7 +122,8 @@ mod tests {
         }
     }
 
-    /// Regression: the core woke at the deadline of every request, even if it had long been answered. That was several times per record.
+    /// Regression: a data thread woke at the deadline of every request, even of requests that were already answered.
+    /// This caused several wake-ups per record.
     #[test]
     fn cancelled_timers_cause_at_most_one_wake_up_per_timeout() {
         let mut timers = Timers::default();

@@ -27,8 +27,8 @@ pub(crate) fn are_enabled(image: &MetadataImage) -> bool {
     image.supports(Feature::Transactions)
 }
 
-/// Whether this broker leads the partition with too few in-sync replicas to commit anything. Callers then fail at once instead of
-/// waiting, because the requests of other transactions or groups share the same connection.
+/// Whether this broker leads the partition and the ISR is too small to commit a write. Callers then fail at once, because a waiting
+/// request would delay the requests of other transactions or groups on the same connection.
 pub(crate) fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionIndex) -> bool {
     let image = broker.metadata.load();
     let Some(topic) = image.topics().by_name(topic) else {
@@ -49,7 +49,7 @@ pub(crate) async fn ask(broker: &Broker, id: &str, operation: Operation) -> Resp
     ask_for(None, broker, id, operation).await
 }
 
-/// Like `ask`, but also charges the transactional id's state to the client `caller`.
+/// Like `ask`, but also counts the memory of the transactional id's state against the limits of the client `caller`.
 pub(crate) async fn ask_for(
     caller: Option<Caller>,
     broker: &Broker,

@@ -1,4 +1,5 @@
-//! Asks the replicas of partitions without a leader to describe their logs, and passes the answers to the controller.
+//! Prepares unclean elections. It asks the replicas of leaderless partitions to describe their logs, and passes the answers to the
+//! controller.
 //!
 //! This runs only on the controller's node. [`Inquiry`] decides which brokers to ask, and when an election is due. Brokers are asked in
 //! parallel, with at most one request in flight to each, so a hung broker does not delay the answers of the others.
@@ -23,11 +24,12 @@ use tokio::task::JoinSet;
 
 use crate::Broker;
 
-/// The pause before a broker is asked again, because its logs were still opening.
+/// The pause before `DescribeLogs` is resent after an incomplete or outdated answer, for example while the broker's logs are opening.
 const ASK_AGAIN_PAUSE: Duration = Duration::from_millis(20);
-/// How often waiting partitions are examined when no answer arrives.
+/// How often the leaderless partitions are checked for a due election if no broker answers. Also the pause after a failed request.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A search for due elections scans all waiting partitions. After one that finds nothing, the next is delayed by this much per partition.
+/// Limits the cost of scanning all leaderless partitions for due elections. After a scan that elects no leader, the next scan waits
+/// for this time multiplied by the number of those partitions.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
 /// How often a node checks whether it has become the controller, if no change of the metadata wakes it.
 const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -36,7 +38,7 @@ const OPERATOR_WAIT: Duration = Duration::from_secs(20);
 
 type Reports = Vec<(PartitionKey, LogReport)>;
 
-/// Recovers partitions whenever this node is the controller. It runs until the node stops.
+/// Runs unclean recovery for leaderless partitions whenever this node is the controller. The task runs until the node stops.
 pub async fn run(broker: Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     let mut recovery = Recovery::new(&broker, Inquiry::default());
@@ -55,7 +57,8 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Completes an operator's unclean elections that failed with `NotAnswered`. It asks the replicas, and updates the results in `outcome`.
+/// Retries an operator's unclean elections that failed with `NotAnswered`. Asks the replicas to describe their logs, submits the
+/// elections, and updates the results in `outcome`.
 pub(crate) async fn complete(
     broker: &Arc<Broker>,
     outcome: &mut [TopicElections],
@@ -125,14 +128,15 @@ impl Recovery {
         self.answers = JoinSet::new();
     }
 
-    /// Updates the inquiry from the latest image, and returns whether any partition is waiting for an election.
+    /// Updates the set of partitions that wait for an unclean election from the latest metadata. Returns whether any partition waits.
     fn refresh_inquiry(&mut self) -> bool {
         let image = self.broker.metadata.image();
         self.inquiry.follow(&self.settings, &image);
         !self.inquiry.is_empty()
     }
 
-    /// Submits the elections that are due. If there are none, it asks the brokers and waits for an answer or a change.
+    /// Submits the elections that are due. Unless that changes the metadata, it then asks the brokers to describe their logs, and waits
+    /// for an answer, a metadata change or the next check.
     async fn step(&mut self) -> Result<(), ControllerError> {
         let mut versions = self.broker.metadata.versions();
         let now = clock::mono();
@@ -175,7 +179,8 @@ impl Recovery {
     }
 }
 
-/// Asks one broker, which may be this one, to describe its logs. After an incomplete answer it pauses, which delays the retry.
+/// Asks broker `to`, which may be the local broker, to describe the logs of `keys`.
+/// If any report is missing or outdated, sleeps before returning, so that the caller does not retry at once.
 async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
     let topics = keys
         .chunk_by(|one, next| one.0 == next.0)

@@ -1,8 +1,8 @@
-//! A watchdog for the data plane. A broker asks to be fenced unless every data core and at least one data directory respond
-//! (decision 0014). Otherwise its heartbeats would keep leaderships that it cannot serve.
+//! A watchdog for the request threads (data cores) and the disks. A broker asks to be fenced unless every data core and at least one data
+//! directory respond (decision 0014). Otherwise the broker would keep sending heartbeats, and keep leading partitions that it cannot serve.
 //!
-//! - If one directory hangs while others respond, only its replicas go offline. They are reported to the controller as lost, and are
-//!   reported in their directory again once its I/O calls return.
+//! - If one directory hangs while other directories respond, only the hung directory's replicas go offline. The broker reports these
+//!   replicas to the controller as lost. Once the I/O calls return, the broker reports the replicas' real directory again.
 //! - The watchdog pings each core periodically, and a core counts as stalled if a ping stays unanswered for too long. The core needs
 //!   no timer for this.
 //! - After a pause of the whole process, everything would appear stalled. The watchdog then pings the cores again, and keeps its last
@@ -21,12 +21,12 @@ use tokio::sync::Notify;
 
 use super::Broker;
 
-/// The number of checks within the time after which a core or a directory counts as stalled.
+/// How many health checks run per stall timeout. That timeout is how long a thread or a data directory may fail to respond.
 const CHECKS_PER_STALL: u32 = 4;
 /// The value of `Pulse::asked` when no ping is pending.
 const NO_PING: u64 = u64::MAX;
 
-/// The state through which the watchdog pings one core.
+/// The shared state through which the watchdog checks that one request thread (data core) still responds.
 #[derive(Debug)]
 pub struct Pulse {
     /// When the pending ping was sent, in monotonic milliseconds.
@@ -48,7 +48,7 @@ pub(super) struct Watchdog {
 }
 
 impl Pulse {
-    /// Answers pings forever. It must run on the core that is being watched.
+    /// Answers the watchdog's pings forever. This future must run on the thread that is being watched.
     pub async fn beat(self: Arc<Self>) {
         loop {
             self.asked.store(NO_PING, Ordering::Release);
@@ -106,7 +106,8 @@ impl Watchdog {
         (self.stall / CHECKS_PER_STALL).max(Duration::from_millis(1))
     }
 
-    /// Returns whether the data plane is healthy. A directory that has hung for too long is taken offline.
+    /// Returns whether all request threads and at least one data directory respond. Takes directories that hang for too long offline.
+    /// If the call is late, as after a pause of the whole process, it returns the previous result.
     pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker) -> bool {
         let pause = now.since(std::mem::replace(&mut self.looked, now));
         if pause >= self.stall / 2 {

@@ -1,4 +1,4 @@
-//! Collects the results of a request that has one *part* for each of several partitions, which complete independently.
+//! Collects the results of a request to several partitions. The request has one *part* per partition, and the parts complete independently.
 //!
 //! Each part is counted before it is submitted, so the request never appears complete too early. A result that arrives after the
 //! request has timed out is ignored.
@@ -16,10 +16,10 @@ use ottla_telemetry::holdings::Holder;
 use super::context::Context;
 use super::purgatory::WakeCell;
 
-/// The result of one part.
+/// A request's result for one partition.
 pub(crate) type Outcome = Result<Done, RequestError>;
 
-/// The results of a request's parts, and the waker of the task that waits for them.
+/// A request's results for each of its partitions (its *parts*), and the waker of the task that waits for these results.
 #[derive(Debug)]
 pub(crate) struct Wait {
     state: Mutex<State>,
@@ -39,7 +39,7 @@ impl Wait {
         Self::of_client(part_count, None)
     }
 
-    /// Like `new`, but the state of any new producer ids in the request is charged to `holder`.
+    /// Like `new`, but the memory for any new producer ids in the request counts against the limits of the client `holder`.
     pub(crate) fn of_client(part_count: usize, holder: Option<Holder>) -> Arc<Self> {
         let outcomes = (0..part_count).map(|_| None).collect();
         let state = Mutex::new(State {
@@ -53,7 +53,7 @@ impl Wait {
         })
     }
 
-    /// Adds a part to wait for, and returns the handle through which its partition reports the result.
+    /// Marks the result at index `part` as awaited. Returns the handle through which the partition's replica reports that result.
     pub(crate) fn ask(self: &Arc<Self>, part: usize) -> AskedBy {
         self.state.lock().undecided += 1;
         AskedBy {
@@ -90,13 +90,14 @@ impl Wait {
                 .filter(|(_, outcome)| outcome.is_none());
             open.map(|(part, _)| part).collect()
         };
-        // The replicas have the same deadline, so a tick makes them time out the remaining parts, unless a disk blocks them.
+        // Tick the replicas that have not answered. They were given `deadline` too, so they now time out the request, unless they are
+        // blocked on a disk.
         open.into_iter()
             .filter_map(replica)
             .for_each(|replica| replica.tick());
     }
 
-    /// Waits until all parts are decided, however long that takes.
+    /// Waits, without a timeout, until every part that was passed to `ask` has a result.
     pub(crate) async fn all_decided(&self) {
         std::future::poll_fn(|task| {
             self.waker.set(task.waker());

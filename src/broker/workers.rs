@@ -1,11 +1,11 @@
-//! Thread pools for CPU work that may take too long for a data core, such as validating a highly compressed batch.
+//! Thread pools for CPU work that may take too long for a request thread (data core), such as validating a highly compressed batch.
 //!
 //! The cost of such work is not known in advance, so it is tried with growing budgets. The core gives up after [`CORE_WORK`]. A thread
 //! for short work then starts over with a larger budget, and finally a thread for long work runs it without a limit. Short work
 //! therefore never queues behind long work.
 //!
 //! - There are few threads, which limits the memory that the work uses.
-//! - A connection has at most one request in the queues, because its later requests wait for that one.
+//! - A connection has at most one request in the pools' queues, because its later requests wait for the queued request.
 //! - A job is skipped if its caller has stopped waiting.
 
 use std::collections::VecDeque;
@@ -18,12 +18,12 @@ use tokio::sync::oneshot;
 
 /// The budget for work on a data core, in the unit of [`ottla_storage::validate::check`]. That much work takes less than a millisecond.
 pub(crate) const CORE_WORK: usize = 1 << 19;
-/// The budget on a thread for short work. It takes some tens of milliseconds.
+/// The most work that a job may do in the pool for short work, in the unit of `CORE_WORK`. That much work takes tens of milliseconds.
 const SHORT_WORK: usize = 16 << 20;
 /// The most threads in each pool.
 const SHORT_THREADS_MAX: usize = 2;
 const LONG_THREADS_MAX: usize = 4;
-/// The nice value of the threads for long work, which gives other threads priority over them.
+/// The nice value of the threads for long work. It gives them a lower CPU priority than the broker's other threads.
 const LONG_NICENESS: i32 = 5;
 
 /// A thread that has been idle for this long exits, which frees its stack and its descriptors.
@@ -31,7 +31,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A broker's two thread pools. Their threads start on demand, and exit after being idle for a while.
+/// A broker's thread pools for short and for long CPU work. Threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
 pub(super) struct Workers {
     short: ThreadPool,
@@ -48,7 +48,8 @@ impl Default for Workers {
 }
 
 impl Workers {
-    /// Runs `attempt` with the budget for short work and, if it returns `None`, again with an unlimited budget.
+    /// Runs `attempt` in the pool for short work, and passes it a limited work budget.
+    /// If `attempt` returns `None`, runs it again in the pool for long work with an unlimited budget, where it must return `Some`.
     pub(crate) async fn finish<T: Send + 'static>(
         &self,
         mut attempt: impl FnMut(usize) -> Option<T> + Send + 'static,

@@ -1,7 +1,7 @@
 //! The commands that the controller accepts, with their results and errors. Pure.
 //!
-//! Commands are never written to the quorum's log. Only the records that result from them are. Each error carries the details for its
-//! message, and `broker/admin_error.rs` maps it to a Kafka error code.
+//! The quorum's log never contains commands, only the metadata records that they produce. Each error carries the details for its
+//! message. `broker/admin_error.rs` maps the errors to Kafka error codes.
 
 mod checkups;
 mod directories;
@@ -58,7 +58,7 @@ pub enum Command {
     DeleteTopics(DeleteTopics),
     /// Delete topics, but keep them restorable for the configured period, which starts at the given time.
     DeleteAndKeepTopics(DeleteTopics, WallMillis),
-    /// Restore or purge deleted topics that are still kept, or record the outcome of a transaction that wrote to one.
+    /// Restore or purge deleted topics that are still restorable, or record the outcome of a transaction that wrote to such a topic.
     AlterKeptTopics(AlterKeptTopics),
     /// Add partitions to topics.
     CreatePartitions(CreatePartitions),
@@ -72,13 +72,13 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// Record which directories hold a broker's replicas.
     AssignReplicas(AssignReplicas),
-    /// Record which of a broker's directories are full or cordoned.
+    /// Record which of a broker's data directories are full, and which are cordoned (closed to new replicas).
     ReportDirectories(ReportDirectories),
     /// Process a broker's heartbeat.
     Heartbeat(Heartbeat),
     /// Elect leaders.
     ElectLeaders(ElectLeaders),
-    /// Elect the replicas with the most complete logs for partitions that have no eligible replica.
+    /// Run unclean elections: for each partition without an eligible replica, elect the replica with the most complete log.
     RecoverPartitions(RecoverPartitions),
     /// Elect the replica that an operator names.
     ElectReplica(ElectReplica),
@@ -100,8 +100,8 @@ pub enum Command {
     AlterCredentials(AlterCredentials),
     /// Set or remove client quotas.
     AlterQuotas(AlterQuotas),
-    /// Elect preferred leaders, and start automatic reassignments, such as those off brokers that are being decommissioned. The controller
-    /// issues this command itself. It spreads replicas evenly only if the log sizes are given.
+    /// Elect preferred leaders and start automatic reassignments, for example to empty a broker that is being decommissioned. Replicas are
+    /// also spread evenly over the brokers, but only if the log sizes are given. The controller issues this command itself.
     Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
@@ -119,7 +119,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether the cluster's availability depends on this command, so that it takes priority over admin requests.
+    /// Whether this command takes priority over admin requests, because the cluster's availability depends on it.
     pub const fn is_urgent(&self) -> bool {
         match self {
             Self::RegisterBroker(_)
@@ -182,7 +182,7 @@ pub enum Outcome {
     Heartbeat(Result<HeartbeatAnswer, ChangeBrokerError>),
     /// The result of [`Command::ElectLeaders`].
     ElectLeaders(Vec<TopicElections>),
-    /// The result of [`Command::RecoverPartitions`]. The image shows which partitions got a leader.
+    /// The result of [`Command::RecoverPartitions`]. The caller reads the metadata to learn which partitions got a leader.
     RecoverPartitions,
     /// The result of [`Command::ElectReplica`]: the new leader epoch.
     ElectReplica(Result<LeaderEpoch, ElectReplicaError>),
@@ -230,7 +230,7 @@ pub struct NewTopic {
     pub partitions: i32,
     /// The replication factor, or -1 for the default.
     pub replication_factor: i16,
-    /// Replicas by partition, if the client chose them.
+    /// The client's manual replica assignment for each partition. If the list is empty, the controller places the replicas.
     pub assignments: Vec<Assignment>,
     /// The config overrides. `None` stands for a null value in the request.
     pub configs: Vec<(String, Option<String>)>,
@@ -287,7 +287,7 @@ pub enum CreateTopicError {
     /// Some configs have a null value.
     #[error("Null value not supported for topic configs: {}", keys.join(","))]
     NullConfig {
-        /// The keys.
+        /// The config keys whose value is null.
         keys: Vec<String>,
     },
     /// A config is invalid.
@@ -325,7 +325,7 @@ pub enum NameError {
     /// The name has more than 249 characters.
     #[error("the length of '{name}' is longer than the max allowed length 249")]
     Length {
-        /// The name.
+        /// The invalid topic name.
         name: String,
     },
     /// The name contains a character other than ASCII letters, digits, '.', '_' and '-'.
@@ -333,7 +333,7 @@ pub enum NameError {
         "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     )]
     Characters {
-        /// The name.
+        /// The invalid topic name.
         name: String,
     },
 }
@@ -344,16 +344,16 @@ pub enum AssignmentError {
     /// A partition is named twice.
     #[error("Found multiple manual partition assignments for partition {partition}")]
     DuplicatePartition {
-        /// The partition.
+        /// The index of the repeated partition.
         partition: i32,
     },
     /// The partitions are not numbered consecutively from 0.
     #[error("partitions should be a consecutive 0-based integer sequence")]
     Gap,
-    /// A partition without replicas.
+    /// A partition's list of replicas is empty.
     #[error("The manual partition assignment includes an empty replica list.")]
     Empty,
-    /// A broker is named twice.
+    /// A partition's list of replicas names the same broker twice.
     #[error("The manual partition assignment includes the broker {broker} more than once.")]
     DuplicateBroker {
         /// The broker.
@@ -373,7 +373,7 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
-    /// All of the broker's directories are cordoned.
+    /// All of the broker's data directories are listed in `cordoned.log.dirs`, so the broker takes no new replicas.
     #[error(
         "Broker {broker} takes no new replicas, because all its log directories are cordoned: \
          choose another broker, or change its cordoned.log.dirs."
@@ -382,7 +382,7 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
-    /// Partitions with different numbers of replicas.
+    /// The partitions do not all have the same number of replicas.
     #[error(
         "The manual partition assignment includes a partition with {found} replica(s), but this is \
          not consistent with previous partitions, which have {expected} replica(s)."
@@ -406,9 +406,9 @@ pub enum AssignmentError {
         "Attempted to add {added} additional partition(s), but only {assigned} assignment(s) were specified."
     )]
     Count {
-        /// Partitions to add.
+        /// The number of partitions to add.
         added: i64,
-        /// Assignments given.
+        /// The number of assignments in the request.
         assigned: usize,
     },
 }
@@ -422,7 +422,7 @@ pub enum PlacementError {
     /// No broker can lead a new partition, for example because all are fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
-    /// Too few brokers remain once the cordoned ones are excluded.
+    /// Too few brokers can take a replica, because some brokers have all their data directories in `cordoned.log.dirs`.
     #[error(
         "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) \
          have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
@@ -451,7 +451,7 @@ pub enum PlacementError {
     "The operation would create more than {max} metadata records, which is the limit of one operation; split it."
 )]
 pub struct OperationTooLarge {
-    /// The limit.
+    /// The most metadata records that one operation may produce.
     pub max: usize,
 }
 
@@ -518,7 +518,7 @@ pub struct MorePartitions {
     pub topic: String,
     /// The requested total number of partitions.
     pub total: i32,
-    /// Replicas of each new partition, if the client chose them.
+    /// The broker ids of each new partition's replicas. With `None`, the controller places the replicas.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
@@ -549,7 +549,7 @@ pub enum CreatePartitionsError {
         /// The requested number of partitions.
         total: i32,
     },
-    /// The topic is mirrored, so the source determines its number of partitions.
+    /// The topic is mirrored, so the source cluster determines the number of partitions.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
     /// The topic is internal, and its partition count determines where each key is stored.
@@ -569,10 +569,10 @@ pub enum CreatePartitionsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The topic would have too many partitions to be restored after a deletion, which must fit into one operation.
+    /// The topic would have too many partitions. The limit exists because restoring a deleted topic must fit into one metadata operation.
     #[error("A topic can have at most {max} partitions. Ask for fewer, or use several topics.")]
     TooMany {
-        /// The limit.
+        /// The most partitions that a topic can have.
         max: usize,
     },
 }
@@ -586,12 +586,12 @@ pub struct AlterConfigs {
     pub validate_only: bool,
 }
 
-/// The changes of one resource.
+/// The config changes for one resource, such as a topic or a broker.
 #[derive(Clone, Debug)]
 pub struct AlterResource {
     /// The resource to configure.
     pub resource: NamedResource,
-    /// The changes.
+    /// The changes to the resource's configs.
     pub change: ConfigChange,
 }
 
@@ -609,7 +609,7 @@ pub enum NamedResource {
     Group(String),
     /// A subscription to clients' metrics, whether it exists or not.
     ClientMetrics(String),
-    /// The loggers of one broker. That broker handles such changes itself, without the controller.
+    /// The loggers of one broker. The broker changes its log levels itself, without the controller.
     Loggers(String),
     /// A resource type for which ottla has no dynamic configs.
     Other {
@@ -651,13 +651,13 @@ pub enum AlterConfigsError {
     /// The request names a key twice.
     #[error("Error due to duplicate config keys: {key}")]
     DuplicateKey {
-        /// The key.
+        /// The repeated config key.
         key: String,
     },
     /// A value is null.
     #[error("Null value not supported for : {key}")]
     NullValue {
-        /// The key.
+        /// The config key whose value is null.
         key: String,
     },
     /// No such topic.
@@ -669,10 +669,10 @@ pub enum AlterConfigsError {
     /// The topic's name is invalid.
     #[error("Topic name is invalid: {0}")]
     Name(NameError),
-    /// The broker's name isn't a number.
+    /// The name of a broker resource is not a valid broker id.
     #[error("Unable to parse broker name '{name}' as a number from 0.")]
     BrokerName {
-        /// The name.
+        /// The resource name in the request.
         name: String,
     },
     /// No such broker.
@@ -690,7 +690,7 @@ pub enum AlterConfigsError {
     /// The request appends to or subtracts from a config that is not a list.
     #[error("Can't {op} to key {key} because its type is not LIST.")]
     NotAList {
-        /// The operation.
+        /// The name of the attempted operation: append or subtract.
         op: &'static str,
         /// The key.
         key: String,
@@ -724,7 +724,7 @@ pub enum AlterConfigsError {
     /// The values are valid individually, but conflict with each other.
     #[error("{0}")]
     Conflict(String),
-    /// A group without a name.
+    /// The name of a group resource is empty.
     #[error("Default group resources are not allowed.")]
     GroupName,
     /// A group config is invalid.
@@ -743,7 +743,7 @@ pub enum AlterConfigsError {
         /// The cluster's feature level.
         level: u16,
     },
-    /// The config must be the same on all brokers, so it cannot be set for a single one.
+    /// The config must be the same on all brokers, so it cannot be set for a single broker.
     #[error(
         "Broker-level {key} cannot be altered: set it for the whole cluster, or for a topic if topics have this setting."
     )]
@@ -780,7 +780,7 @@ pub enum AlterConfigsError {
         "No other node can be the controller. Start a node with the role `controller`, or give one a vote with `ottla quorum add`."
     )]
     NoControllerLeft,
-    /// The topic is mirrored, and the source determines this setting.
+    /// The topic is mirrored, and the source cluster determines this setting.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
     /// A value is invalid.
@@ -791,7 +791,7 @@ pub enum AlterConfigsError {
     ValueTooLong {
         /// The key.
         key: String,
-        /// The limit.
+        /// The maximum length of a config value, in bytes.
         max: usize,
     },
     /// The request would produce too many metadata records.
@@ -809,9 +809,10 @@ pub struct RegisterBroker {
     pub broker: BrokerId,
     /// Identifies this run of the broker's process.
     pub incarnation: Incarnation,
-    /// The broker epoch saved at the last clean shutdown. If it matches the last registration, the broker lost no acknowledged records.
+    /// The broker epoch that the broker saved at its last clean shutdown. If this is the epoch of the broker's last registration, the
+    /// broker has lost no acknowledged records.
     pub previous_epoch: Option<BrokerEpoch>,
-    /// Addresses by listener name.
+    /// The address of each of the broker's listeners.
     pub endpoints: Vec<EndpointRecord>,
     /// The broker's rack.
     pub rack: Option<String>,
@@ -827,7 +828,7 @@ pub enum RegisterError {
     /// Another running process is registered with this broker id.
     #[error("Another broker is registered with id {broker}.")]
     Duplicate {
-        /// The id.
+        /// The broker id that is already in use.
         broker: BrokerId,
     },
     /// The list of directories is empty, or contains a reserved or duplicate id.
@@ -836,7 +837,7 @@ pub enum RegisterError {
     /// A directory belongs to another broker.
     #[error("Broker {owner} is already registered with the directory {directory}.")]
     DirectoryOwned {
-        /// The other broker.
+        /// The broker that is registered with the directory.
         owner: BrokerId,
         /// The directory.
         directory: DirectoryId,
@@ -897,7 +898,7 @@ pub enum ChangeBrokerError {
     /// No broker with this id is registered.
     #[error("Broker {broker} is not registered.")]
     NotRegistered {
-        /// The id.
+        /// The broker id in the request.
         broker: BrokerId,
     },
     /// The request's broker epoch is not that of the current registration.
@@ -924,7 +925,7 @@ pub struct ProducerIdBlock {
 /// Why no producer ids were allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocateError {
-    /// The broker's registration isn't the current one.
+    /// The broker is not registered, or the request's broker epoch is stale.
     #[error(transparent)]
     Broker(#[from] ChangeBrokerError),
     /// All 2^63 producer ids have been allocated.
@@ -954,7 +955,7 @@ impl NewTopic {
 }
 
 impl CreateTopics {
-    /// One topic with the cluster's defaults.
+    /// A request to create one topic with the cluster's default settings.
     pub fn with_defaults(name: &str) -> Self {
         Self {
             topics: vec![NewTopic::with_defaults(name)],

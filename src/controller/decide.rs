@@ -1,8 +1,8 @@
 //! Turns commands into metadata records, using pure functions of the image, the command and a random number generator.
 //!
-//! *Deciding* a command means validating it and computing its records and its outcome. The driver then commits the records.
+//! *Deciding* a command means validating it and computing its records and its outcome. The controller's driver then commits the records.
 //!
-//! - A decision's records always apply to the image on which it was based. The driver checks this, and tests rely on it.
+//! - A decision's records must apply without error to the image that they were computed from. The driver checks this, and tests rely on it.
 //! - Admin operations such as creating topics are rejected if they exceed [`Settings::operation_records_max`] records.
 //! - Work that cannot be rejected, such as fencing a broker, is split into *steps* instead. See [`Decision::is_last`].
 
@@ -54,26 +54,27 @@ pub use kept::expired as expired_deletions;
 pub use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 
-/// The maximum number of records of one admin operation. It bounds a request's memory use, but allows a topic with 100 000 partitions.
+/// The most metadata records that one admin operation may produce. This bounds a request's memory use, but still allows creating a topic
+/// with 100 000 partitions.
 pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
-/// The number of records at which a multi-step operation ends its current step.
+/// A large operation, such as fencing a broker, is committed in several steps. A step ends once it has this many metadata records.
 pub(crate) const STEP_RECORDS_MAX: usize = 4_096;
 /// The default of [`Settings::return_delay`].
 const RETURN_DELAY: Duration = Duration::from_secs(30);
 
-/// The node's own settings that decisions depend on.
+/// The settings from this node's configuration that the controller uses to process commands.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// `num.partitions`.
     pub partitions_default: i32,
-    /// `default.replication.factor`; `None` is min(3, brokers).
+    /// `default.replication.factor`. With `None`, the factor is the number of brokers, but at most 3.
     pub replication_factor_default: Option<i16>,
     /// The number of nodes in the initial quorum. They count towards the default replication factor even before they register. Otherwise
     /// the first node to start would create topics with a single replica, including `__consumer_offsets`.
     pub founder_count: usize,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
-    /// The maximum number of records of one admin operation.
+    /// The most metadata records that one admin operation may produce.
     pub operation_records_max: usize,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
@@ -83,7 +84,8 @@ pub struct Settings {
     pub rebalances_leaders: bool,
     /// `leader.imbalance.check.interval.seconds`.
     pub balance_interval: Duration,
-    /// How long a broker must be healthy and in sync before it gets its leaderships back. `None` leaves that to the periodic balancing.
+    /// How long a broker must be healthy and in sync before it again leads the partitions for which it is the preferred leader.
+    /// With `None`, the broker has to wait for the periodic leader balancing or a manual election.
     pub return_delay: Option<Duration>,
     /// The bounds of a consumer group's settings.
     pub consumer_groups: ConsumerGroupConfig,
@@ -149,7 +151,7 @@ impl Settings {
     }
 }
 
-/// The result of deciding a command.
+/// The metadata records and the response that the controller has computed for a command.
 #[derive(Clone, Debug)]
 pub struct Decision<T> {
     /// The records to commit.
@@ -276,7 +278,7 @@ pub fn decide(
     }
 }
 
-/// The records that a new cluster writes before all others. The list is empty once any entry has been applied.
+/// The metadata records that a new cluster writes first. The list is empty once any entry of the metadata log has been applied.
 pub fn first_records(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     if image.version() > ImageVersion::default() {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The scrubber's loop: it starts passes, throttles their steps, and saves the progress of the scheduled one.
+//! The scrubber's loop. It starts passes over the logs, limits the read rate, and saves the progress of the scheduled pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use crate::Broker;
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 /// The pause before retrying a log that cannot be read yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The longest sleep. The schedule follows the wall clock, which may jump.
+/// The scrubber checks its schedule at least this often, because the schedule follows the wall clock, which may jump.
 const SLEEP_MAX: Duration = Duration::from_hours(1);
 
 /// Runs the scrubber until the future is dropped. Its reads block, so it needs a thread of its own.
 pub async fn run(broker: Arc<Broker>, fs: Arc<dyn Fs>) {
-    // A pass that started before the replicas exist would finish without reading anything.
+    // Wait until the broker has applied the current metadata. Before that, a pass would find no replicas and finish at once.
     let (version, mut applied) = (broker.metadata.load().version(), broker.applied.subscribe());
     if applied
         .wait_for(|applied| *applied >= version)
@@ -57,7 +57,7 @@ struct Driver<'a> {
     saved_at: MonoMillis,
     scheduled: Option<Walk>,
     requested: Option<Walk>,
-    /// The uptime at which the last step started, and the bytes that the step counts for in the throttle.
+    /// The process's uptime when the last read step started, and the bytes that the step was charged against the rate limit.
     last_step: (Duration, u64),
 }
 
@@ -91,7 +91,8 @@ impl<'a> Driver<'a> {
     fn step_if_due(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
         self.take_request();
         let left = self.follow_schedule(interval);
-        // A requested pass delays the scheduled one, so it too must read at the rate that the scheduled pass needs.
+        // Compute the rate at which the scheduled pass finishes in time. A requested pass also reads at least this fast, because the
+        // scheduled pass has to wait for it.
         let needed = self
             .scheduled
             .as_ref()
@@ -180,7 +181,7 @@ impl<'a> Driver<'a> {
 
     fn finish_requested(&mut self) {
         let mut shared = self.broker.scrubber.lock();
-        // Keep the pass running if another request has just arrived, because its sender expects this pass to include its logs.
+        // Keep the pass running if another request has just arrived. The requester expects this pass to cover the newly requested logs.
         if let Some(walk) = self.requested.take_if(|_| shared.request.is_none()) {
             shared.status.requested = finish_pass("requested", walk.pass);
         }

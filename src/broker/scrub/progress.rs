@@ -19,7 +19,7 @@ const FILE_BYTES: u64 = 52;
 /// The saved progress of the scheduled passes. A later state compares as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
-    /// When the last pass started or, before the first one, when the file was created.
+    /// When the last scheduled pass started. Before the first pass, this is when the progress file was created.
     pub(super) started: WallMillis,
     /// When a pass last finished.
     pub(super) finished: Option<WallMillis>,

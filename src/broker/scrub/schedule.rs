@@ -6,7 +6,7 @@ use ottla_storage::time::WallMillis;
 
 /// Each log counts as at least this many bytes in the throttle, so that a pass over many tiny logs is throttled too.
 pub(super) const LOG_BYTES_MIN: u64 = 64 << 10;
-/// A pass that is late reads at most this many times as fast as one that takes the whole interval.
+/// Limits how fast a late pass catches up, as a multiple of the rate that reads all logs in exactly one scrub interval.
 const SPEEDUP_MAX: u64 = 4;
 
 /// The time until the next pass is due, which is also the time that a running pass has left.
@@ -15,13 +15,14 @@ pub(super) fn time_left(started: WallMillis, interval: Duration, now: WallMillis
     interval.saturating_sub(Duration::from_millis(elapsed))
 }
 
-/// The bytes per second needed to read `remaining` bytes in the time `left`. It is capped at `SPEEDUP_MAX` times `total` per `interval`.
+/// The bytes per second needed to read `remaining` bytes in the time `left`.
+/// The result is at most `SPEEDUP_MAX` times the rate that reads `total` bytes in one `interval`.
 pub(super) fn needed_rate(total: u64, remaining: u64, interval: Duration, left: Duration) -> u64 {
     let limit = per_second(total.saturating_mul(SPEEDUP_MAX), interval);
     per_second(remaining, left).min(limit)
 }
 
-/// How long reading `bytes` may take at `rate`.
+/// How long it takes to read `bytes` at `rate` bytes per second.
 pub(super) fn duration(bytes: u64, rate: u64) -> Duration {
     Duration::from_micros(bytes.saturating_mul(1_000_000) / rate.max(1))
 }

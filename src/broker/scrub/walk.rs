@@ -1,6 +1,6 @@
 //! One pass of the scrubber: it reads its logs in the order of their keys, a small step at a time.
 //!
-//! A log is read up to the end that it had when the pass reached it, so a pass finishes however fast producers write.
+//! The pass notes a log's end offset when it starts on that log, and stops there. So the pass finishes however fast producers write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,10 +26,10 @@ const REPEATS_MAX: u32 = 4;
 #[derive(Debug)]
 pub(super) struct Walk {
     pub(super) pass: Pass,
-    /// The logs that have not been started, with their sizes.
+    /// The logs that the pass has not started to read, with their sizes in bytes.
     waiting: BTreeMap<ReplicaKey, u64>,
     reading: Option<Reading>,
-    /// The estimated bytes of the whole pass, and of the part that is left.
+    /// The estimated bytes that the whole pass reads. `remaining` is the part that is still unread.
     pub(super) total: u64,
     pub(super) remaining: u64,
 }
@@ -50,7 +50,7 @@ struct Reading {
 /// The outcome of a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stepped {
-    /// The step counts as this many bytes in the throttle.
+    /// The step is done. This many bytes are charged against the scrubber's rate limit.
     Cost(u64),
     /// The log cannot be read at the moment.
     Waits,
@@ -94,7 +94,7 @@ impl Walk {
         }
     }
 
-    /// Skips everything before the given position, because it was read before the pass was interrupted.
+    /// Resumes an interrupted pass at `offset` in the log `key`. Earlier logs and offsets were already read, and are skipped.
     pub(super) fn resume_at(&mut self, (key, offset): (ReplicaKey, Offset)) {
         self.waiting = self.waiting.split_off(&key);
         self.remaining = self.waiting.values().sum();
@@ -175,7 +175,7 @@ impl Reading {
         }
     }
 
-    /// Returns the number of bytes that were read, or `None` at the end of the log.
+    /// Verifies the next part of the log. Returns the number of bytes that were read, or `None` at the end of the log.
     fn advance(&mut self, replicas: &Replicas, replica: &Replica) -> Result<Option<u64>, Obstacle> {
         if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
             return Err(Obstacle::Offline);
@@ -195,7 +195,8 @@ impl Reading {
         let (scrubbed, log_end) = scrub(replicas, replica, from)?;
         self.is_damaged |= scrubbed.is_damaged;
         self.waits_since = None;
-        // Repeat the step. A concurrent repair reopens the log, and the new log does not know of damage found through the old view.
+        // Retry a step that found damage or could not read. A concurrent repair may have reopened the log, and the reopened log does not
+        // know of damage that was found through the old `LogView`.
         if (scrubbed.is_damaged || scrubbed.is_unread) && self.repeats < REPEATS_MAX {
             self.repeats += 1;
             return Err(Obstacle::NotNow);
@@ -244,7 +245,7 @@ fn open_log(replica: &Replica) -> Option<Arc<LogView>> {
     }
 }
 
-/// The bytes that a log counts for in the throttle.
+/// Estimates the bytes that scrubbing the replica's log is charged against the rate limit. Returns 0 if the log is absent or offline.
 fn size_of(replicas: &Replicas, replica: &Replica) -> u64 {
     let key = Replicas::log_key(replica.key());
     let dir = replicas

@@ -1,5 +1,5 @@
-//! The acknowledgements of one request. They take effect when the request starts, and are confirmed once they are replicated
-//! (invariant C5).
+//! Applies the acknowledgements of one share group request. They take effect in memory when the request starts. The client gets a
+//! confirmation only after the coordinator has replicated them (invariant C5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,14 +22,14 @@ pub(crate) struct Requested(BTreeMap<Key, Result<Acknowledgements, AckError>>);
 /// acknowledged nothing in the partition.
 type Receipt = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
 
-/// Acknowledgements that are not confirmed yet.
+/// Acknowledgements that have been applied in memory, but not yet confirmed to the client.
 #[derive(Debug)]
 pub(crate) struct Applied {
     receipts: Vec<(Key, Receipt)>,
 }
 
 impl Requested {
-    /// Adds a partition's batches, each with its first offset, its last offset and its types.
+    /// Adds a partition's acknowledgement batches. Each batch is a first offset, a last offset and the acknowledge types.
     pub(crate) fn add(
         &mut self,
         key: Key,

@@ -1,4 +1,5 @@
-//! Sends and answers `TakeShareTurn` requests, with which brokers agree on who delivers to a member next. See [`super::turns`].
+//! Sends and answers `TakeShareTurn` requests. Brokers use them to agree which broker delivers records to a share group member next.
+//! See [`super::turns`].
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::session::{Name, Session};
 use super::turns::{Bid, Care};
 use crate::Broker;
 
-/// A broker that does not answer within this time counts as agreeing, so that it cannot block the other brokers' deliveries.
+/// The timeout of a `TakeShareTurn` request. A timeout counts as consent, so that an unresponsive broker cannot block deliveries.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A broker whose answer has timed out is not asked again for this long, so that it does not delay every fetch.
 const SKIP_FOR: Duration = Duration::from_secs(5);
@@ -32,7 +33,8 @@ pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: b
     session.with_turns(|turns| turns.conclude(has_objection))
 }
 
-/// The brokers to ask: all other unfenced ones, because this broker does not know which of them the member also fetches from.
+/// The recipients of `TakeShareTurn`, or none if the feature level is too low for that request. All other unfenced brokers are asked,
+/// because this broker does not know from which brokers the member fetches.
 fn brokers_to_ask(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     if !image.supports(Feature::ShareTurns) {
         return Vec::new();

@@ -1,7 +1,7 @@
 //! Writes a dead letter for each record that a member has rejected, or that has reached the delivery limit (KIP-1191).
 //!
-//! Invariant C6: a record is finished only after its letter is replicated. A failed write is retried for as long as the group has a
-//! dead-letter topic. After a failover, a letter may be written twice.
+//! Invariant C6: the group is done with such a record only after the record's dead letter is replicated. A failed write is retried for
+//! as long as the group has a dead-letter topic. After a failover, a letter may be written twice.
 
 mod compose;
 
@@ -40,11 +40,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The timeout for producing letters. It must be shorter than the timeout of requests between brokers.
 const PRODUCE_TIMEOUT_MS: i32 = 5000;
-/// How much of the log is read for one batch of letters.
+/// How many bytes are read from the source partition to copy the original records into one batch of dead letters.
 const SOURCE_BYTES: u64 = 1 << 20;
 
-/// Writes the lender's dead letters whenever `dying` signals that there are some. It returns only when the cluster becomes read-only,
-/// because a letter written after that would be missing on the promoted standby.
+/// Writes the dead letters of one group and partition in a loop. `dying` signals that new letters are pending.
+/// The loop ends only if the cluster has become read-only, because a letter written then would be missing on the promoted standby.
 pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
     let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
     loop {
@@ -104,7 +104,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                     );
                 }
                 tokio::time::sleep(backoff.fail()).await;
-                // Force a save, which stops this task if the group has been deleted meanwhile.
+                // Force a save of the group's progress. If the group has been deleted meanwhile, the save fails, which stops this task.
                 lender.force_save();
             }
         }
@@ -113,7 +113,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
 
 #[derive(Default)]
 struct Written {
-    /// The records that can now be finished.
+    /// The dead records that the group is done with, because their letters were written or are not needed.
     letters: Vec<DeadLetters>,
     /// The offsets whose letters lack a full copy of the record, although the group's settings ask for one.
     incomplete: Vec<i64>,
@@ -183,7 +183,8 @@ async fn write_one_batch(
         policy: ottla_replica::batch_policy(&limits),
         now: clock::wall(),
     };
-    // Decompression may take long, so it is left to the thread for long work.
+    // Decompressing the source records may be slow. So the closure returns `None` unless it runs on the worker thread that has no
+    // work limit.
     let compose = move |work_max| {
         (source.is_none() || work_max == usize::MAX).then(|| {
             let bytes = source.as_ref().map(log::Found::bytes).transpose()?;
@@ -215,8 +216,8 @@ async fn write_one_batch(
 }
 
 /// Fails if a principal may read the dead-letter topic but not the source topic, because copying records would disclose them
-/// (invariant A1). This is checked for each batch of letters, because a group can subscribe to a topic long after its settings were
-/// changed.
+/// (invariant A1). The check runs for each batch of letters, because a group can subscribe to a new source topic long after the
+/// dead-letter topic was configured.
 fn check_readers(broker: &Broker, group: &str, source: &str, letters: &str) -> Result<(), String> {
     let access = &broker.security.access;
     let Some(principal) = access.dead_letter_eavesdropper(group, source, letters) else {
@@ -244,7 +245,7 @@ pub(super) fn settings_of(broker: &Broker, image: &MetadataImage, group: &str) -
     )
 }
 
-/// The dead-letter topic, which is created first if the settings ask for that.
+/// Returns the dead-letter topic. A missing topic is created first, if `config.creates_topic` allows that.
 async fn find_or_create_topic(
     cx: &Context,
     config: &DeadLetterConfig,

@@ -13,9 +13,11 @@ use ottla_telemetry::clock;
 use super::log;
 use crate::Broker;
 
-/// A download is overdue once fetches have missed the cache for this long. A gap of this length between two fetches resets the count.
+/// A download is overdue once fetches have kept missing the same offset in the cache for this long.
+/// If two misses are this far apart, the measurement starts again.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// How long a wait is remembered after its last miss. Operators often investigate only after the member has given up.
+/// How long an overdue download is still reported after the last cache miss. Operators often investigate only after the member has
+/// given up.
 const REMEMBERED_FOR: Duration = Duration::from_mins(10);
 const WAITS_MAX: usize = 4096;
 
@@ -77,7 +79,7 @@ pub(super) fn explain(
         forget(broker, group, key);
         return None;
     }
-    // `ottla consume --queue` recognizes the first words.
+    // Keep the first words of this message unchanged: `ottla consume --queue` matches them.
     Some(format!(
         "The object store has not delivered offset {} of {}-{}, so the records of that partition wait. `ottla remote status` may say why.",
         wait.offset,

@@ -1,7 +1,8 @@
-//! The background task of a lender. It loads the group's progress, expires locks and retry delays, and saves each change of the window.
+//! The background task for one share group and partition (one `Lender`). The task loads the group's progress, expires record locks and
+//! retry delays, and saves changes of the delivery state with the group's coordinator.
 //!
-//! One save is under way at a time, and all changes made meanwhile share the next one. Without locks, delays or recent changes, the task
-//! has no timer.
+//! Only one save runs at a time. All changes made during a save go into the next save. The task sets no timer while there are no record
+//! locks, retry delays or recent saves.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +32,7 @@ const PAUSE_STEPS: u32 = 25;
 
 const RESTORE_POLL: Duration = Duration::from_millis(100);
 
-/// For this long after a save, a change that no request is waiting for does not trigger another save.
+/// For this long after a save, only a change that a request is waiting for triggers another save. Other changes are batched.
 const LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {
@@ -39,7 +40,8 @@ struct Driver {
     lender: Arc<Lender>,
     failure_count: u32,
     reporter: Reporter,
-    /// The end of the log at the first load attempt. A new group that resets to `latest` starts here, however long loading takes.
+    /// The partition's latest offset when the task first tried to load the group's progress. A new group that resets to `latest` starts
+    /// at this offset, however long loading takes.
     latest: Option<Offset>,
     /// The error that fetches get after the task has ended, if any.
     refusal: Option<Refusal>,
@@ -98,8 +100,8 @@ impl Driver {
         }
     }
 
-    /// Waits while the topic is being restored from a backup, because a load would cut the progress off at the end of the incomplete
-    /// log. Returns false if the lender is no longer needed.
+    /// Waits while the topic is being restored from a backup. Loading the group's progress earlier would truncate the progress to the
+    /// incomplete log. Returns `false` if, during the wait, the broker is not the leader or is stopping, or the lender is unused.
     async fn await_restore(&self) -> bool {
         let broker = &self.cx.broker;
         let topic = self.lender.replica.key().topic;
@@ -118,7 +120,7 @@ impl Driver {
         let epoch = self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let first = partitions::await_leader_view(cx, replica, epoch).await?;
         let epoch = first.state.leader_epoch;
-        // A new leader's high watermark may still be behind that of its predecessor.
+        // A new leader's high watermark may lag behind the previous leader's, so use at least the first offset of this leader epoch.
         let end = first.high_watermark().max(first.state.epoch_start);
         let latest = *self.latest.get_or_insert(end);
         let claim = Claim {
@@ -147,7 +149,7 @@ impl Driver {
                     .await?,
                 )
             };
-        // The progress may name offsets that were appended while it was being loaded.
+        // Take a fresh view of the log, because the loaded progress may refer to offsets that were appended after the first view.
         let led = partitions::await_leader_view(cx, replica, epoch).await?;
         let mut window = Window::new(
             claim,
@@ -155,7 +157,8 @@ impl Driver {
             log::end_of_epoch(&led, progress.log_epoch),
         );
         if progress.log_epoch < 0 {
-            // Save the initial offset at once. Otherwise the next leader would choose its own, and skip the records in between.
+            // Save the group's initial offset at once. Otherwise the next leader could choose a later offset, and skip the records
+            // in between.
             window.touch();
         }
         if let Some(state) = window.next_save() {
@@ -249,8 +252,8 @@ impl Driver {
         (partition.leader == Some(self.cx.broker.id)).then_some(partition.leader_epoch)
     }
 
-    /// Whether this broker still leads the partition, in `epoch` if one is given. A closed log counts too, so that members keep their
-    /// locks during a move or a repair.
+    /// Whether this broker still leads the partition, in `epoch` if that is given. The log may be closed, so that members keep their
+    /// record locks while the log is moved or repaired.
     fn leads(&self, epoch: Option<LeaderEpoch>) -> bool {
         matches!(**self.lender.replica.view(), View::Led(_) | View::Closed)
             && self

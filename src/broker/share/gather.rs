@@ -1,7 +1,8 @@
 //! Gathers the records for one share fetch.
 //!
-//! The fetch makes *passes* over its session's partitions until it finds records, and reserves them. Once the reservation is saved, it
-//! hands the records to the member. If the fetch is dropped or the save fails, they become available again without counting as delivered.
+//! The fetch makes *passes* over its session's partitions until it finds records, and reserves them. Once the coordinator has saved the
+//! reservation, the fetch hands the records to the member. If the fetch is dropped or the save fails, the records become available
+//! again, and the attempt does not count as a delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -28,15 +29,16 @@ use crate::reply::FileSlice;
 
 /// While a group's progress is still being loaded, an empty fetch waits at least this long, even if its own maximum wait is shorter.
 const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
-/// How often a fetch polls a partition that cannot wake it, such as one whose log is being opened.
+/// How often a fetch polls a partition when no notification will come, for example while the partition's log is being opened.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The longest time between two passes of a fetch that is waiting for `min_bytes`.
+/// A fetch that is waiting for `min_bytes` checks its partitions at least this often.
 const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
-/// Used only if the feature level is too low for `TakeShareTurn`. Each broker then delays a record's last delivery attempt by its own
-/// multiple of this time. Otherwise two records that failed in one poll would be redelivered at the same moment, and share a poll again.
+/// If the feature level is too low for `TakeShareTurn`, each broker delays a record's last delivery attempt by a multiple of this time,
+/// based on the broker's rank. Otherwise two brokers could redeliver two failed records into the same client poll, where one bad record
+/// would make both fail again.
 const STAGGER: Duration = Duration::from_millis(40);
 const STAGGER_STEPS: usize = 6;
-/// A pass yields to the core's other connections after this many partitions.
+/// After visiting this many partitions, a fetch yields to the other tasks of its thread.
 const PARTITIONS_PER_YIELD: usize = 128;
 
 /// The limits of a fetch. The record and byte limits decrease as records are reserved.
@@ -85,7 +87,7 @@ pub(crate) struct Gathering<'a> {
     loans: BTreeMap<Key, Loan>,
     refusals: BTreeMap<Key, Refusal>,
     loading: BTreeSet<Key>,
-    /// The bytes that this pass has found but not reserved, because no single partition had `min_bytes`.
+    /// The bytes that the current pass over the partitions has found but not reserved, because no single partition had `min_bytes`.
     deferred_bytes: u64,
     /// Whether the member must acknowledge its records before it gets more. Either a record must be delivered alone, or it is another
     /// broker's turn to serve the member.
@@ -161,7 +163,7 @@ impl<'a> Gathering<'a> {
         self.must_drain = self.session.holding() == Holding::LoneRecord;
         loop {
             if self.must_drain {
-                // The wait is short, because a client that fetches ahead sends its acknowledgement only after this response.
+                // Respond soon and without records. A client that prefetches sends its acknowledgements only after it has this response.
                 return tokio::time::sleep(max_wait.min(RETRY_PAUSE)).await;
             }
             let waited = clock::mono().since(start);
@@ -303,8 +305,8 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Reads batches from one partition and tries to reserve their records. The log is read without the lender's lock, so another fetch
-    /// may reserve them first.
+    /// Reads batches from one partition and tries to reserve their records. The lender's mutex is not held during the read, so another
+    /// fetch may reserve the records first.
     async fn read_and_reserve(
         &mut self,
         key: Key,
@@ -363,14 +365,14 @@ impl<'a> Gathering<'a> {
             return Ok(Again::Later);
         }
         if !self.loans.is_empty() && found.size() > limits.max_bytes {
-            // Only the first batch of a response may exceed the limit, so this partition goes first next time.
+            // Only the first batch of a response may exceed `max_bytes`. Leave this partition to the next fetch, which visits it first.
             self.session.inbox.repeat_turn();
             limits.max_bytes = 0;
             return Ok(Again::Never);
         }
         let extents = found.extents();
-        // Records that failed repeatedly may have become available meanwhile. If the other brokers agreed only to ordinary records,
-        // `has_records` keeps those out of this fetch.
+        // Records that failed repeatedly ("rationed" records) may have become available during the read. If `take_turn` asked only for
+        // ordinary records, set `has_records`, which keeps rationed records out of this fetch.
         let appetite = Appetite {
             has_records: limits.appetite.has_records || !is_rationed,
             ..limits.appetite
@@ -396,7 +398,7 @@ impl<'a> Gathering<'a> {
                 },
             );
         } else if limits.appetite.has_records {
-            // Records that have failed repeatedly cannot share a fetch with others, so this partition goes first next time.
+            // Records that have failed repeatedly must not be mixed with other records. Leave them to the next fetch, which starts here.
             self.session.inbox.repeat_turn();
             limits.appetite.records = 0;
         }

@@ -1,7 +1,7 @@
-//! The list of a share session's partitions that may have records for it. A fetch visits only these.
+//! Lists the partitions of a share session that may have records available. A fetch visits only the listed partitions.
 //!
-//! If one of the session's partitions is not listed here, the session is in the queue of that partition's lender, which lists the
-//! partition again when records become available.
+//! For each unlisted partition, the session waits in a queue of the partition's `Lender`. The lender lists the partition again when
+//! records become available.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -23,7 +23,7 @@ struct State {
     cursor: Key,
     has_news: bool,
     parked: Option<Waker>,
-    /// The lender that woke this session's fetch. It wakes only one fetch at a time, and relies on that fetch to wake the next.
+    /// The lender that woke this session's fetch. A lender wakes one waiting fetch at a time, and relies on that fetch to wake the next.
     woken_by: Weak<Lender>,
 }
 
@@ -63,13 +63,13 @@ impl Inbox {
         Some(state.cursor)
     }
 
-    /// Makes `next` return the last partition again.
+    /// Moves the cursor back, so that `next` repeats the partition that it returned most recently.
     pub(super) fn repeat_turn(&self) {
         let index = &mut self.0.lock().cursor.1;
         *index = index.saturating_sub(1);
     }
 
-    /// Resolves once a partition has been listed since the last pass began.
+    /// Returns `Ready` if `list` or `interrupt` was called since `begin_pass`. Otherwise registers `waker`.
     pub(super) fn poll_news(&self, waker: &Waker) -> Poll<()> {
         let mut state = self.0.lock();
         if state.has_news {
@@ -79,7 +79,7 @@ impl Inbox {
         Poll::Pending
     }
 
-    /// Ends the wait of a fetch, and returns the lender that woke it.
+    /// Removes the waiting fetch's waker. Returns the lender that woke the fetch, if any.
     pub(super) fn unpark(&self) -> Option<Arc<Lender>> {
         let mut state = self.0.lock();
         state.parked = None;

@@ -1,4 +1,5 @@
-//! Asks the leaders of a share group's partitions for their log offsets and lock counts, which the coordinator does not know.
+//! Asks the leaders of a share group's partitions for what the coordinator does not know, such as the log start offset, the high
+//! watermark and the number of locked records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::partitions::{self, Named};
 /// The timeout for a leader's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks all leaders in parallel. The result omits the partitions whose leader did not answer.
+/// Sends `InspectSharePartitions` to the leaders of `keys` in parallel. The result omits partitions with an error or without an answer.
 ///
 /// With `was_reset`, the leaders drop the delivery state that an offset reset has made obsolete. For each partition that `has_work`
 /// selects, the leader loads the group's progress even if no member is fetching.
@@ -101,7 +102,7 @@ fn owned(partition: InspectedPartition<'_>) -> InspectedPartition<'static> {
     }
 }
 
-/// Answers for this broker's partitions, in the order of the request.
+/// Answers `InspectSharePartitions` on this broker. The results are in the order of the request's partitions.
 pub(crate) async fn here(
     cx: &Context,
     request: &InspectSharePartitionsRequest<'_>,
@@ -129,7 +130,7 @@ async fn inspect(
     let mut answer = InspectedPartition::default();
     if let Some(lender) = cx.broker.shares.lender(group, replica.key()) {
         if was_reset && let Some(revision) = lender.force_save() {
-            // After a reset, the coordinator rejects this save, which stops the lender.
+            // After an offset reset, the coordinator rejects this save. The rejection stops the lender, which drops its obsolete state.
             let _ = lender
                 .await_save(revision, clock::mono().saturating_add(ANSWER_TIMEOUT))
                 .await;
@@ -160,8 +161,8 @@ async fn inspect(
     Ok(answer)
 }
 
-/// Whether no lender may be started, because the topic is mirrored or the cluster is read-only. The source cluster writes the dead
-/// letters and times the retry delays, and doing that here too would change the copied progress.
+/// Whether the topic is mirrored or the cluster is read-only, in which case no lender may be started. A lender would write dead letters
+/// and expire retry delays, and so change the group's progress, which is copied from the source cluster.
 fn is_progress_frozen(cx: &Context, wanted: &WantedPartition) -> bool {
     let image = cx.broker.metadata.load();
     let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));

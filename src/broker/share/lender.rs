@@ -1,7 +1,8 @@
 //! A *lender* holds one share group's delivery state in one partition (its *window*), and the queue of sessions that wait for records.
-//! All cores share it.
+//! All data threads share the lender.
 //!
-//! New records wake only one fetch, which wakes the next if records are left. The cost therefore does not grow with the number of members.
+//! New records wake only one waiting fetch. That fetch wakes the next fetch if records are left. So the cost of an append does not grow
+//! with the number of members.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,9 +30,10 @@ pub(super) struct Lender {
     pub(super) replica: Arc<Replica>,
     /// Wakes the driver, the background task that saves changes and expires locks.
     pub(super) work: Notify,
-    /// Whether the driver will soon check the window without being woken. The driver updates this before each check.
+    /// Whether the background task has a short timer running, and so will save new changes soon without being woken.
+    /// The task updates this flag before each check for changes.
     pub(super) is_lingering: AtomicBool,
-    /// Why the dead letters cannot be written.
+    /// Why the last attempt to write dead letters failed. `None` if it succeeded, or if no letters are pending.
     pub(super) dead_letter_error: Mutex<Option<String>>,
     /// Wakes the requests that wait for a save.
     saves: Notify,
@@ -43,7 +45,8 @@ pub(super) struct Lender {
 struct State {
     phase: Phase,
     rules: ShareRules,
-    /// The last saved revision. It is kept outside the window, so that a request that wakes after the lender has ended still sees it.
+    /// The last revision of the delivery state that the coordinator has saved. It is stored outside `phase`, so that a request can still
+    /// read it after the lender has ended.
     saved: Revision,
     session_count: usize,
     waiting_sessions: VecDeque<Arc<Inbox>>,
@@ -66,13 +69,14 @@ pub(super) enum Availability {
     Nothing,
     /// The group's progress is still being loaded, so the session waits in the lender's queue.
     Loading,
-    /// The log is currently closed, or is in a different leader epoch than the window.
+    /// The replica has no open log as the leader, or the leader epoch has changed since the group's progress was loaded.
     Unsettled,
     Ended(Option<Refusal>),
 }
 
 impl Lender {
-    /// Adds a session to the lender of a partition, which is started if necessary. The session must call [`Lender::detach`].
+    /// Returns the lender for the group and partition, and counts one more session as its user. Starts a lender if none is running.
+    /// The session must call [`Lender::detach`] when it is done.
     pub(super) fn attach(cx: &Context, group: &GroupId, replica: &Arc<Replica>) -> Arc<Self> {
         let key = (group.clone(), replica.key());
         let mut lenders = cx.broker.shares.lenders.lock();
@@ -128,11 +132,12 @@ impl Lender {
         self.state.lock().rules = rules;
     }
 
-    /// Tells a fetch where to read. If there is nothing to read yet, it removes the partition from `inbox` and queues the session.
+    /// Tells a fetch where to read. If there is nothing to read yet, removes the partition from the session's `inbox`, and queues the
+    /// session to be notified of new records.
     pub(super) fn check_or_enqueue(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Availability {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
-            // Wake the driver, because a retry delay may end earlier under the new settings.
+            // The group's settings have changed. Wake the background task, because a retry delay may now end earlier.
             self.work.notify_one();
         }
         let prospect = self.availability(&state);
@@ -149,8 +154,8 @@ impl Lender {
         prospect
     }
 
-    /// Checks for available records. The view is read under the lender's lock, so that a session queued as a result cannot miss a
-    /// later change of the log.
+    /// Checks for available records. The caller holds the lender's mutex while this reads the replica's view. So a session that is then
+    /// queued cannot miss the notification of a later append.
     fn availability(&self, state: &State) -> Availability {
         match (&state.phase, &**self.replica.view()) {
             (Phase::Loading, _) => Availability::Loading,
@@ -166,7 +171,7 @@ impl Lender {
         }
     }
 
-    /// Wakes the next queued fetch, unless it would only have to wait again.
+    /// Wakes the next waiting fetch. Does nothing while no records are available or the group's progress is still loading.
     pub(super) fn wake_next_fetch(&self) {
         self.wake_next_fetch_locked(&mut self.state.lock());
     }
@@ -186,7 +191,7 @@ impl Lender {
         }
     }
 
-    /// Reads the delivery state without waking the driver or a fetch. Returns `None` if the lender is still loading or has ended.
+    /// Reads the delivery state without waking any task. Returns `None` if the lender is still loading or has ended.
     pub(super) fn peek<T>(&self, read: impl FnOnce(&Window, &ShareRules) -> T) -> Option<T> {
         let state = self.state.lock();
         let Phase::Serving(_, window) = &state.phase else {
@@ -195,7 +200,8 @@ impl Lender {
         Some(read(window, &state.rules))
     }
 
-    /// Runs `act` on the window without waking the driver. Returns `None` if the lender is still loading or has ended.
+    /// Runs `act` on the delivery state, and wakes a waiting fetch if records are then available. Does not trigger a save.
+    /// Returns `None` if the lender is still loading or has ended.
     pub(super) fn with_window<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
@@ -209,14 +215,15 @@ impl Lender {
         Some(result)
     }
 
-    /// Like `with_window`, but also wakes the driver to save the change.
+    /// Like `with_window`, but also wakes the background task to save the change.
     pub(super) fn change<T>(&self, act: impl FnOnce(&mut Window, &ShareRules) -> T) -> Option<T> {
         let result = self.with_window(act);
         self.work.notify_one();
         result
     }
 
-    /// Like `change`, for a change that no request is waiting for yet. Under load, it is saved together with the next fetch's change.
+    /// Like `with_window`, but the change is saved soon. Use this if no request is waiting for the save yet. Shortly after another save,
+    /// the background task is not woken, so that several changes share one save.
     pub(super) fn change_lazily<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
@@ -228,14 +235,14 @@ impl Lender {
         result
     }
 
-    /// Wakes the driver to save `revision` now, unless it is already saved.
+    /// Wakes the background task to save `revision` now, unless that revision is already saved.
     pub(super) fn save_now(&self, revision: Revision) {
         if self.state.lock().saved < revision {
             self.work.notify_one();
         }
     }
 
-    /// Waits until the coordinator has replicated `revision`. After an error, the outcome is unknown.
+    /// Waits until the coordinator has replicated `revision` of the delivery state. After an error, the revision may or may not be saved.
     pub(super) async fn await_save(
         &self,
         revision: Revision,
@@ -256,7 +263,8 @@ impl Lender {
                 .is_err()
             {
                 let message = "The group's coordinator has not confirmed the acknowledgement in time. The records may be delivered again.";
-                // After any other retriable code, clients resend the acknowledgement, which the window would reject as a duplicate.
+                // Use `NotLeaderOrFollower`. After any other retriable code, clients resend the acknowledgement, which would fail
+                // as a duplicate.
                 return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
             }
         }
@@ -276,8 +284,8 @@ impl Lender {
         self.enter(&mut self.state.lock(), Phase::Ended(refusal));
     }
 
-    /// Stops the lender if no session uses it and no work is left, and returns whether it did. With `may_abandon`, it stops despite
-    /// unfinished work, which the next leader takes over.
+    /// Stops the lender if no session uses it and no work is left. Returns whether the lender was stopped.
+    /// With `may_abandon`, unfinished work does not prevent the stop, and is left to the partition's next leader.
     pub(super) fn retire(&self, may_abandon: bool) -> bool {
         let mut state = self.state.lock();
         let is_idle = state.session_count == 0

@@ -1,5 +1,5 @@
 //! Reads a partition's log for share groups. A fetch sends ranges of files, so it needs to parse only the batch headers. Records are
-//! parsed only in batches from which compaction has removed some.
+//! parsed only in batches from which compaction has removed records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,16 +20,17 @@ use crate::context::Context;
 use crate::reply::FileSlice;
 use crate::{Broker, ToErrorCode as _};
 
-/// The most batches in one read. Together with `BYTES_MAX`, it limits how long the read occupies a core.
+/// The most batches in one read. This limit and `BYTES_MAX` bound how long a read occupies a data thread.
 const BATCHES_MAX: usize = 2000;
 const BYTES_MAX: u64 = 8 << 20;
-/// The limit on the stored bytes of partly compacted batches in one read. `UNPACKED_BYTES_MAX` limits their decompressed bytes.
+/// A read stops once its partly compacted batches reach this many bytes on disk, because the records of such batches must be parsed.
+/// `UNPACKED_BYTES_MAX` limits the size of these batches after decompression.
 const SPARSE_BYTES_MAX: usize = 64 << 10;
 const UNPACKED_BYTES_MAX: usize = 2 << 20;
 /// The timeout for looking up a timestamp in the object store.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The limits of a read. The first batch is returned even if it exceeds them.
+/// The offsets and limits of a read. The first batch is returned even if it exceeds `records` or `bytes`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) from: i64,
@@ -59,7 +60,7 @@ pub(super) struct Found {
     pub(super) batches: Vec<Extent>,
     /// Whether the read stopped at a limit, so that waiting would not yield more records.
     pub(super) has_more: bool,
-    /// Where in `range` each batch starts, and where the last one ends.
+    /// The byte position in `range` at which each batch starts, followed by the end position of the last batch.
     bounds: Vec<u64>,
     /// The indexes of the batches that have fewer records than offsets, because of compaction.
     sparse: Vec<usize>,
@@ -71,9 +72,10 @@ impl Found {
         self.bounds[self.batches.len()]
     }
 
-    /// The offset ranges of the batches, without the offsets that compaction has removed, which would count against the fetch's limits.
-    /// The list ends before a batch that is too large to parse. If that is the first one, it is returned whole, and the member
-    /// acknowledges its gaps.
+    /// The offset ranges of the batches. Offsets that compaction has removed are left out, so that they do not use up the fetch's limits.
+    ///
+    /// The list ends before a partly compacted batch that cannot be parsed, for example because of its size. If that batch is the first,
+    /// its whole offset range is returned, and the member acknowledges the missing offsets as gaps.
     pub(super) fn extents(&self) -> Vec<Extent> {
         let (mut extents, mut budget) =
             (Vec::with_capacity(self.batches.len()), UNPACKED_BYTES_MAX);
@@ -111,7 +113,7 @@ impl Found {
             .collect()
     }
 
-    /// The batches that hold these offsets.
+    /// The part of the file with the whole batches that contain `offsets`.
     pub(super) fn slice(self, offsets: &Range<i64>) -> FileSlice {
         let start = self.bounds[self
             .batches
@@ -137,7 +139,7 @@ pub(super) fn start(broker: &Broker, replica: &Replica, led: &Led) -> i64 {
     broker.remote.log_start(replica.key(), &led.log).get()
 }
 
-/// Invariant R7: the group sees the records below this offset.
+/// Invariant R7: a share group receives only records below the returned offset, which depends on the group's isolation level.
 pub(super) fn visible_end(led: &Led, rules: &ShareRules) -> Offset {
     if rules.is_read_committed {
         led.last_stable_offset()
@@ -180,7 +182,7 @@ pub(super) async fn initial_offset(
     Ok(hit.map_or(latest, |hit| hit.offset.min(latest)).get())
 }
 
-/// Reads verified batches (invariant S9). Returns `None` while they are being downloaded from the object store.
+/// Reads verified batches (invariant S9). Returns `None` if no batch was found, or while a download from the object store is pending.
 pub(super) async fn read(
     cx: &Context,
     replica: &Replica,
@@ -209,7 +211,7 @@ pub(super) async fn read(
     Ok((!found.batches.is_empty()).then_some(found))
 }
 
-/// Tries to read on the data core. Returns `None` if the read may block on the disk.
+/// Tries to read on the request's own thread. Returns `None` if the data may not be in the page cache, so that reading could block.
 fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Found>, ReadError> {
     if cold_reads::is_expected(cx) {
         return Ok(None);
@@ -226,7 +228,7 @@ fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Fo
     Ok(Some(found))
 }
 
-/// Reads on a thread for cold reads. Only the batches within the fetch's limits are verified and loaded into the page cache.
+/// Reads on a thread that may block on the disk. Only the batches within the fetch's limits are verified and loaded into the page cache.
 fn find_on_cold_thread(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
     let before = DiskReads::now();
     let found = scan_batch_headers(log, wanted, log.locate(wanted.start(), wanted.limits())?)?;

@@ -10,7 +10,8 @@ use ottla_telemetry::problems::{Code, Problem};
 use super::dead_letters::{configured_topic, settings_of};
 use crate::Broker;
 
-/// Reports the groups coordinated here whose dead-letter topic is unusable. It needs only the metadata, so it works before any fetch.
+/// Returns a problem for each group that this broker coordinates and whose dead-letter topic is unusable.
+/// The check needs only the metadata, so it works before any member has fetched.
 pub(crate) fn of_settings(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     configured_groups(broker, image)
         .filter_map(|group| {
@@ -36,7 +37,8 @@ pub(super) fn configured_groups<'a>(
     })
 }
 
-/// Reports the groups whose dead letters fail on this leader for a reason that `of_settings` does not cover.
+/// Returns a problem for each group whose dead letters this broker, as a partition leader, has failed to write.
+/// Groups with a `settings_error` are left out, because their coordinator reports them.
 pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let failing: BTreeMap<_, _> = broker
         .shares
@@ -80,7 +82,7 @@ fn dead_letter_problem(group: &str, reason: &str) -> Problem {
     Problem::new(Code::DeadLettersBlocked, message).affecting("group", [group])
 }
 
-/// Tells a client why a partition keeps dead records.
+/// Builds the message that tells a client why dead letters cannot be written, and what the consequence is.
 pub(crate) fn explain(reason: &str) -> String {
     format!(
         "Dead letters cannot be written, so their records are kept: {reason}. \

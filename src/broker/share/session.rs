@@ -1,4 +1,4 @@
-//! Share sessions: the partitions that a member reads from this broker, and the epoch that orders its requests.
+//! Share sessions. A session holds the partitions that a member reads from this broker, and the epoch that orders the member's requests.
 //!
 //! A session ends when the member closes it, or when the connection that opened it closes. The member's records are then released.
 
@@ -24,13 +24,13 @@ use crate::context::Context;
 /// The session epochs with which a request opens and closes a session.
 pub(crate) const OPEN: i32 = 0;
 pub(crate) const CLOSE: i32 = -1;
-/// A session may exceed the cluster's partition count by this much, because its member may learn of new topics before this broker does.
+/// A session may list this many partitions more than the cluster has, because a member may learn of new topics before this broker does.
 const UNKNOWN_PARTITIONS_MAX: usize = 1000;
 
 /// The approximate memory of a session, without its partitions.
 const SESSION_BYTES: u64 = 1024;
 const PARTITION_BYTES: u64 = 256;
-/// The description of the session limit in the problem that reports a refused session.
+/// How the node's list of problems names the limit when a new share session is refused.
 const LIMIT_NAME: &str = "its limit of share sessions (group.share.max.share.sessions)";
 
 pub(crate) type Name = (GroupId, MemberId);
@@ -51,10 +51,11 @@ pub(crate) struct Session {
 struct State {
     /// The epoch of the next request; `None` once the session has ended.
     epoch: Option<i32>,
-    /// The group's settings at the last request. If they change, all partitions are listed in the inbox again.
+    /// The group's settings at the last request. When the settings change, the next fetch checks all of the session's partitions again.
     rules: Option<ShareRules>,
     fetched: BTreeSet<Key>,
-    /// The attached lenders. They include partitions that the member no longer fetches, because it may still hold their records.
+    /// The delivery state of each partition that the session uses. An entry stays when the member stops fetching the partition, because
+    /// the member may still have records locked there.
     lenders: BTreeMap<Key, Arc<Lender>>,
     /// The partitions in which the member may hold records.
     borrowed: BTreeSet<Key>,
@@ -64,8 +65,8 @@ struct State {
 }
 
 impl State {
-    /// Which kind of records the member has locked. The first partition with locks decides, because a member whose record had to be
-    /// delivered alone holds no others.
+    /// Which kind of records the member has locked. Checking the first partition with locks is enough, because a member that holds a
+    /// `LoneRecord` (a record that had to be delivered alone) holds no other records.
     fn holding(&mut self, member: &MemberId) -> Holding {
         while let Some(key) = self.borrowed.first().copied() {
             let is_alone = self.lenders.get(&key).and_then(|lender| {
@@ -98,7 +99,7 @@ impl Drop for Lease {
 }
 
 impl Session {
-    /// Opens a session. It replaces the member's previous one, and as in Kafka the member keeps its records.
+    /// Opens a session, which replaces the member's previous session. As in Kafka, the member keeps its record locks.
     pub(crate) fn open(cx: &Context, name: Name) -> Result<Arc<Self>, Refusal> {
         let all = &cx.broker.shares.sessions;
         let holder = cx.holder();
@@ -135,7 +136,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Finds the existing session for a request, checks the request's epoch, and advances it.
+    /// Finds the existing session for a request and checks the request's epoch. Advances the session's epoch, unless the request closes it.
     pub(crate) fn resume(cx: &Context, name: &Name, epoch: i32) -> Result<Arc<Self>, ErrorCode> {
         if epoch == OPEN {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -151,7 +152,8 @@ impl Session {
         Ok(session)
     }
 
-    /// Adds and removes partitions, and returns those that are new. A session that grows too large is closed.
+    /// Adds the `named` partitions to the session and removes the `forgotten` partitions. Returns the partitions that were newly added.
+    /// If the session then exceeds `partitions_max`, it is closed and the call fails.
     pub(crate) fn update(
         &self,
         cx: &Context,
@@ -247,7 +249,7 @@ impl Session {
         }
     }
 
-    /// The lender of a partition, unless the session has ended.
+    /// Returns the group's delivery state for a partition, and attaches this session to it on first use. `None` if the session has ended.
     pub(super) fn lender(
         &self,
         cx: &Context,
@@ -277,7 +279,7 @@ impl Session {
         self.state.lock().borrowed.insert(key);
     }
 
-    /// Whether the member has locked no records, ordinary ones, or one that had to be delivered alone.
+    /// Which kind of records the member has locked on this broker: none, ordinary records, or a record that had to be delivered alone.
     pub(super) fn holding(&self) -> Holding {
         self.state.lock().holding(&self.member)
     }
@@ -286,7 +288,7 @@ impl Session {
         act(&mut self.state.lock().turns)
     }
 
-    /// Whether the broker that has sent `bid` must wait before it lends records to this member.
+    /// Answers another broker's request (`bid`) to deliver records to this member. Returns `true` if that broker must wait.
     pub(super) fn objects_to(&self, bid: Bid) -> bool {
         let mut state = self.state.lock();
         let holding = state.holding(&self.member);

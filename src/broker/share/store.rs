@@ -11,7 +11,7 @@ use ottla_wire::versioned;
 use crate::transactions::lacks_replicas;
 use crate::{Broker, ToErrorCode as _};
 
-/// Submits the load or save to the coordinator on this broker.
+/// Loads or saves a share partition's progress at the group coordinator on this broker, and waits for the result.
 pub(crate) async fn here(broker: &Broker, store: StoreShare) -> Result<Stored, ErrorCode> {
     let located = broker
         .coordinators
@@ -59,12 +59,12 @@ pub(super) async fn at_coordinator(
     })
 }
 
-/// Whether the cluster's feature level allows the coordinators to store a `Tally` with the progress.
+/// Whether the cluster's feature level allows storing the record counts (`Tally`) with a share partition's progress.
 pub(crate) fn has_tally(broker: &Broker) -> bool {
     broker.metadata.load().supports(Feature::ShareRetries)
 }
 
-/// Encodes the state in version 1, which includes the tally, if the feature level allows that, and otherwise in version 0.
+/// Encodes the state in version 1, which adds the record counts (`Tally`). Uses version 0 if the feature level is too low for version 1.
 pub(crate) fn encode(broker: &Broker, state: &Stored) -> Result<Vec<u8>, ErrorCode> {
     versioned::encode(state, has_tally(broker).into())
         .map(Vec::from)

@@ -1,12 +1,14 @@
-//! Decides whether it is this broker's turn to lend records to a member. Pure.
+//! Decides whether it is this broker's turn to deliver records to a member of a share group. Pure.
 //!
 //! Some clients fetch from all leaders at once and merge the responses. Lock timeouts then run while the records wait in the client, and a
-//! record that must be delivered alone shares a poll with others. So a broker first asks the other brokers for permission, with a *bid*.
+//! record that must be delivered alone ends up in one poll with other records. So before a broker delivers, it asks the other brokers
+//! for permission. That request is a *bid*.
 //!
-//! - A broker objects while the member is busy with its records, or if it is waiting itself and had its last turn earlier.
-//! - A waiting broker that lets another one go first has to bid again. Two conflicting bids therefore never both succeed.
-//! - Nobody bids for a member that keeps finishing its records quickly, so a fast queue pays nothing.
-//! - A turn is not stored or given back. Lost messages can cost a repeated job, but cannot block a member.
+//! - A broker objects to a bid while the member is processing that broker's records. It also objects if it has a pending bid of its own,
+//!   and its last turn was before the bidder's.
+//! - A broker that agrees to a conflicting bid loses its own pending bid, and must bid again. So two conflicting bids never both succeed.
+//! - Brokers stop bidding for a member that keeps acknowledging quickly, so fast consumers cause no extra requests.
+//! - A turn is not a lock that must be released. A lost message can cause a redelivery, but cannot block a member.
 
 use std::time::Duration;
 
@@ -14,9 +16,9 @@ use ottla_storage::time::MonoMillis;
 
 /// After this many consecutive fetches without a slow acknowledgement or a redelivery, a broker normally delivers without asking others.
 const SMOOTH_FETCHES: u32 = 8;
-/// A fetch is slow if its acknowledgement takes more than the lock's duration divided by this.
+/// An acknowledgement counts as slow if it arrives more than `lock_duration / SLOW_DIVISOR` after the delivery: 300 ms for a 30 s lock.
 const SLOW_DIVISOR: u32 = 100;
-/// Each consecutive failed bid adds this much to the pause before the next one, for up to [`PAUSE_STEPS`] bids.
+/// Each time in a row that this broker is refused its turn, it waits this much longer before asking again, for up to [`PAUSE_STEPS`] steps.
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_STEPS: u32 = 25;
 
@@ -28,12 +30,14 @@ pub(super) enum Holding {
     LoneRecord,
 }
 
-/// How strictly the records of a fetch are kept apart from those of other brokers. Between two fetches, the stricter value applies.
+/// How strictly a fetch's records are kept apart from the records that other brokers deliver to the same member.
+/// If the fetches on two brokers have different values, the stricter value applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Care {
     #[default]
     Together = 0,
-    /// The later fetch waits for an acknowledgement of the earlier one. A renewal counts, so a member can work on many long jobs.
+    /// The later fetch waits until the member has sent an acknowledgement for the earlier fetch. A lock renewal counts as an
+    /// acknowledgement, so a member can still work on many slow records at once.
     InTurn = 1,
     /// The later fetch waits until the member holds no records of the other broker.
     Isolated = 2,
@@ -60,7 +64,7 @@ pub(super) enum Answer {
     Agreed,
     /// The member is busy with this broker's records.
     Busy,
-    /// This broker goes first, and should bid again now.
+    /// The answering broker has a pending bid with priority. The other broker must wait, and the answering broker should bid again now.
     Outbid,
 }
 
@@ -75,25 +79,25 @@ enum Phase {
     Lending(Care),
 }
 
-/// The state from which this broker decides whether it or another broker delivers to one member next.
+/// This broker's state for one member, used to agree with the other brokers on which broker delivers records to the member next.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     phase: Phase,
-    /// The logical time of this broker's last turn. It exceeds the `last_turn` of every bid that this broker had seen by then.
+    /// A Lamport timestamp of the last bid that this broker won. It exceeds the `last_turn` of every bid that this broker had seen by then.
     last_turn: i64,
     highest_seen: i64,
     /// Whether another broker has sent a bid stricter than `Care::Together` since this broker last won a bid.
     is_contested: bool,
     failed_bids: u32,
     smooth_fetches: u32,
-    /// These three describe the latest fetch that got records.
+    /// `lent_with`, `lent_at` and `awaits_acknowledgement` describe the latest fetch that delivered records.
     lent_with: Care,
     lent_at: MonoMillis,
     awaits_acknowledgement: bool,
 }
 
 impl Turns {
-    /// Returns the bid to send, or `None` if this broker may lend without asking.
+    /// Returns the request for permission to send to the other brokers, or `None` if this broker may deliver records without asking.
     pub(super) fn bid(&mut self, broker: i32, is_rationed: bool) -> Option<Bid> {
         let care = if is_rationed {
             Care::Isolated
@@ -121,7 +125,7 @@ impl Turns {
         Some(bid)
     }
 
-    /// Takes the outcome of the bid, and returns whether this broker may lend.
+    /// Records whether any broker objected to this broker's bid. Returns whether this broker may now deliver records.
     pub(super) fn conclude(&mut self, has_objection: bool) -> bool {
         match self.phase {
             Phase::Waiting { bid, has_yielded } if !has_yielded && !has_objection => {
@@ -202,7 +206,7 @@ mod tests {
 
     const LOCK: Duration = Duration::from_secs(30);
 
-    /// Serves one fetch without an objection, and returns whether it needed a bid.
+    /// Simulates a fetch to which no other broker objects. Returns whether the broker had to ask for its turn.
     fn serve(turns: &mut Turns, has_repeats: bool) -> bool {
         let has_bid = turns.bid(1, false).is_some();
         assert!(!has_bid || turns.conclude(false));
@@ -264,7 +268,8 @@ mod tests {
         }
     }
 
-    /// Each broker has three steps: it bids, the other one answers, and it concludes. The bits of `order` choose who is next.
+    /// Each of two brokers takes three steps: it bids, gets the other broker's answer, and concludes.
+    /// Bit `n` of `order` selects the broker that takes step `n`, so the loop covers every interleaving.
     #[test]
     fn exactly_one_of_two_bids_succeeds_in_every_order() {
         for order in (0..64_usize).filter(|it| it.count_ones() == 3) {

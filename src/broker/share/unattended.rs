@@ -18,7 +18,8 @@ use crate::context::Context;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 impl Broker {
-    /// Looks for unattended work in the share groups that this broker coordinates, until the future is dropped.
+    /// Periodically tells partition leaders about pending dead letters and retry delays of the share groups that this broker coordinates.
+    /// Runs until the future is dropped.
     pub async fn attend_share_groups(self: Arc<Self>) {
         let (mut version, mut groups) = (None, Vec::new());
         loop {
@@ -40,7 +41,8 @@ impl Broker {
     }
 }
 
-/// Notifies the leaders of the group's partitions that have pending work. After a failure, the next round tries again.
+/// Notifies the leaders of the partitions in which the group has pending dead letters or retries.
+/// Returns `None` on a failure, which the caller ignores because it calls again periodically.
 async fn attend(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
     let (partition, _) = broker
         .coordinators

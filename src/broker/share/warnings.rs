@@ -1,4 +1,5 @@
-//! Logs warnings about a share group's failed records, once a minute for each group and kind. The group's counters have the totals.
+//! Logs warnings about a share group's failed records. Each kind of warning is logged at most once per group in each one-minute period.
+//! The group's counters still count every record.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +29,8 @@ pub(super) struct Recent {
     logged: BTreeSet<(GroupId, Kind)>,
 }
 
-/// Returns the group's and the partition's names for a warning, or `None` if that warning was already logged in this period.
+/// Returns the group's and the partition's names for a warning, and marks the warning as logged.
+/// Returns `None` if a warning of this `kind` was already logged for the group in the current period.
 fn names_unless_logged(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
     let (mut recent, now) = (broker.shares.warned.lock(), clock::mono());
     if recent.since.is_none_or(|since| now.since(since) >= PERIOD) {

@@ -1,4 +1,5 @@
-//! Defers the markers of transactions that were open when one of their topics was deleted but kept for restoring (decision 0032).
+//! Defers a transaction's commit or abort marker for a topic that was deleted during the transaction, but can still be restored
+//! (decision 0032).
 //!
 //! Invariant C3: such a transaction completes only once its outcome is recorded in the metadata. If the topic is restored, the controller's
 //! node writes the marker. Until then, the coordinator does not let the producer add a partition of that topic to a new transaction.
@@ -23,11 +24,11 @@ use crate::Broker;
 use crate::kept_topics::ask_controller;
 use crate::partitions::catch_up;
 
-/// How long the controller may take to record an outcome. The coordinator then asks again.
+/// How long the controller may take to record a transaction's outcome. After a timeout, the transaction coordinator retries.
 const TIMEOUT_MS: i32 = 5000;
 
-/// Asks the controller to record the outcome for each deleted topic that may lack the marker, and returns the failures. `before` is
-/// the image from before the first marker was sent.
+/// Asks the controller to record the transaction's outcome (commit or abort) for each deleted topic that may lack the marker.
+/// Returns the failures. `before` is the metadata from before the transaction's first marker was sent.
 pub(super) async fn defer(
     broker: &Broker,
     before: &MetadataImage,
@@ -71,8 +72,8 @@ pub(super) async fn defer(
     failures
 }
 
-/// Waits briefly until the coordinator knows the producer's deferred markers. It must not let the producer begin another transaction
-/// before then.
+/// Waits briefly until this broker has applied the metadata with the producer's deferred markers. Returns `false` if the wait fails.
+/// The coordinator must know of these markers before it lets the producer begin another transaction.
 async fn is_coordinator_informed(broker: &Broker, producer_id: i64) -> bool {
     let image = broker.metadata.image();
     let has_deferred = image
@@ -132,7 +133,7 @@ pub(crate) fn change_of(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
     }
 }
 
-/// Tries once to write each marker that a restored topic lacks. Returns whether any must be retried.
+/// Tries once to write each deferred transaction marker whose topic has been restored. Returns whether any marker must be retried.
 pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
     let image = broker.metadata.image();
     let mut is_left = false;
@@ -145,7 +146,8 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
                 topic: topic.name().clone(),
                 partition: *index,
             });
-            // These errors mean that no marker is needed. A later epoch in the log shows that the transaction ended before the deletion.
+            // These errors mean that no marker is needed. A newer producer or coordinator epoch in the log shows that the transaction ended
+            // before the topic was deleted.
             let ended = &[
                 ErrorCode::InvalidProducerEpoch,
                 ErrorCode::TransactionCoordinatorFenced,
@@ -188,7 +190,9 @@ mod tests {
     use super::*;
     use crate::handler::tests::with_world;
 
-    /// Invariant C3: the deferred marker would also end a transaction that the producer began too early.
+    /// Invariant C3: a producer must not begin a new transaction before its coordinator knows of the previous transaction's
+    /// deferred marker.
+    /// Otherwise that marker could end the new transaction too.
     #[test]
     fn a_transaction_waits_until_its_coordinator_knows_the_deferred_marker() {
         with_world(&[], |world| async move {
@@ -215,7 +219,7 @@ mod tests {
             }]);
             let failures = defer(broker, &before, &marker, &partitions).await;
             assert!(failures.is_empty(), "{failures:?}");
-            // From here on, the broker seems not to have applied the marker's record.
+            // Pretend that the broker has not yet applied the metadata record with the deferred marker.
             broker.applied.send_replace(before.version());
             assert_eq!(defer(broker, &before, &marker, &partitions).await.len(), 1);
         });

@@ -12,14 +12,17 @@ use tokio::task::JoinSet;
 use super::sender::complete;
 use crate::Broker;
 
-/// How long a backup waits for the markers in flight. New markers are then held back for at most `HOLD_MAX`, even if the backup hangs.
+/// How long a backup waits for the transaction markers that are being written. After that wait, new markers are held back for at most
+/// `HOLD_MAX`, even if the backup hangs.
 const DRAIN_MAX: Duration = Duration::from_millis(700);
 const HOLD_MAX: Duration = Duration::from_millis(1300);
 
-/// A request to hold the markers. The sender is dropped without an answer if the markers in flight do not complete in time.
+/// A backup's request to pause transaction markers, in the form of the channel for the reply. The channel is dropped without a reply
+/// if the pause cannot start, for example because pending markers are not written in time.
 pub(crate) type Hold = oneshot::Sender<HeldMarkers>;
 
-/// A guard during which each transaction coordinated by this broker has either all of its markers or none. Dropping it ends the hold.
+/// A guard that pauses the sending of transaction markers until it is dropped or expires. During the pause, each transaction that this
+/// broker coordinates has either all of its markers or none.
 #[derive(Debug)]
 pub struct HeldMarkers {
     /// The partitions of `__transaction_state` that the hold covers, with their leader epochs.
@@ -28,14 +31,15 @@ pub struct HeldMarkers {
 }
 
 impl HeldMarkers {
-    /// Whether the hold is still in effect. It expires after `HOLD_MAX`.
+    /// Whether markers are still being held back. The pause ends by itself after `HOLD_MAX`.
     pub fn is_held(&self) -> bool {
         !self.release.is_closed()
     }
 }
 
 impl Broker {
-    /// Waits until every decided transaction has all of its markers, and holds back new ones. Returns `None` if that takes too long.
+    /// Waits until every decided transaction has all of its markers. Then holds back new markers until the guard is dropped or expires.
+    /// Returns `None` on a timeout or another failure, for example if a coordinator moves or another such request is already queued.
     pub async fn hold_markers(&self) -> Option<HeldMarkers> {
         let (hold, held) = oneshot::channel();
         self.marker_holds.get()?.try_send(hold).ok()?;
@@ -44,7 +48,7 @@ impl Broker {
 }
 
 /// Writes the markers of all decided transactions, sends the backup its `HeldMarkers` guard, and waits until that guard is dropped or
-/// expires. The caller must start no new jobs meanwhile.
+/// expires. The caller must not start to send other markers meanwhile.
 pub(super) async fn serve(
     broker: &Arc<Broker>,
     hold: Hold,
@@ -53,9 +57,10 @@ pub(super) async fn serve(
 ) {
     let drained = async {
         let (image, mut coordinators) = (broker.metadata.image(), Vec::new());
-        // Probe each coordinator. Once it answers, it has loaded its log and queued the markers that its predecessor left unwritten.
+        // Send a request to each transaction coordinator on this broker. A coordinator answers only after it has loaded its log and queued
+        // the markers that the previous coordinator left unwritten.
         for index in broker.transactions.led(&image) {
-            // Use Describe rather than a listing, which a coordinator answers even before it has started.
+            // Use `Describe`, because a coordinator answers a request to list transactions even before it has started.
             let probe = Request::Of("".into(), Operation::Describe);
             let _unknown_id = broker.transactions.submit(index, probe).get().await.ok()?;
             coordinators.push((

@@ -1,7 +1,7 @@
 //! Writes a transaction's marker to partitions that this broker leads.
 //!
-//! A marker counts as written once it is committed. In `__consumer_offsets`, the group coordinator writes the marker, so that it can
-//! apply the transaction's offsets at the same time.
+//! A marker counts as written once the in-sync replicas have it. In `__consumer_offsets`, the group coordinator writes the marker, and
+//! applies the transaction's offset commits at the same time.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::ToErrorCode as _;
 use crate::partitions::{Named, await_local_leader};
 use crate::wait::{Wait, outcome_or_timeout};
 
-/// How long a marker may take to be committed. After a timeout, the transaction's coordinator sends it again.
+/// How long the replication of a marker may take. After a timeout, the transaction's coordinator sends the marker again.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The state of a marker's write to one partition: rejected, submitted to the replica, or submitted to the group coordinator.
@@ -47,7 +47,7 @@ pub(crate) async fn write_markers(
     let wait = Wait::new(partitions.len());
     let mut begun = Vec::with_capacity(partitions.len());
     for (part, of) in partitions.iter().enumerate() {
-        // A transaction may have thousands of partitions, and other transactions or connections share this thread.
+        // Yield now and then. A transaction may have thousands of partitions, and other tasks share this thread.
         tokio::task::coop::consume_budget().await;
         let leader = await_local_leader(broker, Named::Name(&of.topic), of.partition).await;
         let of_groups =
@@ -83,7 +83,7 @@ pub(crate) async fn write_markers(
             MarkerWrite::WithGroups(pending) => match pending.answer().await {
                 Ok(()) => ErrorCode::None,
                 Err(GroupError::Producer(error)) => error.code(),
-                // The marker's sender does not expect a group coordinator's error codes, but it retries after this one.
+                // The transaction coordinator does not expect a group coordinator's error codes. `NotLeaderOrFollower` makes it retry.
                 Err(_) => ErrorCode::NotLeaderOrFollower,
             },
         });

@@ -1,8 +1,8 @@
 //! Sends the commit and abort markers of the transactions that this broker coordinates to the leaders of their partitions.
 //!
 //! - Invariant C3: a transaction is complete when each of its partitions has committed a marker, or was deleted (see `deferred`). Until
-//!   then the marker is sent again, for as long as this broker is its coordinator.
-//! - Each transaction has a task of its own, so one that is stuck holds up no other.
+//!   then the marker is resent, for as long as this broker is the transaction's coordinator.
+//! - Each transaction has its own task, so a stuck transaction does not delay other transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ const WARN_EVERY: Duration = Duration::from_mins(1);
 /// Partitions that still lack the marker, each with the reason.
 pub(super) type Failures = Vec<(TopicPartition, String)>;
 
-/// Sends the markers of each transaction that this broker's coordinators decide. It must run inside a `LocalSet`.
+/// Sends the markers of each transaction that a coordinator on this broker commits or aborts. Must run inside a `LocalSet`.
 pub async fn send_markers(broker: Arc<Broker>) {
     let Some(mut jobs) = broker.transactions.take_jobs() else {
         return;
@@ -71,8 +71,8 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     };
     let all = std::mem::take(&mut job.work.partitions);
     let (mut left, before) = (all.clone(), broker.metadata.image());
-    // Two errors mean that no marker is needed. A later epoch in the partition shows that a later coordinator has completed this
-    // transaction. A mirrored partition rejects the marker, but it has rejected the records too.
+    // Two errors mean that no marker is needed. `InvalidProducerEpoch` shows that a later coordinator has completed this transaction.
+    // `PolicyViolation` comes from a mirrored partition, which has rejected the transaction's records too.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
     let (mut backoff, mut warned) = (BACKOFF, clock::mono());
     let mut reporter = broker.problem_list().reporter();

@@ -1,7 +1,8 @@
 //! Before a transaction first writes to a partition, the partition's leader checks with the transaction coordinator (KIP-890).
 //!
-//! In version 2 of the transaction protocol, this adds the partition to the transaction. For older clients, it verifies that they have
-//! added it. The leader notes its log end offset before the check, and the log rejects the write if the producer has a marker after that.
+//! In version 2 of the transaction protocol, the check adds the partition to the transaction. In version 1, the check verifies that the
+//! client has added the partition. The leader notes its log end offset before the check. The log rejects the write if a marker of the
+//! producer has been appended since then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,8 +27,8 @@ use crate::ToErrorCode as _;
 use crate::context::Context;
 use crate::partitions::await_leader_view;
 
-/// How many times to ask a coordinator that is still writing the previous transaction's markers. Each attempt waits there for up to
-/// 100 ms. Retrying here is faster than returning an error, after which franz-go sleeps for five seconds.
+/// How many times to ask a coordinator that is still writing the previous transaction's markers. The coordinator holds each attempt for
+/// up to 100 ms. Retrying on the broker is faster than returning an error, after which the franz-go client sleeps for five seconds.
 const TRIES_MAX: u32 = 20;
 
 /// The transaction to which a request claims to belong.
@@ -58,7 +59,7 @@ impl Unverified {
             ErrorCode::None => return None,
             ErrorCode::ConcurrentTransactions => Self::Concurrent,
             ErrorCode::TransactionAbortable => Self::NotAdded,
-            // With this code, the producer can abort and continue with a new epoch. PRODUCER_FENCED would be fatal for it.
+            // After `InvalidProducerEpoch`, the producer can abort and continue with a new epoch. `ProducerFenced` would be fatal for it.
             ErrorCode::ProducerFenced => Self::Refused(ErrorCode::InvalidProducerEpoch),
             ErrorCode::InvalidProducerIdMapping
             | ErrorCode::InvalidRequest
@@ -69,18 +70,19 @@ impl Unverified {
     }
 }
 
-/// The state of a partition, noted before the coordinator is asked.
+/// The state of a partition, noted before the leader asks the transaction coordinator to verify a write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Verification {
     /// The write is allowed only in this leader epoch.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Passed to the log with the write, so that the log can detect a marker that has arrived in the meantime.
+    /// Passed to the log with the write, so that the log can detect a commit or abort marker that was appended during the verification.
     pub(crate) context: TxnContext,
-    /// Whether the write has to wait for [`confirm`].
+    /// Whether the transaction coordinator must confirm the partition before the write. See [`confirm`].
     pub(crate) needs_coordinator: bool,
 }
 
-/// Waits until the leader's log is open, notes its state, and decides whether the coordinator must be asked.
+/// Starts to verify a transactional write. Waits until the partition's log is open, notes the log's state, and decides whether the
+/// transaction coordinator must be asked.
 pub(crate) async fn begin_verification(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -108,7 +110,8 @@ pub(crate) async fn begin_verification(
     })
 }
 
-/// Verifies `partitions` with the coordinator, and returns those that must not be written to, each with the reason.
+/// Asks the coordinator to confirm that `partitions` belong to the transaction. Returns the unconfirmed partitions, each with the reason.
+/// The caller must not write to those partitions.
 pub(crate) async fn confirm(
     broker: &Broker,
     claim: &Claim,
@@ -221,7 +224,7 @@ fn add_partitions_request(
     }
 }
 
-/// The partitions that the response does not confirm, including those that it omits.
+/// The partitions that the response does not confirm, each with the reason. A partition that the response omits is unconfirmed.
 fn unverified_partitions(
     response: &AddPartitionsToTxnResponse<'_>,
     partitions: &BTreeSet<TopicPartition>,

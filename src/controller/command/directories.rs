@@ -1,10 +1,10 @@
-//! The commands with which brokers report the state of their directories and the locations of their replicas.
+//! The commands with which a broker reports the state of its data directories, and which directory holds each replica.
 
 use ottla_metadata::image::DirectoryStates;
 use ottla_metadata::{BrokerEpoch, BrokerId, TopicId};
 use ottla_storage::ids::DirectoryId;
 
-/// A broker reports which of its directories are full or cordoned.
+/// A broker's report of which data directories are full, and which are cordoned (closed to new replicas).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportDirectories {
     /// The broker.
@@ -15,7 +15,7 @@ pub struct ReportDirectories {
     pub states: DirectoryStates,
 }
 
-/// A broker reports which directories hold some of its replicas.
+/// A broker's report of which data directory holds each listed replica. The report need not list all of the broker's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignReplicas {
     /// The broker.
@@ -32,7 +32,7 @@ pub type ByDirectory<T> = Vec<(DirectoryId, Vec<(TopicId, Vec<T>)>)>;
 /// The result for each partition, in the order of the command.
 pub type AssignedReplicas = ByDirectory<AssignedReplica>;
 
-/// A partition's index, and whether its directory was recorded.
+/// A partition's index, and the result of recording which directory holds the broker's replica.
 pub type AssignedReplica = (i32, Result<(), AssignReplicaError>);
 
 /// Why the directory of a replica was not recorded.
@@ -53,7 +53,7 @@ pub enum AssignReplicaError {
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// This partition was skipped, because the request changes too many partitions for one entry.
+    /// This partition was skipped, because the request changes more partitions than fit into one entry of the metadata log.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
 }

@@ -11,7 +11,7 @@ pub enum ElectionKind {
     Unclean,
 }
 
-/// Elections to hold.
+/// A client's request to elect partition leaders.
 #[derive(Clone, Debug)]
 pub struct ElectLeaders {
     /// The type of election.
@@ -25,7 +25,7 @@ pub struct ElectLeaders {
 pub struct TopicElections {
     /// The topic.
     pub topic: String,
-    /// The result for each partition. If the request covered all partitions, those that needed no election are omitted.
+    /// The result for each partition. If the request was for all partitions, the list omits partitions that needed no election.
     pub partitions: Vec<(i32, Result<(), ElectionError>)>,
 }
 
@@ -44,7 +44,7 @@ pub enum ElectionError {
     /// None of the replicas is available.
     #[error("the brokers of all replicas are unavailable")]
     NobodyAvailable,
-    /// The election has to compare the replicas' logs, but the replicas have not reported them yet.
+    /// An unclean election must compare the replicas' logs, but the replicas have not described their logs yet.
     #[error(
         "the replicas have not described their logs yet, perhaps because they are still recovering them: try again"
     )]

@@ -12,7 +12,7 @@ pub struct UpdateFeatures {
     pub validate_only: bool,
 }
 
-/// A level to set.
+/// The requested level for one feature.
 #[derive(Clone, Debug)]
 pub struct FeatureUpdate {
     /// The feature's name.
@@ -34,7 +34,7 @@ pub enum FeatureChange {
     UnsafeDowngrade,
 }
 
-/// Why a level was not set. The first sentence of the message is the same as in Kafka.
+/// Why a feature level was not set. The first sentence of the message is the same as in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Invalid update version {level} for feature {feature}. {kind}")]
 pub struct FeatureError {
@@ -105,7 +105,7 @@ pub enum FeatureErrorKind {
         /// The number of subscriptions.
         count: usize,
     },
-    /// The downgrade would lose deleted topics that are kept or still being restored.
+    /// The downgrade would lose deleted topics that are still restorable or are being restored.
     #[error(
         "{count} deleted topics are kept or still being restored, and would be lost: restore or \
          purge them first, or ask for an unsafe downgrade."
@@ -114,17 +114,18 @@ pub enum FeatureErrorKind {
         /// The number of affected topics.
         count: usize,
     },
-    /// A node has a `NodeRecord`. An older release would fail to reach that node, or would wrongly make it a voter.
+    /// A node has a `NodeRecord`, because it joined later, has only one role or was removed from the voters.
+    /// An older release would fail to reach that node, or would wrongly make it a voter.
     #[error(
         "Node {node} has joined, has only one role or was removed from the voters, which an older \
          release does not support: decommission it, or start it with both roles and --peers and \
          undo its removal with `ottla quorum add`."
     )]
     HasNodeRecord {
-        /// The first such node.
+        /// The first node that has a `NodeRecord`.
         node: BrokerId,
     },
-    /// The quorum was recovered, and an older release could not tell the recovered cluster from the old one.
+    /// The quorum was recovered, restored or imported. An older release would not refuse nodes that still have the earlier metadata.
     #[error(
         "The quorum was recovered, restored or imported from Kafka, and an older release would not refuse nodes that have other metadata."
     )]
@@ -153,10 +154,10 @@ pub enum FeatureErrorKind {
         "The cluster has a tiered topic or a backup: switch tiered storage and backups off, and let the backups expire first."
     )]
     HasRemote,
-    /// At the lower level, the controller would place replicas on cordoned brokers.
+    /// A broker has `cordoned.log.dirs` set. At the lower level, the controller would ignore that setting when it places replicas.
     #[error("Broker {broker} has cordoned log directories: remove its cordoned.log.dirs first.")]
     Cordoned {
-        /// The first such broker.
+        /// The first broker with cordoned directories.
         broker: BrokerId,
     },
     /// Reassignments are in progress, and an older release could not complete them.
@@ -173,25 +174,26 @@ pub enum FeatureErrorKind {
          them the same value first, or ask for an unsafe downgrade."
     )]
     SettingsDiffer {
-        /// The first such setting.
+        /// The name of the first setting on which the nodes disagree.
         setting: &'static str,
     },
-    /// A topic is being restored, is excluded from backups, or has later records in the object store from a diverged copy of the cluster.
-    /// Older releases would ignore these states.
+    /// A topic is in a state that older releases would ignore. The topic is being restored, or is excluded from backups, or is behind
+    /// the object store because another copy of the cluster has uploaded later records.
     #[error(
         "A topic is being restored from a backup, has backup.exclude set, or is behind its object \
          store: finish the restore, remove the setting, and check `ottla remote status`."
     )]
     NeedsStamps,
-    /// A mirrored topic is tiered, and older releases would apply their own retention to its uploaded records.
+    /// A mirrored topic uses tiered storage. Older releases would apply this cluster's retention to the topic's uploaded records.
     #[error("A mirrored topic uses tiered storage: promote it, or delete and purge it.")]
     TiersMirroredTopic,
-    /// Older releases could not read the mirror's credentials.
+    /// A mirror uses OAUTHBEARER or a reference to a secret. Older releases could not read such credentials.
     #[error(
         "A mirror logs in with OAUTHBEARER or a reference to a secret: give it other credentials, or delete it."
     )]
     HasMirrorLogin,
-    /// A share group has a retry delay or an assignment mode, so older releases would reject every change to its settings.
+    /// A share group has a retry delay or an assignment mode. Older releases do not know these settings, and would reject every change to
+    /// the group's configs.
     #[error(
         "Share groups would lose their retry delays and assignment modes: unset \
          share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask \
@@ -214,8 +216,8 @@ pub enum FeatureErrorKind {
         "The cluster is a standby or was made read-only: promote or delete the standby, or run `ottla cluster writable`."
     )]
     ReadOnly,
-    /// A topic is being restored from a backup. Older releases could neither start its copying nor find a backup under an object store
-    /// prefix that the cluster used earlier.
+    /// A topic is being restored from a backup. Older releases could not start to copy the topic's records. They also could not find a
+    /// backup that is stored under one of the cluster's earlier object store prefixes.
     #[error(
         "A topic is being restored from a backup, which an older release may be unable to finish: wait until \
          `ottla backup status` no longer lists it, or delete the topic."
@@ -226,7 +228,7 @@ pub enum FeatureErrorKind {
         "Clients could no longer produce over HTTP: set http.produce=off first, or ask for an unsafe downgrade."
     )]
     LosesHttpProduce,
-    /// A reassignment still has a throttle. After the downgrade, the controller would never remove it.
+    /// A reassignment still has a replication throttle. After the downgrade, the controller would never remove that throttle.
     #[error(
         "The throttle of a move would outlast it: wait until the move is over, or ask for an unsafe downgrade."
     )]

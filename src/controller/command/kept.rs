@@ -9,16 +9,16 @@ use super::{CreateTopicError, OperationTooLarge};
 /// A change that concerns kept topics, which are deleted but can still be restored.
 #[derive(Clone, Debug)]
 pub enum AlterKeptTopics {
-    /// Restore a kept topic.
+    /// Restore a deleted topic whose data is still kept.
     Restore {
         /// The topic.
         id: TopicId,
         /// The name under which the topic is restored.
         name: String,
     },
-    /// Permanently remove a kept topic. The second field is the current time.
+    /// Permanently remove a deleted topic that is still restorable. The second field is the current time.
     Purge(TopicId, WallMillis),
-    /// Purge the kept topics that have expired by the given time.
+    /// Permanently remove the deleted topics whose restore period has ended by the given time.
     Expire(WallMillis),
     /// Record the outcome of a transaction that includes a deleted topic.
     DeferMarker {
@@ -26,7 +26,7 @@ pub enum AlterKeptTopics {
         id: TopicId,
         /// The transaction's producer.
         producer_id: i64,
-        /// The marker that the topic's logs lack.
+        /// The commit or abort marker to write to the topic's logs if the topic is restored.
         marker: DeferredMarker,
     },
     /// Record that the transaction marker stored by `DeferMarker` is now committed in the logs of the restored topic.
@@ -38,18 +38,18 @@ pub enum AlterKeptTopics {
     },
 }
 
-/// Why a kept topic was not restored or purged.
+/// Why a deleted topic was not restored or purged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeptTopicError {
-    /// No kept topic has the id.
+    /// No restorable deleted topic has this id.
     #[error(
         "no such deleted topic is kept: it has been restored or purged; `ottla topic deleted` lists the kept ones"
     )]
     NotKept,
-    /// A topic cannot be created under the name.
+    /// The name for the restored topic is not usable, for example because it is invalid or taken.
     #[error("{0} Restore the topic under another name with --as.")]
     Name(CreateTopicError),
-    /// The name is that of an internal topic.
+    /// The name for the restored topic belongs to an internal topic.
     #[error("{0} is the name of an internal topic: choose another name")]
     Internal(String),
     /// The brokers that had all records of a partition have been decommissioned.

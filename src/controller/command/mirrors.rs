@@ -10,7 +10,7 @@ pub struct UpdateMirror {
     pub change: Box<MirrorChange>,
 }
 
-/// Why a mirror change was rejected. No part of it was applied.
+/// Why a change to a mirror was rejected. No part of the change was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
     #[error("{}", Feature::Mirrors.refusal())]
@@ -22,7 +22,8 @@ pub enum MirrorError {
     Topic { topic: String, reason: String },
 }
 
-/// The error for a client's attempt to change a property that a mirror copies from its source. It holds the mirror's name.
+/// The error for a client's attempt to change a topic property that a mirror copies from the source cluster.
+/// The field is the mirror's name, or `NO_MIRROR` if the topic is being restored from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Mirrored(pub String);
 

@@ -6,15 +6,15 @@ use ottla_metadata::BrokerId;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::node::{NodeRecord, Seat};
 
-/// A change of the records of nodes.
+/// A change to the metadata about nodes, such as their roles and voting status.
 #[derive(Clone, Debug)]
 pub enum AlterNodes {
-    /// Sets a new cluster's feature level, if all of its initial nodes have started. The map holds the initial controller-only nodes, each
-    /// with the highest level that it supports.
+    /// Sets a new cluster's feature level, once all initial nodes have started. The map gives the highest feature level that each initial
+    /// controller-only node supports.
     Begin(BTreeMap<BrokerId, u16>),
     /// Stores a node's description of itself, but leaves its voting status (`seat`) unchanged.
     Describe(BrokerId, NodeRecord),
-    /// Stores a new node's description under an unused id that is higher than the given one.
+    /// Reserves an unused node id that is higher than the given id, and stores the new node's description under the reserved id.
     Reserve(BrokerId, NodeRecord),
     /// Sets the voting status of nodes.
     Seats(Vec<(BrokerId, Seat)>),
@@ -22,7 +22,7 @@ pub enum AlterNodes {
     Forget(BrokerId),
 }
 
-/// Why the records were not changed.
+/// Why an `AlterNodes` command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// The cluster has no feature level yet.

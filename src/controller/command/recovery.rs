@@ -1,4 +1,4 @@
-//! Elections of replicas that are neither in the ISR nor in the ELR.
+//! The commands for unclean elections, which elect a replica that is neither in the ISR nor an eligible leader replica (ELR).
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub struct PartitionLogs {
     pub waited: Duration,
 }
 
-/// Partitions whose replicas have described their logs.
+/// A request for unclean elections in leaderless partitions, with the replicas' descriptions of their logs.
 #[derive(Clone, Debug)]
 pub struct RecoverPartitions {
     /// The reports for each partition. A partition appears at most once.
@@ -62,7 +62,7 @@ pub struct ElectReplica {
     pub partition: i32,
     /// The broker whose replica is to lead.
     pub replica: i32,
-    /// The leader epoch in which the operator compared the replicas. If it is set, the election fails in any other epoch.
+    /// The partition's leader epoch when the operator compared the replicas. With `Some`, the election fails if the epoch has changed.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -80,13 +80,13 @@ pub enum ElectReplicaError {
         "broker {0} has no replica of this partition: choose one that `ottla topic describe` lists"
     )]
     NotReplica(i32),
-    /// The replica cannot lead at present.
+    /// The replica cannot lead now, because its broker is unavailable or its log is offline.
     #[error(
         "the replica on broker {0} cannot lead, because the broker is down or its log is offline: \
          start the broker or choose another replica"
     )]
     NotAvailable(BrokerId),
-    /// The partition has had an election since the operator looked at it.
+    /// The partition's leader epoch differs from the epoch in the operator's request.
     #[error(
         "the partition's leader epoch is now {current}, so its logs may have changed: compare the replicas again"
     )]

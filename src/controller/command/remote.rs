@@ -7,7 +7,7 @@ use ottla_metadata::feature::Feature;
 pub enum RemoteError {
     #[error("{}", Feature::Remote.refusal())]
     Level,
-    /// The change is based on outdated metadata. The broker can retry with a newer image.
+    /// The change is based on outdated metadata. The broker can retry once it has newer metadata.
     #[error(
         "the partition's leader, its remote log or the store's generation has changed meanwhile"
     )]

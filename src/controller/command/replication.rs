@@ -3,14 +3,14 @@
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch, RecoveryState, TopicId};
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 
-/// A broker's heartbeat, which renews its session and can request a change of its state.
+/// A broker's heartbeat. It renews the broker's session, and can ask to fence, unfence or shut down the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.
     pub broker: BrokerId,
     /// The broker's epoch.
     pub epoch: BrokerEpoch,
-    /// The image version that the broker has applied to its replicas.
+    /// The version of the metadata that the broker has applied to its replicas.
     pub applied: ImageVersion,
     /// Whether the broker asks to be fenced, or to stay fenced, because it cannot serve requests.
     pub wants_fence: bool,
@@ -23,7 +23,7 @@ pub struct Heartbeat {
 /// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
-    /// Whether the broker has applied an image that contains its own registration.
+    /// Whether the metadata that the broker has applied includes the broker's own registration.
     pub is_caught_up: bool,
     /// Whether the broker is fenced, so that it may neither lead nor join an ISR.
     pub is_fenced: bool,
@@ -49,7 +49,7 @@ pub struct AlterPartitionOne {
     pub partition: i32,
     /// The leader epoch known to the sender.
     pub leader_epoch: i32,
-    /// The partition epoch known to the sender. The request is rejected if the partition has changed since.
+    /// The partition epoch known to the sender. The change is rejected if this is not the current partition epoch.
     pub partition_epoch: i32,
     /// The proposed ISR, as pairs of broker id and broker epoch. An unknown epoch is -1.
     pub isr: Vec<(i32, i64)>,
@@ -66,7 +66,7 @@ pub struct AlteredPartition {
     pub leader_epoch: LeaderEpoch,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Whether the leader may lack records.
+    /// Kafka's leader recovery state, which says whether the leader is still recovering from an unclean election.
     pub recovery_state: RecoveryState,
     /// The partition epoch, which the leader must send with its next change.
     pub partition_epoch: PartitionEpoch,
@@ -87,7 +87,7 @@ pub enum AlterPartitionError {
     /// The topic has no such partition.
     #[error("the topic has no such partition")]
     UnknownPartition,
-    /// The leader knows of a later state than this controller.
+    /// The request has a newer leader epoch or partition epoch than this controller knows, so another controller may have been elected.
     #[error(
         "the request has a newer epoch than this controller knows, so another controller may have been elected"
     )]
@@ -116,16 +116,17 @@ pub enum AlterPartitionError {
     /// The recovery state is unknown, or conflicts with the proposed ISR or the partition's current state.
     #[error("the partition can't have this recovery state")]
     RecoveryState,
-    /// A proposed member is unregistered, fenced, shutting down, restarted or sidelined, or its directory is offline or full.
+    /// A broker in the proposed ISR is unregistered, fenced, shutting down, restarted or marked as unhealthy, or its replica's directory is
+    /// offline or full.
     #[error("broker {broker} is not eligible to join the ISR")]
     IneligibleReplica {
-        /// The first such member.
+        /// The first ineligible broker in the proposed ISR.
         broker: BrokerId,
     },
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// This partition was skipped, because the request changes too many partitions for one entry.
+    /// This partition was skipped, because the request changes more partitions than fit into one entry of the metadata log.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
     /// The change was applied, and as a result the sender no longer leads the partition.

@@ -10,11 +10,12 @@ pub struct AlterCredentials {
     pub changes: Vec<CredentialChange>,
     /// Whether the changes create the first administrator. If so, they are ignored when `obstacle_to_administrator` returns a reason.
     pub is_first_administrator: bool,
-    /// Whether the changes create the initial users from a node's environment. This happens only once, and never overwrites a user.
+    /// Whether the changes create the initial users from a node's environment variables. A cluster creates its initial users only once,
+    /// and existing users are not overwritten.
     pub are_first_users: bool,
 }
 
-/// One user's credential for one mechanism.
+/// A change to one user's credential for one SCRAM mechanism.
 #[derive(Clone, Debug)]
 pub struct CredentialChange {
     pub user: String,
@@ -26,7 +27,7 @@ pub struct CredentialChange {
 /// Quotas to set or remove.
 #[derive(Clone, Debug, Default)]
 pub struct AlterQuotas {
-    /// A value of `None` removes the quota.
+    /// The new value for each entity and quota key. A value of `None` removes the quota.
     pub changes: Vec<(QuotaEntity, QuotaKey, Option<QuotaValue>)>,
     /// Whether to validate the request without changing anything.
     pub validate_only: bool,

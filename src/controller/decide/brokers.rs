@@ -1,11 +1,12 @@
 //! Registers, fences, unfences, shuts down and unregisters brokers, and updates their partitions accordingly.
 //!
 //! - Broker epochs come from a counter in the image. A process that registers again keeps its epoch and state (KAFKA-16952).
-//! - A restarted broker gets a new epoch and starts fenced. Its old process loses its leaderships and ISR memberships no later than in the
-//!   entry that registers the new process (KAFKA-18106).
-//! - A clean shutdown counts only for the directories that are still present. A replica in a missing directory leaves the ISR and the ELR.
-//! - A change to many partitions takes several steps. The broker's own record comes last, so that no image shows a fenced leader. Only
-//!   unfencing and controlled shutdown write the broker's record first.
+//! - A restarted broker gets a new epoch and starts fenced. The old process loses its leaderships and ISR memberships before the new
+//!   process is registered, or in the same log entry (KAFKA-18106).
+//! - A clean shutdown proves that a replica is complete only if the replica's directory is still present. A replica in a missing directory
+//!   leaves the ISR and the eligible leader replicas (ELR).
+//! - A change to many partitions is committed in several steps. The record that changes the broker's state comes last, so that the metadata
+//!   never shows a fenced leader. Unfencing and controlled shutdown write that record first.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroke
 use crate::decide::partitions::{Candidates, PartitionUpdate};
 use crate::decide::{Decision, STEP_RECORDS_MAX, Settings, features};
 
-/// Returns the broker's registration, provided that its epoch is `given`.
+/// Returns the broker's registration. Fails if the broker is not registered, or if `given` is not its current broker epoch.
 pub(super) fn registration(
     image: &MetadataImage,
     broker: BrokerId,
@@ -39,7 +40,7 @@ pub(super) fn registration(
     }
 }
 
-/// Registers a new process of a broker, or updates the registration of the current one.
+/// Registers a broker's process. If the same process is already registered, updates the registration and keeps the broker epoch.
 pub(super) fn register(
     settings: &Settings,
     image: &MetadataImage,
@@ -55,7 +56,7 @@ pub(super) fn register(
             endpoints: command.endpoints.clone(),
             rack: command.rack.clone(),
             feature: command.feature,
-            // Keep the directories, because a failed directory can only come back online after a restart.
+            // Keep the registered list of directories, because a failed directory must not come back online without a restart.
             ..BrokerImage::clone(old)
         };
         let record = Record::BrokerRegistration(amended.to_record());
@@ -95,7 +96,7 @@ pub(super) fn register(
 /// Determines whether a restarted broker's replica of `partition` may have lost records.
 ///
 /// The epoch saved at a clean shutdown proves that all records were flushed, but only for the directories that are still present. A replica
-/// in a missing directory is gone, and the broker may replace it with an empty one.
+/// in a missing directory is gone, and the broker may create an empty log in its place.
 fn departure_after_restart(
     old: Option<&Arc<BrokerImage>>,
     command: &RegisterBroker,
@@ -196,7 +197,8 @@ pub(super) fn change(
     }
 }
 
-/// Fences a broker, which also ends its controlled shutdown. Returns the records, and whether this is the last step.
+/// Fences a broker, which also ends its controlled shutdown.
+/// Returns the metadata records, and `true` unless more partitions remain to be changed in another step.
 pub(super) fn fence(
     settings: &Settings,
     image: &MetadataImage,
@@ -213,7 +215,7 @@ pub(super) fn fence(
     (records, is_last)
 }
 
-/// Unfences a broker, and holds elections for its partitions that have no leader, or whose leader has a damaged log.
+/// Unfences a broker. Also holds an election in each of the broker's partitions that has no leader, or whose leader has a damaged log.
 pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
@@ -227,7 +229,7 @@ pub(super) fn unfence(
         }));
     }
     let candidates = Candidates::new(image).with_unfencing(broker.id);
-    // This runs for every heartbeat, so scan the partitions only if one of them is waiting for this broker.
+    // This runs for every heartbeat, so skip the scan unless some partition is waiting for this broker as a candidate for leader.
     let is_last = image.topics().load(broker.id).awaited == 0
         || update_partitions(
             settings,
@@ -287,7 +289,7 @@ pub(super) fn change_record(broker: &BrokerImage, set: impl FnOnce(&mut BrokerCh
     Record::BrokerChange(change)
 }
 
-/// How a broker leaves one of its partitions.
+/// What a broker's replica may have lost when the broker leaves a partition's ISR. This decides whether the replica stays eligible to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Departure {
     /// The replica has every acknowledged record, so it can stay eligible to lead.
@@ -300,8 +302,8 @@ enum Departure {
     Lost,
 }
 
-/// Removes a broker from its ISRs without marking it as unclean. This runs for every heartbeat of a fenced or stopping broker, so it scans
-/// the partitions only while the broker is still in an ISR.
+/// Removes a broker that has lost no records from its ISRs, so its replicas can stay eligible to lead.
+/// This runs for every heartbeat of a fenced or stopping broker, so the scan of the partitions is skipped once the broker is in no ISR.
 fn depart_cleanly(
     settings: &Settings,
     image: &MetadataImage,
@@ -321,7 +323,8 @@ fn depart_cleanly(
     (records, is_last)
 }
 
-/// Removes a broker from its ISRs and leaderships. Returns the records, and whether this is the last step.
+/// Removes a broker from its ISRs and leaderships. `departure` says for each partition whether the replica may have lost records.
+/// Returns the metadata records, and `true` unless more partitions remain to be changed in another step.
 fn depart(
     settings: &Settings,
     image: &MetadataImage,

@@ -1,6 +1,7 @@
 //! Removes unresponsive followers from ISRs, sidelines unhealthy brokers, and records the nodes' settings (decision 0044).
 //!
-//! The sidelining is recorded in the first step, so that no leader adds the broker to an ISR again between two steps.
+//! To *sideline* a broker is to mark it as unhealthy, and to remove it from leaderships and ISRs where that is safe. The removal may take
+//! several steps. The mark is written in the first step, so that no leader adds the broker back to an ISR between two steps.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{Ailment, BrokerImage, Condition};
@@ -40,8 +41,8 @@ pub(super) fn apply_checkup(
     }
 }
 
-/// Removes an unresponsive follower from the ISRs that are above their minimum. The broker keeps its leaderships until its session expires,
-/// because it may still be acknowledging records that no other replica has.
+/// Removes the unresponsive broker `silent` from each ISR in which it is a follower and which is larger than its minimum size. The broker
+/// keeps its leaderships until its session expires, because it may still be acknowledging records that no other replica has.
 fn remove_silent_follower(
     settings: &Settings,
     image: &MetadataImage,
@@ -59,8 +60,8 @@ fn remove_silent_follower(
     (records, is_last)
 }
 
-/// Sidelines an unhealthy broker, which takes it out of leaderships and ISRs where that is safe. If `ailment` is `None`, the sidelining
-/// ends. Returns `None` if too few healthy brokers would remain.
+/// Marks a broker as unhealthy, and takes it out of leaderships and ISRs where that is safe. If `ailment` is `None`, removes the mark.
+/// Returns `None`, and changes nothing, if too few healthy brokers would remain.
 fn sideline(
     settings: &Settings,
     image: &MetadataImage,
@@ -72,7 +73,8 @@ fn sideline(
         let others = image.brokers().iter().filter(|other| other.id != id);
         let (sick, well): (Vec<_>, Vec<_>) =
             others.partition(|other| image.ailment(other.id).is_some());
-        // Only a minority of the brokers may be sidelined, or one of two. The latter only moves leaderships: an ISR keeps two members.
+        // Only a minority of the brokers may be marked as unhealthy. As an exception, one broker of a two-broker cluster may be marked.
+        // That broker loses only its leaderships, because marking a broker does not shrink an ISR below two members.
         let is_minority = sick.len() + 1 < well.len() || (sick.is_empty() && !well.is_empty());
         if ailment.is_some() && !is_minority {
             return None;
@@ -87,7 +89,7 @@ fn sideline(
         );
     }
     let mut after = image.clone();
-    // An error can be ignored here, because the driver refuses a decision whose records do not apply.
+    // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
     let _ = after.apply_records(&records);
     let is_last = after.topics().load(id).in_sync == 0
         || update_partitions(

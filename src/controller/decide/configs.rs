@@ -2,8 +2,8 @@
 //!
 //! - Values are validated and normalised before they are stored. An unchanged value produces no record.
 //! - Changing a setting that affects elections also updates the affected partitions, in several steps if necessary.
-//! - The new value is written in the last step. A lower `min.insync.replicas` lets leaders commit without the replicas in the ELR, so those
-//!   replicas must have left the ELR by then.
+//! - The setting's new value is written in the last step. With a lower `min.insync.replicas`, leaders can commit records that the eligible
+//!   leader replicas (ELR) lack. So these replicas must leave the ELR before the new value takes effect.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ use crate::decide::spread::BALANCE;
 use crate::decide::topics::check_name;
 use crate::decide::{Decision, Settings, check_leaving, throttles};
 
-/// Kafka's limit: a value's length was once a 16-bit number.
+/// The maximum length of a config value in bytes. The limit is Kafka's, which once stored the length as a 16-bit number.
 const VALUE_SIZE_MAX: usize = 32_767;
 const CLEANUP_POLICY: &str = topic_keys::CLEANUP_POLICY.key.name;
 const DEFAULT_CLEANUP_POLICY: &str = broker_keys::LOG_CLEANUP_POLICY.name;
@@ -73,7 +73,7 @@ pub(super) fn alter(
     }
     if records.iter().any(changes_elections) {
         let mut after = image.clone();
-        // An error can be ignored here: these records were just validated, and the driver checks again that the whole decision applies.
+        // Ignoring an error is safe: these records were just validated, and the controller checks them again before it commits them.
         let _ = after.apply_records(&records);
         let (changes, is_all) = reevaluate_partitions(settings, &after);
         if !is_all {
@@ -92,8 +92,8 @@ fn changes_elections(record: &Record) -> bool {
     matches!(record, Record::Config { key, .. } if key == MIN_INSYNC_REPLICAS || key == UNCLEAN_ELECTION)
 }
 
-/// Updates the ELRs and retries the elections of leaderless partitions after a config change. Returns the records, and whether this is the
-/// last step.
+/// After a config change, updates the eligible leader replicas (ELR) and retries the elections of leaderless partitions.
+/// Returns the metadata records, and `true` unless more partitions remain to be changed in another step.
 fn reevaluate_partitions(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
     let candidates = Candidates::new(image);
     let mut changes = Vec::new();
@@ -113,7 +113,8 @@ fn reevaluate_partitions(settings: &Settings, image: &MetadataImage) -> (Vec<Rec
     (changes, is_all)
 }
 
-/// Returns the records for one resource. `earlier` holds the records for the preceding resources of the request.
+/// Validates the config changes of one resource, and returns their metadata records.
+/// `earlier` holds the records for the preceding resources of the request.
 fn alter_one(
     settings: &Settings,
     (image, earlier): (&MetadataImage, &[Record]),
@@ -163,7 +164,7 @@ fn alter_one(
     new = match &resource {
         ConfigResource::Topic(id) => {
             let name = image.topics().by_id(*id).map_or("", |topic| topic.name());
-            // The same request may have changed the default that the topic inherits.
+            // An earlier resource in this request may have changed the default cleanup policy, which the topic inherits.
             let changes_default = |record: &Record| matches!(record, Record::Config { key, .. } if key == DEFAULT_CLEANUP_POLICY);
             let after = (is_tiered_with_default_policy(&new)
                 && earlier.iter().any(changes_default))
@@ -255,14 +256,14 @@ fn alter_one(
     Ok(facts)
 }
 
-/// Whether a topic without its own `cleanup.policy` is compacted. It is only if all brokers default to compaction (decision 0045).
+/// Whether a topic without its own `cleanup.policy` is compacted. That requires all brokers to default to compaction (decision 0045).
 fn compacts_by_default(image: &MetadataImage) -> bool {
     let compacts = |policy: &str| list_items(policy).contains(&"compact");
     agreement::values(image, DEFAULT_CLEANUP_POLICY)
         .map(|(_, policy)| compacts(policy))
         .reduce(|all, one| all && one)
         .unwrap_or_else(|| {
-            // Fall back to the dynamic configs. A single node does not publish its static settings, nor do brokers at older feature levels.
+            // No node has published its static settings, as in a one-node cluster or at an older feature level. Use the dynamic configs.
             image
                 .brokers()
                 .iter()
@@ -283,7 +284,7 @@ fn is_tiered_with_default_policy(overrides: &Overrides) -> bool {
     Tiering::is_enabled(overrides) && !overrides.contains_key(CLEANUP_POLICY)
 }
 
-/// Refuses a new default from which a tiered topic would inherit compaction.
+/// Refuses a change of `log.cleanup.policy` that would make a tiered topic inherit compaction.
 fn check_default_policy(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
@@ -296,7 +297,8 @@ fn check_default_policy(
         return Ok(());
     }
     for topic in after.topics().iter_by_name() {
-        // Skip mirrored topics: as soon as the default differs from the source's policy, the mirror sets that policy on the topic.
+        // Skip mirrored topics. If the new default differs from the source topic's policy, the mirror sets the source's policy as
+        // an override.
         let is_mirrored = after
             .mirrors()
             .writer_of(topic.id())
@@ -327,7 +329,8 @@ fn require_feature(image: &MetadataImage, feature: Feature) -> Result<(), AlterC
     })
 }
 
-/// Checks that enough leaders, voters and replica hosts remain after a broker is drained or decommissioned.
+/// Checks that after a broker is drained or decommissioned, some broker can still lead partitions, some node can still vote in the
+/// quorum, and enough brokers remain to hold the replicas.
 fn check_assignments(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
@@ -485,7 +488,7 @@ fn current_list(
             let entry: &TopicKey = topic_keys::find(key)?;
             (entry.key.kind, layers.topic_value(entry).0)
         }
-        // Start from an empty list, because the controller's own value names its directories and not those of the target broker.
+        // Inherit an empty list. The value in the controller's static config names the controller's directories, not the target broker's.
         ConfigResource::Broker(_) if key == CORDONED_LOG_DIRS => (Kind::List, None),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             let entry = broker_keys::find(key)?;
@@ -501,7 +504,7 @@ fn current_list(
     })
 }
 
-/// Validates the `new` overrides that replace the `old` ones of the topic `name`, and returns them in normalised form.
+/// Validates `new`, which replaces `old` as the config overrides of the topic `name`. Returns `new` in normalised form.
 pub(super) fn check_topic_values(
     settings: &Settings,
     image: &MetadataImage,
@@ -520,7 +523,7 @@ pub(super) fn check_topic_values(
     }
     let was_tiered = Tiering::is_enabled(old);
     if Tiering::is_enabled(&new) && !was_tiered {
-        // A separate controller needs no URL of its own once a broker has registered the store.
+        // The controller's node needs no `remote.storage.url` if a broker has already recorded the object store in the metadata.
         let url = settings.fixed.text(REMOTE_STORAGE_URL);
         if url.is_none_or(str::is_empty) && image.remote().store().is_none() {
             return Err(TopicConfigError::RemoteStorage);
@@ -550,7 +553,7 @@ pub(super) fn check_topic_values(
         ..Layers::of_static(&settings.fixed)
     };
     Tiering::check(&layers, was_tiered)?;
-    // The check above used the controller's default cleanup policy. Check the brokers' default too, because it may differ.
+    // `Tiering::check` used the controller's default cleanup policy. The brokers' default may differ, so check that too.
     if is_tiered_with_default_policy(&new)
         && !is_tiered_with_default_policy(old)
         && compacts_by_default(image)
@@ -577,7 +580,7 @@ fn check_broker_values(
             if !is_one_broker {
                 return Err(AlterConfigsError::OnlyPerBroker { key: name.clone() });
             }
-            // The broker has already validated the TLS store, because only that broker can read the files.
+            // The target broker has already validated this keystore or truststore setting, because only that broker can read the files.
             checked.insert(name.clone(), value.clone());
             continue;
         }
@@ -614,7 +617,7 @@ fn check_broker_values(
 }
 
 /// Rejects broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
-/// know that of other nodes.
+/// know the full static configuration of other nodes.
 fn check_conflicts(
     settings: &Settings,
     image: &MetadataImage,

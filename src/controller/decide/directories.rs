@@ -2,7 +2,7 @@
 //!
 //! - Each partition succeeds or fails independently. An unchanged directory produces no record, so a broker can safely retry.
 //! - A replica that is reported in an offline directory loses its ISR membership and its leadership in the same record. A damaged replica
-//!   is the exception: it stays if no intact replica can lead.
+//!   is the exception: it keeps both if no intact replica can lead.
 //! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not inherit the old copy's eligibility to
 //!   lead. If the previous directory is still online, the log has merely moved and has all its records.
 
@@ -66,7 +66,7 @@ impl Assignment<'_> {
         id: TopicId,
         partition: i32,
     ) -> Result<(), AssignReplicaError> {
-        // Two changes to one partition would both be based on the same image, and would get the same partition epoch.
+        // Reject a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
@@ -100,7 +100,8 @@ impl Assignment<'_> {
         let (from, to) = (Location::of(known), Location::of(directory));
         let was_elsewhere =
             from == Location::Directory && known != directory && !self.broker.is_online(known);
-        // A replica that is reported as lost is not a new copy, because it may reappear in its old directory.
+        // An out-of-sync replica that has left an offline directory has a new log, which may lack records. A replica that is reported as
+        // lost is an exception, because it may reappear in its old directory.
         if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
             update.note_log_replaced(id);
         }

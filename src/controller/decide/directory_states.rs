@@ -1,7 +1,8 @@
-//! Records which of a broker's directories are full or cordoned, and moves leaderships to replicas with room.
+//! Records which of a broker's data directories are full or cordoned (closed to new replicas), and moves leaderships from full directories
+//! to replicas with free space.
 //!
-//! The report is stored in the last step. If the controller fails before that, the broker's next heartbeat still differs from the
-//! metadata, and the next controller finishes the work.
+//! The moves may take several steps, and the broker's report is stored in the last step. If the controller fails earlier, the directory
+//! states in the broker's next heartbeat still differ from the metadata, so the next controller finishes the work.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
@@ -29,7 +30,7 @@ pub(super) fn report(
     }
     let report = [states.to_record(*broker)];
     let mut after = image.clone();
-    // An error can be ignored here, because the driver refuses a decision whose records do not apply.
+    // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
     let _ = after.apply_records(&report);
     let mut records = Vec::new();
     let is_last = update_partitions(

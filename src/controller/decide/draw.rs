@@ -1,4 +1,4 @@
-//! The random number generator that the driver seeds and passes to decisions, so that they are deterministic.
+//! The controller's random number generator. The caller seeds it and passes it to `decide`, so that `decide` itself is deterministic.
 //!
 //! A seed produces the same sequence in every build. Random choices are stored in records, so applying the log needs no randomness. The
 //! algorithm is xoshiro256**, which is not suitable for secrets.
@@ -10,7 +10,7 @@ pub struct Draw {
 }
 
 impl Draw {
-    /// A generator for one group of commands.
+    /// Creates a generator from `seed`. The controller uses one generator for each batch of commands.
     pub fn new(seed: u128) -> Self {
         #[expect(clippy::cast_possible_truncation, reason = "both halves are used")]
         let mut low = seed as u64;
@@ -18,7 +18,7 @@ impl Draw {
         let mut state = [splitmix(&mut low), splitmix(&mut low), 0, 0];
         let mut other = high ^ low;
         state[2] = splitmix(&mut other);
-        // An all-zero state would stay zero.
+        // Set one bit, because a generator with an all-zero state would only ever produce zeros.
         state[3] = splitmix(&mut other) | 1;
         Self { state }
     }

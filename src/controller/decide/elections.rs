@@ -1,11 +1,12 @@
 //! Holds the leader elections that clients request, and periodically moves leaderships back to the preferred replicas.
 //!
-//! A partition's preferred replica is its first one. Placement spreads the preferred replicas evenly, but each broker failure moves
-//! leaderships away from them.
+//! A partition's preferred replica is the first in its list of replicas. New partitions get their preferred replicas spread evenly over
+//! the brokers, but each broker failure moves leaderships to other replicas.
 //!
-//! - A preferred election only starts a handover, so the caller has to wait for the new leader.
+//! - A preferred election may only start a handover, in which the leader first lets its followers catch up. So the caller has to wait for
+//!   the new leader.
 //! - An operator can request an unclean election even if the topic's setting forbids it. From feature level 7 on, the caller has to collect
-//!   the replicas' log reports, and `recovery` holds the election.
+//!   the replicas' descriptions of their logs, and the `recovery` module holds the election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ use crate::decide::partitions::{Candidates, PartitionUpdate};
 use crate::decide::recovery::available_replicas;
 use crate::decide::{Decision, Settings, spread};
 
-/// Holds the elections of a command.
+/// Holds the leader elections that an `ElectLeaders` request asks for.
 pub(super) fn elect(
     settings: &Settings,
     image: &MetadataImage,
@@ -48,8 +49,8 @@ pub(super) fn elect(
     Decision::last(elections.records, outcome)
 }
 
-/// Removes repeated topics and partitions, and keeps the order of the topics. Two elections of one partition would get the same epoch
-/// (invariant M2).
+/// Removes repeated topics and partitions, and keeps the order of the topics. Otherwise two elections of one partition would get the
+/// same epoch, which breaks invariant M2.
 fn without_duplicates(topics: &[(String, Vec<i32>)]) -> Vec<(&str, BTreeSet<i32>)> {
     let mut merged: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partitions) in topics {
@@ -104,7 +105,7 @@ pub(super) fn balance(
     }
 }
 
-/// Makes `broker` the leader of the partitions whose preferred replica it holds, if it is eligible.
+/// Holds a preferred leader election in each partition whose preferred replica is on `broker` and is not the leader.
 pub(super) fn return_leaders(
     settings: &Settings,
     image: &MetadataImage,
@@ -145,7 +146,7 @@ struct Elections<'a> {
 }
 
 impl Elections<'_> {
-    /// Holds elections for all partitions of the topic that need one. Returns `None` if none does.
+    /// Holds an election in each of the topic's partitions that needs an election. Returns `None` if there is no such partition.
     fn elect_all_partitions(&mut self, topic: &TopicImage) -> Option<TopicElections> {
         let partitions = topic.partitions().filter_map(|(index, partition)| {
             let result = self.elect(topic, index, partition);

@@ -1,4 +1,4 @@
-//! Sets the cluster's feature level, which limits it to the formats and records that every node understands.
+//! Sets the cluster's feature level. The level restricts the cluster to the formats and records that every node understands.
 //!
 //! - A new cluster has no level until all of its initial nodes have registered, and writes the oldest format until then. It then takes the
 //!   highest level that all of those nodes support.
@@ -19,8 +19,8 @@ use crate::command::{
 };
 use crate::decide::{Decision, Settings};
 
-/// Returns the record that sets a new cluster's feature level, once all initial nodes are either registered or listed in `nodes`. `nodes`
-/// maps each node to the highest level that it supports.
+/// Returns the record that sets a new cluster's feature level. Returns `None` if the cluster already has a level, or if the registered
+/// brokers and `nodes` together are fewer than the initial nodes. `nodes` maps a node's id to the highest level that the node supports.
 pub(super) fn first_level(
     settings: &Settings,
     image: &MetadataImage,
@@ -36,8 +36,9 @@ pub(super) fn first_level(
     is_complete.then(|| feature_level_record(nodes.into_values().fold(FEATURE_MAX, u16::min)))
 }
 
-/// If `records` raise the feature level, disables the newly available features that are on by default, unless the operator has configured
-/// them. After an upgrade, deleting a topic must still free disk space, and clients must not gain a new way to write.
+/// If `records` raise the feature level, adds records that disable restorable deletion, the schema registry and producing over HTTP.
+/// A feature is disabled only if it is newly available and the operator has not configured it.
+/// The reason: after an upgrade, deleting a topic must still free disk space, and clients must not gain a new way to write.
 pub(super) fn turn_off_at_upgrade(
     settings: &Settings,
     image: &MetadataImage,
@@ -52,7 +53,7 @@ pub(super) fn turn_off_at_upgrade(
             Record::FeatureLevel { name, level } => name == FEATURE && feature.exists_at(*level),
             _ => false,
         };
-        // A static `false` or `off` affects only this node, so the cluster-wide value is still needed.
+        // A `false` or `off` in the static config disables the feature only on this node, so it must still be disabled cluster-wide.
         let is_on = |value: &str| !["false", "off"].contains(&value);
         let is_chosen = settings.fixed.text(key).is_some_and(is_on)
             || image

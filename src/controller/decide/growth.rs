@@ -1,4 +1,4 @@
-//! Adds replicas to the internal topics that were created before enough brokers had arrived.
+//! Adds replicas to the internal topics that were created before enough brokers had joined the cluster.
 //!
 //! A topic gains replicas only if its replication factor was not set explicitly, and only until an operator changes that factor.
 
@@ -14,7 +14,8 @@ use crate::command::NewTopic;
 
 const TARGET_FACTOR: usize = 3;
 
-/// Returns the record that marks a new topic to get more replicas as brokers join, if the topic qualifies. It now has `factor` replicas.
+/// Returns the record that marks a new topic to get more replicas as brokers join. `factor` is the topic's initial replication factor.
+/// Only internal topics and the schema registry's topic qualify, and only with a default factor below `TARGET_FACTOR`.
 pub(super) fn start_record(
     settings: &Settings,
     image: &MetadataImage,
@@ -46,7 +47,8 @@ pub(super) fn end(topic: TopicId) -> Record {
     .into()
 }
 
-/// Starts a reassignment that adds one replica to each partition of a growing topic that has too few.
+/// For the topics that are marked to gain replicas, starts reassignments that add one replica to partitions with too few replicas.
+/// Removes the mark from topics that have reached `TARGET_FACTOR`.
 pub(super) fn add_replicas(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     let takes_replicas = |it: &&BrokerImage| {
         it.is_active()

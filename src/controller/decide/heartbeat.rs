@@ -1,7 +1,7 @@
 //! Handles broker heartbeats. The broker's current state and the heartbeat's flags determine the broker's next state.
 //!
 //! - A heartbeat with an outdated broker epoch is rejected and has no effect.
-//! - Failed directories are removed first, in a separate step, so that the rest of the decision sees an image without them.
+//! - Newly failed directories are removed first, in a separate commit. The heartbeat is then evaluated again on the updated metadata.
 //! - A controlled shutdown completes once the broker leads no partition, and every active broker has applied an image that shows this.
 
 use ottla_metadata::ids::{DIRECTORY_LOST, Location};
@@ -41,7 +41,7 @@ pub(super) fn handle_heartbeat(
     let next = next_state(image, broker, command, sessions);
     let (records, is_last) = match (current_state(broker), next) {
         (_, State::Fenced | State::ShutDown) => fence(settings, image, broker),
-        // This also elects leaders for partitions that a previous controller left leaderless when it failed between two steps.
+        // Call `unfence` even for an unfenced broker. It finishes the elections that a previous controller left undone when it failed.
         (_, State::Unfenced) => unfence(settings, image, broker),
         (_, State::ControlledShutdown) => shut_down(settings, image, broker),
     };
@@ -89,7 +89,7 @@ fn next_state(
         State::Unfenced if wants.wants_shut_down && leads() => State::ControlledShutdown,
         State::Unfenced if wants.wants_shut_down => State::ShutDown,
         State::Unfenced => State::Unfenced,
-        // A broker that cannot serve requests would never complete its handovers, so do not wait for them.
+        // The broker asks to be fenced, so it cannot serve requests and could never hand over its leaderships. Let it shut down now.
         State::ControlledShutdown if wants.wants_fence && leads() => State::ShutDown,
         State::ControlledShutdown if leads() => State::ControlledShutdown,
         State::ControlledShutdown if sessions.is_departure_known(image, broker) => State::ShutDown,
@@ -109,8 +109,8 @@ fn is_caught_up(broker: &BrokerImage, applied: ImageVersion) -> bool {
     applied >= broker.registered_at
 }
 
-/// Removes the replicas in the failed directories from their ISRs, and then removes those directories from the registration. An unassigned
-/// replica may be in a failed directory, so it is marked as lost until the broker reports its location.
+/// Removes the replicas in the `failed` directories from their ISRs, and then removes the directories from the broker's registration.
+/// A replica whose directory is not known yet may be affected too, so it is marked as lost until the broker reports its directory.
 fn remove_failed_directories(
     settings: &Settings,
     image: &MetadataImage,

@@ -3,7 +3,7 @@
 //! - Each partition succeeds or fails independently.
 //! - The partition epoch prevents lost updates. A request must carry the current epoch, so only one of two concurrent changes succeeds.
 //! - A request that changes nothing produces no record, so a leader can safely retry after a lost response.
-//! - A leader that is asked for a handover grants it by proposing an ISR without itself.
+//! - When the controller asks a leader to hand over its leadership, the leader agrees by proposing an ISR without itself.
 //! - Rejecting an ineligible replica raises the partition epoch. After the rejection the leader stops waiting for that replica, so a
 //!   delayed copy of the same request must never be accepted (invariant R4).
 
@@ -65,7 +65,7 @@ impl Alteration<'_> {
         id: TopicId,
         wanted: &AlterPartitionOne,
     ) -> Result<AlteredPartition, AlterPartitionError> {
-        // Two changes to one partition would both be based on the same image, and would get the same partition epoch.
+        // Reject a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
         if !self.seen.insert((id, wanted.partition)) {
             return Err(AlterPartitionError::Duplicate);
         }
@@ -131,8 +131,8 @@ impl Alteration<'_> {
         Ok(())
     }
 
-    /// Checks that every proposed member may be in the ISR. Its broker must not have restarted since the leader saw it (KIP-903). A joining
-    /// replica's directory must be online, because the replica could not be elected otherwise.
+    /// Checks that every proposed member may be in the ISR. In particular, a member's broker epoch in the request must be current or -1
+    /// (KIP-903). A joining replica's directory must be online, because the replica could not be elected otherwise.
     fn check_eligible(
         &self,
         topic: TopicId,
@@ -148,7 +148,8 @@ impl Alteration<'_> {
                 let is_online = directory.is_some_and(|directory| found.is_online(directory))
                     || partition.isr.contains(&broker);
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
-                // A leader that is handing over stays eligible during its shutdown, so that it can drop a follower that delays it.
+                // A leader that is handing over its leadership stays eligible even during its shutdown. It can then still shrink
+                // the ISR to drop a slow follower that delays the handover.
                 let is_asked = broker == self.sender && partition.is_handing_over;
                 (found.is_active() || is_asked) && is_seen && is_online
             });

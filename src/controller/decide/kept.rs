@@ -1,8 +1,9 @@
 //! Keeps, restores and purges deleted topics (decision 0032).
 //!
-//! - The ISR and the ELR of a kept topic are not updated when brokers restart. After a restore, a former member is therefore eligible to
-//!   lead only if its broker has not restarted since the deletion. The others join the last known ELR, and `recovery` compares their logs.
-//! - The record that restores a topic is in the same entry as the changes that clear its old leaders.
+//! - A *kept* topic is deleted but still restorable. Its ISRs and eligible leader replicas (ELR) are not updated when brokers restart. So
+//!   after a restore, a former member of either set may lead only if its broker has not restarted since the deletion. Members that have
+//!   restarted join the last known ELR, and the `recovery` module compares their logs.
+//! - The record that restores a topic is in the same log entry as the records that clear the topic's old leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +24,15 @@ use crate::decide::partitions::PartitionUpdate;
 use crate::decide::topics::check_new_name;
 use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
-/// How long after `kept_until` the deletion of a restored topic is remembered, so that open transactions can end. This is four times the
-/// default of `transaction.max.timeout.ms`.
+/// After a topic is restored, the metadata remembers its deletion until this long past `kept_until`, so that transactions that were open at
+/// the deletion can end. The value is four times the default of `transaction.max.timeout.ms`.
 const TRANSACTIONS_END_WITHIN: Duration = Duration::from_hours(1);
-/// How long a purge is remembered. A broker that returns later sets the logs aside instead of removing them.
+/// How long the metadata remembers that a topic was purged. A broker that is down for longer does not learn of the purge, and sets the
+/// topic's logs aside instead of deleting them.
 const PURGE_REMEMBERED: Duration = Duration::from_hours(7 * 24);
-/// The number of purges that are remembered for the full `PURGE_REMEMBERED` while all brokers are running.
+/// If the metadata remembers more purged topics than this, the oldest are forgotten early, provided that all brokers are running.
 const PURGES_MAX: usize = 1000;
-/// The minimum time for which a purge is remembered, so that the running brokers and their coordinators can act on it.
+/// The metadata remembers a purged topic for at least this long, so that the running brokers and their coordinators can clean up.
 const PURGE_REMEMBERED_MIN: Duration = Duration::from_mins(5);
 
 /// Returns the record that deletes a topic but keeps it restorable, or `None` if the topic should be removed immediately.
@@ -60,7 +62,8 @@ pub(super) fn keep(
     })
 }
 
-/// The deleted topics that have expired by `now`. The controller purges those that are still kept, and forgets the deletions of the others.
+/// The topics whose recorded deletion has expired by `now`. The controller purges such a topic if it is still restorable.
+/// If the topic was already purged or restored, the controller removes the deletion from the metadata.
 pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = TopicId> {
     let surplus = surplus_purges(image, now);
     let expired = image.deletions().iter().filter(move |deletion| {
@@ -80,10 +83,10 @@ pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = T
     expired.map(|deletion| deletion.id)
 }
 
-/// The oldest purges, which are forgotten early so that the metadata do not grow with the rate at which topics are deleted.
+/// The oldest purged topics beyond `PURGES_MAX`. They are forgotten early, so that frequent deletions do not bloat the metadata.
 ///
-/// Nothing is forgotten early while a broker is down, because it needs all purges when it returns. The purge of the schema registry's topic
-/// is exempt too, because the registry needs it to avoid reusing ids.
+/// Nothing is forgotten early while a broker is down, because that broker must learn of all purges when it returns. The purge of the
+/// schema registry's topic is never forgotten early, because the registry relies on that entry to avoid reusing schema ids.
 fn surplus_purges(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
     let are_all_running = image.brokers().iter().all(|broker| broker.is_active());
     if !are_all_running {
@@ -134,7 +137,7 @@ pub(super) fn alter(
             marker,
         ))),
         AlterKeptTopics::MarkerWritten { id, producer_id } => {
-            // Ignore the report if the topic was deleted again, because the marker may not have reached its logs.
+            // Ignore `MarkerWritten` if the topic has been deleted again, because the marker may not have reached the topic's logs.
             let deletion = image.deletions().find(*id).filter(|it| it.topic.is_none());
             let lacking = deletion.filter(|it| it.lacks_marker(*producer_id));
             Ok(Vec::from_iter(lacking.map(|_| Record::DeferredMarker {
@@ -151,7 +154,7 @@ pub(super) fn alter(
 }
 
 /// Returns the record that stores a transaction marker for a deleted topic. Only a producer's first marker after the deletion is stored,
-/// because its later transactions belong to a newer topic with the same name.
+/// because the producer's later transactions wrote to a newer topic with the same name.
 fn deferred_marker_record(
     image: &MetadataImage,
     id: TopicId,
@@ -209,7 +212,8 @@ fn restore(
     if let Some(state) = image.mirrors().topic(id)
         && **kept.name() != *name
     {
-        // A renamed topic is no longer a copy of the source's topic. Its stopped partitions must not halt the whole mirror.
+        // A topic that is restored under a new name is no longer a copy of the mirror's source topic. Forget in which partitions the
+        // copying had stopped, so that these partitions do not halt the whole mirror.
         let mut renamed = (**state).clone();
         renamed.stops.clear();
         if renamed.is_read_only() && image.mirrors().is_standby(&renamed.mirror) {
@@ -220,13 +224,13 @@ fn restore(
         }
     }
     let mut restored = image.clone();
-    // An error here would be a bug, which the driver detects when it checks the whole decision.
+    // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
     let _ = restored.apply_records(&records);
     if let Some(topic) = restored.topics().by_id(id) {
         let elections = topic.partitions().zip(kept.partitions());
         let elections = elections.filter_map(|((index, partition), (_, old))| {
             let mut update = PartitionUpdate::of(settings, &restored, topic, partition);
-            // The old leader has the longest log, and the members of its ISR have the next longest.
+            // Prefer the leader from before the deletion, which has the longest log, and then the other members of the old ISR.
             update.elect_first_eligible(old.leader.iter().chain(&old.isr).copied());
             update.build(id, index)
         });
@@ -235,8 +239,8 @@ fn restore(
     Ok(records)
 }
 
-/// The change that empties the ISR of a restored partition, and drops the replicas of brokers that have left. It is `None` if no
-/// replica remains that had all records.
+/// Returns the change that clears the leader and the ISR of a restored partition, and drops the replicas on brokers that have left the
+/// cluster. Returns `None` if no remaining replica had all committed records.
 fn clear_leader_and_isr(
     image: &MetadataImage,
     deletion: &Deletion,

@@ -1,7 +1,8 @@
 //! Validates a broker's change to a mirror and turns it into records (decision 0037).
 //!
-//! - A change is rejected if the mirrors' metadata have changed since the revision on which the broker based it.
-//! - Invariant X2: a mirrored partition's leader epoch is above every epoch of the source, and every change of a topic's phase raises it.
+//! - A change names the revision of the mirrors' metadata that the broker saw. It is rejected if that revision is no longer current.
+//! - Invariant X2: a mirrored partition's leader epoch is above every leader epoch of the source partition. The leader epoch also rises
+//!   whenever the topic enters another `Phase`, for example when it is promoted.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -99,7 +100,8 @@ impl Plan<'_> {
         if !has_mirror && needs_mirror(change) {
             return Err(MirrorError::Outdated);
         }
-        // Topic states come first. A large change spans several entries, and a mirror must not appear promoted before its topics do.
+        // Write the topics' states first. A large change spans several log entries, and a mirror must not appear promoted before
+        // its topics.
         for (id, state) in &change.states {
             self.set_state(*id, state)?;
         }
@@ -163,7 +165,7 @@ impl Plan<'_> {
     }
 
     fn add(&mut self, records: Vec<Record>) {
-        // An error here would be a bug, which the driver detects when it checks the whole decision.
+        // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
         let _ = self.image.apply_records(&records);
         self.records.extend(records);
     }
@@ -174,7 +176,7 @@ impl Plan<'_> {
             .saturating_sub(self.records.len())
     }
 
-    /// Deletes a topic whose records may have no other copy, and keeps it restorable.
+    /// Deletes a local topic for the mirror. The topic stays restorable, because its records may exist nowhere else.
     fn delete_and_keep(&mut self, id: [u8; 16], now: WallMillis) -> Result<(), MirrorError> {
         let topic = TopicId::from_wire(id).and_then(|id| self.image.topics().by_id(id));
         let topic = topic.ok_or(MirrorError::Outdated)?;
@@ -243,7 +245,8 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Gives an existing topic the source's partition count and settings, and keeps its leader epochs above the source's.
+    /// Gives an existing local topic the source topic's partition count and settings. Also keeps the local leader epochs above the
+    /// source's.
     fn align_with_source(
         &mut self,
         source: &SourceTopic,
@@ -270,8 +273,8 @@ impl Plan<'_> {
             (Some(state), None) => {
                 self.add(vec![Record::of_mirrored_topic(id, state)]);
                 let leader_epoch = self.raise_leader_epochs(&topic, epoch)?;
-                // Invariant R9: recording an unclean election allows the followers to set aside committed records that the source never
-                // received.
+                // Invariant R9: record an unclean election. The local topic may have committed records that its new source never
+                // received, and followers may remove committed records from their logs only after an unclean election.
                 let elections = topic
                     .partitions()
                     .map(|(index, _)| Record::UncleanElection {
@@ -360,7 +363,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Raises all partitions of a topic to the same new leader epoch, which is at least `least`.
+    /// Raises all partitions of a topic to one new leader epoch, which is no lower than `least`. Returns that epoch.
     fn raise_leader_epochs(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
         let raised = epochs::raise_topic(topic, least);
         let (leader_epoch, changes) = raised.map_err(|error| topic_error(topic.name(), error))?;
@@ -368,7 +371,7 @@ impl Plan<'_> {
         Ok(leader_epoch)
     }
 
-    /// Removes the mirror. Promoted topics keep their `MirroredTopic`, because it separates the source's producers from local ones.
+    /// Removes the mirror. Promoted topics keep their `MirroredTopic` state, which tells the source cluster's producer ids from local ids.
     fn remove(&mut self) -> Result<(), MirrorError> {
         let mut records = Vec::new();
         for (id, state) in self.image.mirrors().topics_of(self.name) {
@@ -392,7 +395,8 @@ impl Plan<'_> {
     }
 }
 
-/// Whether the change requires the mirror to exist. Changes to the `Site`, or to the states of a deleted mirror's topics, do not.
+/// Whether the change requires the mirror to exist. No mirror is needed to change the cluster-wide `Site` record, or the states of
+/// topics whose mirror was deleted.
 fn needs_mirror(change: &MirrorChange) -> bool {
     change.is_removal
         || !change.topics.is_empty()
@@ -401,7 +405,7 @@ fn needs_mirror(change: &MirrorChange) -> bool {
         || !change.standby.facts.is_empty()
 }
 
-/// The leader epoch in which a copy of the topic begins, if the topic can be mirrored at all.
+/// The first leader epoch for the local copy of `source`. Fails if the topic is internal, or if no higher epoch is left.
 fn epoch_above_source(source: &SourceTopic) -> Result<i32, MirrorError> {
     if is_internal(&source.name) {
         return Err(topic_error(

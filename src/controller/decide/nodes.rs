@@ -11,7 +11,7 @@ use crate::decide::{Decision, Settings, features};
 /// Automatically assigned node ids are higher than this, as in Kafka, so that they do not collide with ids that operators choose later.
 const CHOSEN_ID_MAX: i32 = 1000;
 
-/// Changes node records. The outcome holds the new node id if the command reserved one.
+/// Handles an `AlterNodes` command. For `AlterNodes::Reserve`, the outcome holds the reserved node id.
 pub(super) fn alter(
     settings: &Settings,
     image: &MetadataImage,
@@ -80,7 +80,7 @@ fn store_description(
         {
             return Err(NodeError::HasReplicas(node));
         }
-        // Remove the registration of a former broker, which would otherwise appear as a broker that is down.
+        // The node is now only a controller. Remove any broker registration, or the node would be listed as a broker that is down.
         records.extend(registration.map(|old| Record::BrokerRemoval {
             broker: node.get(),
             epoch: old.epoch.get(),
@@ -98,7 +98,7 @@ fn store_description(
     Ok(records)
 }
 
-/// An id above those of all known nodes, including the decommissioned ones.
+/// Returns a node id higher than `above`, `CHOSEN_ID_MAX` and the id of every known node, including decommissioned nodes.
 fn unused_id(image: &MetadataImage, above: BrokerId) -> Option<BrokerId> {
     let brokers = image.brokers().iter().map(|broker| broker.id);
     let known = brokers

@@ -1,4 +1,4 @@
-//! Computes a change to one partition: its new ISR, ELR, leader and epochs.
+//! Computes a change to one partition: its new ISR, eligible leader replicas (ELR), leader and epochs.
 //!
 //! A caller creates a `PartitionUpdate`, describes an event such as a broker leaving the ISR, and calls `build`. That method completes a
 //! reassignment if possible, updates the ELR, elects a leader and returns the records.
@@ -6,14 +6,16 @@
 //! - An update that changes nothing produces no record. Every other update raises the partition epoch (invariant M2).
 //! - The leader epoch rises if the leader changes or is lost, or if a replica is removed. It also rises when added replicas start to count
 //!   for `min.insync.replicas`, because a leader that missed this change would commit records with too few copies.
-//! - The ELR holds the replicas that left the ISR cleanly while it was below its minimum (KIP-966). The high watermark does not advance in
-//!   that state, so they can lead without data loss. The ELR is always enabled in ottla.
-//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither set.
+//! - The ELR holds the replicas that left the ISR without data loss while the ISR was below its minimum (KIP-966). The high watermark does
+//!   not advance in that state, so these replicas have all committed records and can lead. The ELR is always enabled in ottla.
+//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, the damaged replica is in
+//!   neither set.
 //! - A replica on a full disk yields the leadership to an in-sync replica with free space. It also leaves the ISR, unless the ISR would
 //!   fall below its minimum (decision 0022).
-//! - A sidelined replica does the same, except that the ISR also keeps at least two members (decision 0044).
+//! - A replica on a sidelined (unhealthy) broker is treated like a replica on a full disk, except that the ISR also keeps at least two
+//!   members (decision 0044).
 //! - A running leader is replaced only with its consent: see [`handover`].
-//! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
+//! - From feature level 7 on, the `recovery` module chooses the leader if a partition has several replicas and none of them is eligible.
 
 mod handover;
 
@@ -123,9 +125,9 @@ pub(super) struct PartitionUpdate<'a> {
     removing: Vec<BrokerId>,
     leader: Option<BrokerId>,
     recovery_state: RecoveryState,
-    /// Replicas that may lack acknowledged records from this change on.
+    /// The replicas that this update marks as possibly lacking acknowledged records. They must not be in the ELR.
     unclean: Vec<BrokerId>,
-    /// A replica that leaves the last known ELR, because its log is no longer the one that was in sync.
+    /// A replica to remove from the last known ELR, because its log may have been replaced or truncated since it was in sync.
     forgotten: Option<BrokerId>,
     /// The leader that an unclean recovery or an operator has chosen.
     appointed: Option<BrokerId>,
@@ -177,7 +179,8 @@ impl<'a> PartitionUpdate<'a> {
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
-            // A pending handover may belong to a preferred election, which this update must not cancel.
+            // A pending leader handover may have been started by a preferred election. Keep preferring the first replica, or this update
+            // would cancel that handover.
             is_first_preferred: old.is_handing_over,
             handover: Handover::None,
         }
@@ -193,12 +196,13 @@ impl<'a> PartitionUpdate<'a> {
         self.leader = brokers.find(|broker| self.is_electable(*broker));
     }
 
-    /// Removes a broker from the ISR. It has all records acknowledged so far, so it may enter the ELR.
+    /// Removes a broker from the ISR. The broker has all records committed so far, so it may become an eligible leader replica (ELR).
     pub(super) fn leave_isr(&mut self, broker: BrokerId) {
         self.isr.retain(|member| *member != broker);
     }
 
-    /// Like [`Self::leave_isr`], but does nothing if the ISR would fall below its minimum, which would make producers fail instead of wait.
+    /// Like [`Self::leave_isr`], but does nothing if the ISR would fall below `min.insync.replicas`.
+    /// Below that minimum, `acks=all` writes would fail instead of waiting for the broker.
     pub(super) fn leave_isr_if_spare(&mut self, broker: BrokerId) {
         if self.isr.len() > self.min_isr() {
             self.leave_isr(broker);
@@ -218,8 +222,8 @@ impl<'a> PartitionUpdate<'a> {
         self.last_known_elr.retain(|member| *member != broker);
     }
 
-    /// Notes that a damaged or lost replica is online again. It may have cut or recreated its log, so an unclean recovery must not
-    /// rely on it to hold every acknowledged record.
+    /// Notes that a damaged or lost replica is online again. The replica may have truncated or recreated its log, so an unclean recovery
+    /// must not assume that the log holds every acknowledged record.
     pub(super) fn note_back_online(&mut self, broker: BrokerId) {
         if self.needs_log_comparison()
             && !self.elr.contains(&broker)
@@ -244,7 +248,7 @@ impl<'a> PartitionUpdate<'a> {
         self.moved.push((broker, directory));
     }
 
-    /// Starts a reassignment to `target`. The old replicas stay until the new ones are in sync.
+    /// Starts a reassignment to the brokers in `target`. The old replicas stay until the target replicas are in sync.
     pub(super) fn move_to(&mut self, target: &[BrokerId]) {
         let is_target = |id: &BrokerId| target.contains(id);
         let removing = self.replicas.iter().filter(|id| !is_target(id));
@@ -261,8 +265,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Cancels a reassignment by removing the replicas that it added. Returns whether that is safe, which means that it costs the partition
-    /// neither acknowledged records nor its ability to have a leader.
+    /// Cancels a reassignment by removing the replicas that the reassignment added. Returns `false` if that is unsafe, because the
+    /// partition could lose acknowledged records or be unable to elect a leader.
     pub(super) fn cancel_move(&mut self) -> bool {
         if self.move_back_by_handover() {
             return true;
@@ -277,7 +281,8 @@ impl<'a> PartitionUpdate<'a> {
         }
         let has_heir = !self.isr.is_empty() || !self.elr.is_empty();
         let can_lead = self.first_replica_where(Self::can_lead).is_some();
-        // An ISR or ELR member that is down may return without its latest records, so it cannot replace a member that is removed.
+        // If no remaining replica can lead now, cancel only if the partition already has no leader and loses no ISR or ELR member.
+        // A remaining member that is down is no substitute, because it may return without its latest records.
         let may_wait = self.old.leader.is_none() && !drops_member;
         has_heir && (has_intact(self) || !had_intact) && (can_lead || may_wait)
     }
@@ -395,13 +400,14 @@ impl<'a> PartitionUpdate<'a> {
         self.directory_of(broker).map(Location::of) == Some(Location::Damaged)
     }
 
-    /// The members of the ISR, then those of the ELR.
+    /// The members of the ISR followed by the members of the ELR, without the replicas that this update marks as `unclean`.
     fn members(&self) -> impl Iterator<Item = BrokerId> {
         let members = self.isr.iter().chain(&self.elr).copied();
         members.filter(|id| !self.unclean.contains(id))
     }
 
-    /// Takes damaged replicas out of the ISR and the ELR, except one that has to lead. If nobody can lead, they all stay eligible.
+    /// Removes damaged replicas from the ISR and the ELR. If no intact member can lead, one damaged replica stays, so that it can lead.
+    /// If no member at all can lead, no replica is removed.
     fn eject_damaged(&mut self) {
         let mut damaged = self.replicas.clone();
         damaged.retain(|id| self.is_damaged(*id));
@@ -436,8 +442,8 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Removes replicas on full disks from the ISR, so that commits do not wait for them. The leader is removed last.
     ///
-    /// The ISR never shrinks below its minimum. That would not help producers, and a new leader's high watermark could get stuck below
-    /// records that are already committed.
+    /// This does not shrink the ISR below its minimum. A smaller ISR would not help producers, and a new leader's high watermark could get
+    /// stuck below records that are already committed.
     fn eject_full(&mut self) {
         while self.isr.len() > self.min_isr() {
             let full = self.isr.iter().copied().filter(|id| self.is_full(*id));
@@ -452,7 +458,7 @@ impl<'a> PartitionUpdate<'a> {
         self.candidates.image.ailment(broker).is_some()
     }
 
-    /// Removes the replicas of sidelined (unhealthy) brokers from the ISR, as long as enough members remain and a healthy one can lead.
+    /// Removes the replicas of sidelined (unhealthy) brokers from the ISR, as long as enough members remain and a healthy member can lead.
     fn eject_sidelined(&mut self, topic: TopicId) {
         while let Some(&id) = self
             .isr
@@ -468,8 +474,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Whether the leader of an internal topic keeps leading although its disk is full. A coordinator can still append on a full disk, but
-    /// a follower cannot. If the ISR needs this replica, another leader could therefore commit nothing.
+    /// Whether the leader of an internal topic keeps leading although its disk is full. As the leader, the replica can still append the
+    /// coordinator's records. As a follower it could not, and while it is needed in the ISR, a new leader could commit nothing.
     fn keeps_full_coordinator(&self, topic: TopicId) -> bool {
         let stays = |id: BrokerId| {
             self.is_full(id)
@@ -482,8 +488,8 @@ impl<'a> PartitionUpdate<'a> {
             && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
     }
 
-    /// Completes a reassignment once all target replicas are in sync, not only the added ones (KAFKA-15665). They must also be intact,
-    /// because a replica that is being removed may hold the only good copy of a damaged range.
+    /// Completes a reassignment once the target replicas are in sync. This includes target replicas that the partition already had
+    /// (KAFKA-15665). No target replica may be damaged, because a replica that is being removed may hold the only good copy of the data.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -496,8 +502,9 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        // A target replica on a full disk or a sidelined broker cannot catch up. Waiting for it could deadlock two reassignments that each
-        // free the other's disk. Unless it is being added, the reassignment completes without it if the ISR is no smaller than before.
+        // Exception: a replica on a full disk or an unhealthy broker cannot catch up. Waiting for such a replica could deadlock two
+        // reassignments that each free the other's disk. So do not wait, provided that the replica is not a newly added replica, and that
+        // the new ISR is at least as large as both the old ISR and the minimum.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
         let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
@@ -517,15 +524,15 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// The effective `min.insync.replicas`, not counting replicas that are still being added. The leader learns the new replica count from
-    /// this same change.
+    /// The effective `min.insync.replicas`, capped at the number of replicas. Replicas that are still being added do not count.
+    /// Using the replica count after this update is safe, because the leader learns that count from the same record.
     fn min_isr(&self) -> usize {
         let settled = self.replicas.len() - self.adding.len();
         self.min_insync_replicas.of(settled).min(settled)
     }
 
-    /// Updates the ELR (KIP-966). While the ISR is below its minimum, replicas that leave it cleanly join the ELR. Once the ISR reaches the
-    /// minimum again, the ELR is cleared.
+    /// Updates the eligible leader replicas (ELR, KIP-966). While the ISR is below its minimum, replicas that leave the ISR without data
+    /// loss join the ELR. Once the ISR reaches the minimum again, the ELR is cleared.
     fn update_elr(&mut self) {
         if self.isr.len() >= self.min_isr() {
             self.elr.clear();
@@ -565,13 +572,14 @@ impl<'a> PartitionUpdate<'a> {
         self.last_known_elr = known;
     }
 
-    /// Updates the last known ELR below feature level 7, where it holds only the last leader, which probably has the longest log.
+    /// Updates the last known ELR as feature levels below 7 require. At those levels the list holds only the last leader, because that
+    /// replica probably has the longest log.
     fn remember_leader(&mut self, last_leader: Option<BrokerId>) {
         if let Some(leader) = last_leader {
             self.last_known_elr = vec![leader];
         }
-        // A cancelled reassignment may have removed the last leader and its log. If it stayed listed and was added again, it would be
-        // elected with an empty log.
+        // A cancelled reassignment may have removed the last leader's replica. Drop that broker from the list. Otherwise a later
+        // reassignment could add the broker again, and it would be elected with an empty log.
         if self
             .last_known_elr
             .iter()
@@ -631,8 +639,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Chooses a leader without comparing logs. This is the last known leader if the ISR and the ELR are empty, or else any available
-    /// replica if unclean elections are allowed.
+    /// Chooses a leader from outside the ISR and the ELR. Returns `None` if the logs must be compared first. If both sets are empty, the
+    /// last known leader is preferred. Any other available replica is chosen only if unclean elections are allowed.
     fn unclean_winner(&self) -> Option<BrokerId> {
         if self.needs_log_comparison() {
             return None;

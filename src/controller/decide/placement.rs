@@ -1,12 +1,13 @@
 //! Places the replicas of new partitions, striping them across racks and then across the brokers of each rack.
 //!
 //! Each partition takes its leader from the next rack that has an unfenced broker, and its followers from the following racks in turn. The
-//! starting points advance by one for each partition. After as many partitions as there are unfenced brokers, the order is shuffled, so
-//! that the followers are spread too.
+//! starting rack and each rack's starting broker advance by one for each partition. With N unfenced brokers, the racks and brokers are
+//! shuffled after every N partitions, so that a leader does not always get the same followers.
 //!
-//! - A partition's replicas are on distinct brokers, and the first one is never fenced.
-//! - A cordoned broker gets no replica. A full broker gets one only if there are too few other brokers or racks.
-//! - A partition uses every rack with free disk space before it uses one twice. Leaders rotate over the racks and their unfenced brokers.
+//! - A partition's replicas are on distinct brokers, and the first replica's broker is never fenced.
+//! - A broker whose directories are all in `cordoned.log.dirs` gets no replica. A broker with full disks gets a replica only if there are
+//!   too few other brokers or racks.
+//! - A partition uses every rack with free disk space before it uses any rack twice. Leaders rotate over racks and their unfenced brokers.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ struct Rack {
 pub(super) struct Placer {
     racks: Vec<Rack>,
     full: Ring,
-    /// The brokers of the racks in which all usable brokers have full disks. They are not also in `full`.
+    /// The brokers with full disks whose rack has no usable broker with free space. `full` holds the other brokers with full disks.
     full_racks: Ring,
     cordoned_count: usize,
     start: usize,
@@ -63,8 +64,8 @@ pub(super) struct Placer {
 }
 
 impl Placer {
-    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A drained or sidelined broker is treated
-    /// as fenced, provided that another broker can lead.
+    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A drained or unhealthy broker gets only
+    /// follower replicas, like a fenced broker, unless no other broker can lead.
     pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
         let assignments_of = |id| match image.assignments(id) {
             Assignments::All if image.ailment(id).is_some() => Assignments::Replicas,
@@ -149,7 +150,7 @@ impl Placer {
         self.racks.iter().map(of).sum()
     }
 
-    /// Whether `replication_factor` replicas can be placed.
+    /// Checks that there are enough usable brokers for `replication_factor` replicas, and that at least one of these brokers can lead.
     pub(super) fn check(&self, replication_factor: usize) -> Result<(), PlacementError> {
         if replication_factor == 0 {
             return Err(PlacementError::NotPositive);
@@ -197,8 +198,8 @@ impl Placer {
         }
         // The leader's rack already has a replica, so the followers start at the next rack.
         let mut at = leader_rack;
-        // A full disk is temporary, but a placement is not. Put one replica in a rack with only full brokers rather than use a rack twice,
-        // provided that two other replicas can accept writes.
+        // Prefer a rack whose disks are all full to using another rack twice, because a full disk is temporary and the placement lasts.
+        // This applies to one replica, and only if the partition has at least two other replicas.
         let needs_rack =
             replication_factor > self.racks.len().max(2) && !self.full_racks.brokers.is_empty();
         let striped = (replication_factor - usize::from(needs_rack)).min(self.striped_count());

@@ -6,10 +6,10 @@ use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
 use crate::command::{AllocateError, ProducerIdBlock};
 use crate::decide::{Decision, brokers};
 
-/// The number of ids in a block.
+/// The number of producer ids that a broker gets with one request.
 const BLOCK_COUNT: i32 = 1_000;
 
-/// Allocates the next block, provided that `epoch` is the broker's current epoch.
+/// Allocates the next block of producer ids to `broker`, provided that `epoch` is the broker's current epoch.
 pub(super) fn allocate(
     image: &MetadataImage,
     broker: BrokerId,

@@ -41,7 +41,7 @@ pub(super) fn alter(
         .growing_topics()
         .filter_map(|id| image.topics().by_id(id))
     {
-        // Cancelling a reassignment or changing the replication factor is an explicit choice, which ends the topic's automatic growth.
+        // Stop adding replicas to this topic automatically if the operator cancels a reassignment or chooses another replication factor.
         let chooses = |wanted: &Reassignment| {
             let partition =
                 PartitionIndex::from_wire(wanted.partition).and_then(|it| topic.partition(it));

@@ -5,9 +5,9 @@
 //!
 //! - A report is valid only while its broker epoch and its leader epoch are current.
 //! - The controller normally waits for all members. One intact member suffices if the topic syncs records before acknowledging them.
-//! - It also stops waiting if the topic allows unclean elections, or if an operator requests one. Only these two cases are recorded as an
-//!   unclean election, which permits followers to truncate committed records.
-//! - If the topic syncs acknowledged records but all members are in doubt, the controller waits for the other replicas too.
+//! - The controller also stops waiting if the topic allows unclean elections, or if an operator requests an unclean election. Only these
+//!   two cases are recorded as an unclean election, which permits followers to truncate committed records.
+//! - If the topic syncs acknowledged records, but every member may have lost synced records, the controller waits for all replicas.
 //! - After a recovery of the quorum, all surviving replicas are members, and only an operator can end the wait for them.
 
 use std::collections::BTreeSet;
@@ -24,12 +24,14 @@ use crate::decide::partitions::{Candidates, PartitionUpdate};
 use crate::decide::{Decision, Settings};
 use crate::{Command, PartitionKey};
 
-/// How long the controller waits for offline brokers whose reports are optional. After a power failure they are probably starting.
+/// How long an unclean recovery waits for offline brokers to describe their logs, if it could elect a leader without them.
+/// After a power failure, these brokers are probably just starting.
 pub(crate) const OFFLINE_BROKER_WAIT: Duration = Duration::from_secs(2);
-/// How long the controller waits for active brokers whose reports are optional. They are probably recovering their logs.
+/// How long an unclean recovery waits for active brokers to describe their logs, if it could elect a leader without them.
+/// These brokers are probably still recovering their logs.
 pub(crate) const ACTIVE_BROKER_WAIT: Duration = Duration::from_secs(10);
 
-/// The settings that determine which reports an unclean recovery must wait for.
+/// The settings that determine which replicas must describe their logs before an unclean recovery elects a leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
     /// The topic or an operator allows an unclean election.
@@ -54,8 +56,8 @@ impl Policy {
         }
     }
 
-    /// Whether the replicas' log reports can lead to an election. If not, the partition waits for a member of its ELR, and the brokers need
-    /// not open their logs for a report.
+    /// Whether comparing the replicas' logs can lead to an election. If not, the partition waits for an eligible leader replica (ELR) to
+    /// return, and the brokers need not open their logs to describe them.
     pub(crate) fn needs_reports(self, partition: &PartitionImage) -> bool {
         partition.elr.is_empty()
             || self.is_unclean_allowed
@@ -78,7 +80,7 @@ fn uncleanly_restarted(partition: &PartitionImage) -> impl Iterator<Item = Broke
     known.filter(|id| !partition.elr.contains(id))
 }
 
-/// The broker's report, if its broker epoch and leader epoch are still current.
+/// Finds `broker`'s description of its log in `reports`. A report with an outdated broker epoch or leader epoch is ignored.
 pub(crate) fn current_report<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -101,7 +103,7 @@ fn members(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
         .copied()
 }
 
-/// The logs of the replicas that have answered and can lead.
+/// The logs to compare in an unclean recovery: one for each available replica that has a current report in `reports`.
 fn candidates<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -120,7 +122,8 @@ fn candidates<'a>(
     logs.collect()
 }
 
-/// Whether one of the logs has all acknowledged records on its disk.
+/// Whether some log is known to have all acknowledged records. That requires a topic that syncs before it acknowledges, and an intact log
+/// that has lost no synced records, on a replica that was in the ISR or the ELR until its unclean restart.
 fn has_synced_member(
     partition: &PartitionImage,
     policy: Policy,
@@ -133,7 +136,8 @@ fn has_synced_member(
         })
 }
 
-/// The replica to elect, or `None` while the partition has to wait.
+/// The replica that an unclean recovery should elect. Returns `None` if the partition has a leader or an ISR, or must wait for more
+/// reports.
 pub(crate) fn replica_to_elect(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -150,7 +154,8 @@ pub(crate) fn replica_to_elect(
     let all_active_answered = available_replicas(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= ACTIVE_BROKER_WAIT;
     let is_grace_over = waited >= OFFLINE_BROKER_WAIT;
-    // A log in doubt may have lost its last records. Without `flush.on.ack` any crash can cause that, so it is no reason to wait longer.
+    // `is_in_doubt` means that the log may have lost its last records. This is a reason to wait for other replicas only if the topic
+    // syncs before it acknowledges. In other topics, any crash can cause such a loss.
     let has_credible_member = logs
         .iter()
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
@@ -170,8 +175,11 @@ pub(crate) fn replica_to_elect(
     ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
 }
 
-/// The command's partitions whose elections preserve all acknowledged records that survived the crashes. Either a last known ISR or ELR
-/// member has synced all of them, or all such members have reported and one has an intact log that has lost no synced records.
+/// Returns the partitions of a `RecoverPartitions` command in which the election loses no acknowledged record that survived the crashes.
+/// There are two such cases:
+///
+/// - A last known member of the ISR or the ELR has synced all acknowledged records.
+/// - All last known members have described their logs, and at least one of these logs is intact and has lost no synced records.
 pub(crate) fn lossless_partitions(
     settings: &Settings,
     image: &MetadataImage,
@@ -197,7 +205,7 @@ pub(crate) fn lossless_partitions(
     found.collect()
 }
 
-/// Elects a leader for each partition of the command that need not wait for further log reports.
+/// Holds the unclean elections of a `RecoverPartitions` command. Skips partitions that must wait for more replicas to describe their logs.
 pub(super) fn recover(
     settings: &Settings,
     image: &MetadataImage,
@@ -263,8 +271,8 @@ fn elect_named_replica(
         .ok_or(ElectReplicaError::NoEpochLeft)
 }
 
-/// Elects `leader`, and returns the records and the new leader epoch. If `is_chosen` is set, followers may truncate committed records that
-/// the new leader lacks.
+/// Elects `leader`, and returns the metadata records and the new leader epoch. With `is_chosen`, the election is recorded as unclean,
+/// which lets followers truncate committed records that the new leader lacks.
 fn appoint(
     settings: &Settings,
     image: &MetadataImage,

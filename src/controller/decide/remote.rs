@@ -1,6 +1,8 @@
-//! Records uploads, backups and sweeps (decisions 0039 and 0040).
+//! Records changes of the object store in the metadata: uploads, backups, and *sweeps*, which delete unused objects (decisions 0039
+//! and 0040).
 //!
-//! - Invariant T1: only a partition's current leader changes its remote log, and only on top of the manifest that is recorded.
+//! - Invariant T1: only a partition's current leader changes the partition's remote log. A new manifest (the list of uploaded objects) must
+//!   be based on the manifest that the metadata currently names.
 //! - Invariant T3: the metadata never gain a reference to an object that a sweep may delete.
 
 mod history;
@@ -50,7 +52,8 @@ fn records_for_change(
             if store.id.take().as_ref() != Some(id) || store.is_held || image.remote().is_in_use() {
                 return Err(RemoteError::Outdated);
             }
-            // Raise `fence`, the lowest accepted generation, to reject uploads to the old directory that are still in progress.
+            // Uploads to the old prefix in the object store may still be running. Reject them by raising `fence`, which is the lowest store
+            // generation that an upload may carry.
             store.generation += 1;
             store.fence = store.generation;
             records.push(Record::of_store(store));
@@ -68,8 +71,9 @@ fn records_for_change(
                 key,
                 changed_log(image, &store, key, *leader_epoch, change)?,
             ));
-            // The remote log may now end beyond the leader's local log, which has accepted no writes since the recovery. A new leader epoch
-            // makes the leader continue from the end of the remote log (invariant T4).
+            // After a quorum recovery, the leader may have found uploads that the metadata had lost, so the remote log may now end
+            // beyond the local log. The local log has accepted no writes since the recovery. A new leader epoch makes the leader
+            // continue from the end of the remote log (invariant T4).
             if matches!(change, LogChange::Replace { .. })
                 && image.may_have_forgotten_uploads(key.0, key.1)
             {
@@ -91,13 +95,13 @@ fn records_for_change(
         }
         RemoteChange::AddBackup { backup, basis } => {
             let moments = || image.remote().backups().map(|it| it.object.number);
-            // Reject the backup if a sweep started during it, because the sweep may have deleted older objects that the backup references.
-            // Also reject it unless it is based on the latest backup, because sweeps rely on that.
+            // Reject the backup if a sweep (a deletion of unused objects) started while the backup ran. The sweep may have deleted objects
+            // that the backup references. Also reject a backup that is not based on the latest backup, because sweeps assume that order.
             if backup.object.generation != store.generation || moments().last() != *basis {
                 return Err(RemoteError::Outdated);
             }
-            // Drop existing backups that are dated after the new one, because a clock was wrong. If there are several backups and all are
-            // later, the new backup's clock is more likely to be wrong, so reject the new one instead.
+            // An existing backup that is dated after the new backup shows that a clock was wrong. Normally such backups are dropped.
+            // But if there are several backups and all are later, the new backup's time is probably wrong, so reject the new backup.
             records.extend(
                 moments()
                     .filter(|it| *it > backup.object.number)
@@ -177,7 +181,7 @@ fn changed_log(
     if !image.is_tiered(topic) || partition.is_none_or(|it| it.leader_epoch.get() != leader_epoch) {
         return Err(RemoteError::Outdated);
     }
-    // The logs of a frozen topic must not change, because a promotion or a reversal is examining them.
+    // The remote log must not change while a mirrored topic is `Frozen`, because a promotion or a reversal of the mirror is examining it.
     let mirrored = image.mirrors().topic(topic);
     if mirrored.is_some_and(|it| matches!(it.phase, Phase::Frozen(_))) {
         return Err(RemoteError::Outdated);
@@ -197,7 +201,7 @@ fn changed_log(
             if *base != current.manifest || !(store.fence..=store.generation).contains(generation) {
                 return Err(RemoteError::Outdated);
             }
-            // Records may have been deleted while the upload was under way.
+            // Apply the current start offset, because records may have been deleted while the upload was running.
             let log = RemoteLog {
                 leader_epoch,
                 ..**log

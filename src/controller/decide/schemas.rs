@@ -1,4 +1,5 @@
-//! The controller's rules for the schema registry: the level that its settings need, and the settings of its topic.
+//! The controller's checks for the schema registry: the feature level that schema settings need, and the configs of the registry's
+//! own topic.
 
 use ottla_config::registry::{Strategy, is_topic_setting};
 use ottla_config::share::TAKES_DEAD_LETTERS;
@@ -7,7 +8,8 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};
 
-/// Validates the new settings of the topic `name`. For the registry's topic, it also adds `flush.on.ack` (invariant G2).
+/// Validates the schema registry's requirements on `new`, the config overrides of the topic `name`.
+/// For the registry's own topic, also adds `flush.on.ack=true` if that key is missing (invariant G2).
 pub(super) fn complete_and_check_topic(
     image: &MetadataImage,
     name: &str,
@@ -38,7 +40,7 @@ pub(super) fn complete_and_check_topic(
         .ok_or(TopicConfigError::RegistryTopic)
 }
 
-/// Whether a topic with these settings accepts dead letters, but only with valid schema ids.
+/// Whether these topic settings both accept dead letters and enable schema id validation.
 pub(super) fn validates_dead_letters(settings: &Overrides) -> bool {
     let takes_letters = settings
         .get(TAKES_DEAD_LETTERS)

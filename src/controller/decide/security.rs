@@ -96,9 +96,10 @@ pub(super) fn alter_credentials(
                 .ok_or(SecurityError::NoSuchCredential)?;
             let mut others = ScramHash::ALL.into_iter().filter(|other| *other != hash);
             let is_last = others.all(|other| users.find(user, other).is_none());
-            // Clear the administrator role with the user's last credential, so that a later user of that name does not inherit it.
+            // When the administrator's last credential is deleted, remove the role too, so that a later user of that name does not
+            // inherit it.
             if is_last && users.administrator() == Some(user) {
-                // An earlier release may have created the administrator without setting this flag.
+                // Set `HAD_FIRST_ADMINISTRATOR` now, because an earlier release may have created the administrator without setting it.
                 records.push(cluster_flag_record(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator { user: None });
             }

@@ -2,7 +2,7 @@
 //! replicas to brokers that have fewer replicas or far less data than others.
 //!
 //! - As in any reassignment, a broker keeps its replica until the replacement is in sync.
-//! - If any replica of a decommissioned broker has no destination, none is moved. The controller tries again later.
+//! - If any replica of a decommissioned broker has no destination, no replica is moved. The controller tries again later.
 //! - Balancing moves a few partitions at a time, and only while all brokers are active and no reassignment is in progress.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ type PlannedMove<'a> = (
     Vec<BrokerId>,
 );
 
-/// Whether `balance.enable` is set.
+/// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the brokers.
 pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
     let layers = Layers {
         cluster: image.cluster_overrides(),
@@ -41,7 +41,8 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
     value.as_deref() == Some("true")
 }
 
-/// Starts the reassignments that are due, as many as fit into one step.
+/// Returns the records that start automatic reassignments, for at most `STEP_RECORDS_MAX` partitions.
+/// Moving replicas off decommissioned brokers takes priority over balancing.
 pub(super) fn begin(
     settings: &Settings,
     image: &MetadataImage,
@@ -51,7 +52,7 @@ pub(super) fn begin(
     if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_stable(image)
     {
         moves = self::plan_moves(image, Extent::Even, sizes).unwrap_or_default();
-        // Changing only the preferred leader copies no data, so it does not count towards the limit.
+        // A move that changes only the preferred leader copies no data, so it does not count towards `CONCURRENT_MOVES_MAX`.
         let mut copied = 0;
         moves.retain(|(_, _, partition, replicas)| {
             let is_copied = replicas.iter().any(|id| !partition.has_replica(*id));
@@ -130,7 +131,7 @@ fn plan_moves<'a>(
                 .unwrap_or(0),
         });
     let movable: Vec<_> = movable.collect();
-    // Replicas that have nowhere else to go are assigned to full brokers, and wait there for room.
+    // If the brokers with free space are too few, also use brokers with full disks. Such a move waits until space is freed.
     let with_full = || self::brokers_for_planner(image, &[Vacancy::Open, Vacancy::Full]);
     let planned =
         plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
@@ -150,7 +151,7 @@ fn plan_moves<'a>(
     Ok(moved.collect())
 }
 
-/// The planner's view of all registered brokers, and of the decommissioned brokers that are already unregistered.
+/// For each broker, its rack and whether it can take replicas. Includes decommissioned brokers that are already unregistered.
 fn brokers_for_planner(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
         let (rack, room) = (None, Room::Leaving);

@@ -1,6 +1,7 @@
 //! Builds a batch of dead letters. Each letter has the original record's headers, followed by the dead-letter headers that Kafka defines.
 //!
-//! Every letter is adapted to the topic's size limits and compaction, because one rejected letter would block all later ones.
+//! Every letter is adapted to the dead-letter topic's size limits and cleanup policy, because a rejected letter would block all
+//! later letters.
 
 use std::sync::Arc;
 
@@ -11,9 +12,9 @@ use ottla_storage::batch::{BatchBuilder, Batches, Compression, HEADER_SIZE, NewR
 use ottla_storage::time::WallMillis;
 use ottla_storage::validate::Policy;
 
-/// The records of a batch that decompresses to more than this are not copied.
+/// If a source batch decompresses to more bytes than this, its records are not copied into their dead letters.
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
-/// The most headers that are copied from one record, which limits their memory. A record with more counts as too large.
+/// Limits the memory for copied headers. If a record has more headers than this, its dead letter gets at most the record's key.
 const HEADERS_MAX: u32 = 1 << 19;
 /// A batch of several letters is no larger than this, whatever the topic allows.
 const BATCH_BYTES: usize = 1 << 20;
@@ -41,7 +42,7 @@ pub(super) struct Composed {
     pub(super) incomplete: Vec<i64>,
 }
 
-/// How much of its record a letter contains.
+/// Which parts of the original record are copied into a dead letter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Content {
     Nothing,
@@ -74,7 +75,8 @@ impl OpenBatch {
 }
 
 impl Draft {
-    /// Builds a batch with as many letters as fit. A record that `source` lacks gets a letter without a copy.
+    /// Builds a batch with as many dead letters as fit. `source` holds the batches with the original records.
+    /// A record that is missing from `source` still gets a letter, but without the record's content.
     pub(super) fn compose(&self, source: &[u8]) -> Result<Composed, Error> {
         let mut filling = OpenBatch {
             builder: BatchBuilder::new(),
@@ -123,7 +125,7 @@ impl Draft {
         filling.finish(i64::MAX)
     }
 
-    /// Adds a letter to the batch. Returns `false` if it does not fit, and has to wait for the next batch.
+    /// Adds a letter to the batch. Returns `false` if the letter does not fit and must go into the next batch.
     fn add(&self, filling: &mut OpenBatch, letter: Letter<'_>) -> Result<bool, Error> {
         let mut content = match letter.record {
             Some(record) if record.headers.count() > HEADERS_MAX => Content::Key,
@@ -136,7 +138,7 @@ impl Draft {
             let size = self
                 .single_letter_batch(letter, content)?
                 .size_uncompressed();
-            // The margin allows for a topic that compresses the batch and thereby enlarges it.
+            // Leave an eighth of the limit free, because the topic may compress the batch, and compression can enlarge data.
             let size_max = (self.batch_size_max() / 8 * 7)
                 .min(self.policy.record_size_max)
                 .min(BATCH_BYTES);
@@ -157,7 +159,8 @@ impl Draft {
             .min(self.policy.segment_size_max)
     }
 
-    /// Starts a batch with one letter that contains as much of its record as the topic accepts. It uses compression if more fits that way.
+    /// Starts a batch with one letter, and copies as much of the original record as the topic's size limits allow, up to `most`.
+    /// The batch is compressed if the topic requires that, or if more of the record fits that way.
     fn begin_batch(
         &self,
         letter: Letter<'_>,

@@ -40,12 +40,13 @@ pub(super) fn prepare(
     Ok(records)
 }
 
-/// The result of checking the metadata for one `Usage`.
+/// The result of checking, before a downgrade, whether the cluster uses a feature in one particular way (a `Usage`).
 #[derive(Default)]
 struct Found {
     /// The reason to reject the downgrade, or `None` if the cluster does not depend on the feature.
     refusal: Option<FeatureErrorKind>,
-    /// The records that remove the feature's metadata. Even a safe downgrade needs them, to remove unused leftovers.
+    /// The records that remove the feature's metadata. Even a safe downgrade writes these records, to remove metadata that nothing
+    /// depends on.
     removals: Vec<Record>,
 }
 
@@ -62,7 +63,7 @@ impl Found {
         Self::without_removals(is_used.then_some(refusal))
     }
 
-    /// A result that has a refusal only if `removals` is not empty.
+    /// The result for metadata that `removals` can delete. If `removals` is empty, the feature is unused and `refusal` is ignored.
     fn removable(removals: Vec<Record>, refusal: FeatureErrorKind) -> Self {
         let is_used = !removals.is_empty();
         Self {
@@ -122,7 +123,7 @@ fn check_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
                 config_removals(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
             Found::removable(removals, E::LosesSubscriptions { count })
         }
-        // The check for a lower-level feature already covers these settings, so do not remove them twice.
+        // Do not remove these settings twice. The downgrade also drops an older feature, whose check already removes them.
         Usage::ShareSettings if !Feature::GroupConfigs.exists_at(wanted) => Found::default(),
         Usage::RetrySettings if !Feature::ShareGroups.exists_at(wanted) => Found::default(),
         Usage::ShareSettings => {
@@ -185,7 +186,7 @@ fn needs_stamps(image: &MetadataImage) -> bool {
         || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
 }
 
-/// Whether a topic restore is running that may depend on feature level 20. This is false if the cluster is already below that level.
+/// Whether a topic is being restored from a backup while the cluster supports `Feature::Standby`. Such a restore may rely on that level.
 fn restore_needs_level(image: &MetadataImage) -> bool {
     image.supports(Feature::Standby) && image.restoring_topics().next().is_some()
 }
@@ -201,7 +202,8 @@ fn has_mirror_login(image: &MetadataImage) -> bool {
     mirrors.any(|(_, it)| it.secret.is_version_2())
 }
 
-/// Whether the broker has cordoned directories. Its config is checked too, because a stopped broker has not reported a new cordon yet.
+/// Whether the broker has directories that are closed to new replicas. Checks `cordoned.log.dirs` as well as the broker's last report,
+/// because a stopped broker cannot report a recent change of that setting.
 fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
     let set = image
         .broker_overrides(broker)
@@ -209,7 +211,7 @@ fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
     set.is_some_and(|it| !it.is_empty()) || !image.directory_states(broker).cordoned.is_empty()
 }
 
-/// The records that remove the settings of share groups which the level `wanted` does not have.
+/// Returns the records that remove each share group setting that needs a higher feature level than `wanted`.
 fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
     let (_, mut removals) = config_removals(image, is_group);
     removals.retain(
@@ -218,7 +220,8 @@ fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
     removals
 }
 
-/// Finds the schema registry's settings. All are removed, but only an enabled topic setting shows that clients depend on the registry.
+/// Checks the schema registry's settings before a downgrade, which removes all of these settings.
+/// Only a topic setting with the value `true` blocks a safe downgrade, because it shows that clients depend on the registry.
 fn registry_settings(image: &MetadataImage) -> Found {
     let mut found = Found::default();
     for (resource, values) in image.configs().iter() {
@@ -234,7 +237,8 @@ fn registry_settings(image: &MetadataImage) -> Found {
     found
 }
 
-/// Finds the `http.produce` setting. The value `off`, which an upgrade sets automatically, does not block a safe downgrade.
+/// Checks `http.produce` before a downgrade, which removes the setting. Any value blocks a safe downgrade except `off`, which an upgrade
+/// sets automatically.
 fn http_produce_setting(image: &MetadataImage) -> Found {
     let values = image.cluster_overrides();
     let Some(value) = values.and_then(|it| it.get(http_produce::KEY)) else {
@@ -246,7 +250,8 @@ fn http_produce_setting(image: &MetadataImage) -> Found {
     }
 }
 
-/// Finds the recorded topic deletions. All are removed, but only those with a kept topic or unwritten markers block a safe downgrade.
+/// Checks the recorded topic deletions before a downgrade, which purges all of them. A deletion blocks a safe downgrade only if the topic
+/// is still restorable, or if it still lacks transaction markers.
 fn kept_topics(image: &MetadataImage) -> Found {
     let all = || image.deletions().iter();
     let needed = all().filter(|it| it.topic.is_some() || it.unwritten().next().is_some());

@@ -1,7 +1,7 @@
 //! Planned leader changes. Invariant R14: a running leader is replaced only with its consent (decision 0051).
 //!
 //! The leader may have acknowledged records with `acks=1` that no follower has yet. A change that would elect another replica therefore
-//! only asks the leader for a handover. Each later change re-evaluates the request, and withdraws it if it is no longer needed.
+//! only asks the leader to hand over. Each later change to the partition withdraws that request if no new leader is needed any more.
 
 use std::iter::{Chain, Once, once};
 use std::option;
@@ -12,7 +12,7 @@ use ottla_metadata::{BrokerId, TopicId};
 
 use super::PartitionUpdate;
 
-/// The state of a handover within one partition update.
+/// Whether this partition update asks the current leader to hand over its leadership, or the leader has agreed to do so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Handover {
     None,
@@ -49,7 +49,7 @@ impl PartitionUpdate<'_> {
         self.handover = Handover::Granted;
     }
 
-    /// The leader, if it can go on serving its followers after this change.
+    /// The current leader, if it can keep serving its followers during a handover. `None` also if the feature level has no handovers.
     fn running_leader(&self) -> Option<BrokerId> {
         let image = self.candidates.image;
         let leader = self.old.leader?;
@@ -78,8 +78,10 @@ impl PartitionUpdate<'_> {
         }
     }
 
-    /// Requests a handover instead of replacing the leader. A reassignment that would remove the leader stays in progress. `settled` is the
-    /// state that replacing the leader at once would produce. Followers that are out of sync in `settled` leave the ISR in this update too.
+    /// Keeps `leader` for now, and asks it to hand over its leadership. A reassignment that would remove the leader stays in progress.
+    ///
+    /// `settled` is the state that replacing the leader at once would produce. Followers that are replicas but not ISR members in
+    /// `settled` leave the ISR now.
     fn request_handover(&mut self, leader: BrokerId, settled: &Self) {
         self.handover = Handover::Asked;
         if !self.isr.contains(&leader) {
@@ -92,8 +94,9 @@ impl PartitionUpdate<'_> {
         self.update_elr();
     }
 
-    /// Cancels a reassignment in which an added replica already leads, by reassigning the partition to its old replicas. Returns whether it
-    /// did so. All old replicas must be in sync, so that the new reassignment completes together with the handover.
+    /// Cancels a reassignment in which an added replica already leads, by reassigning the partition to its old replicas.
+    /// Returns `false` and does nothing unless such a replica leads and all old replicas can be elected. The second condition lets the
+    /// reverse reassignment complete as soon as the leader hands over.
     pub(super) fn move_back_by_handover(&mut self) -> bool {
         let leader = self.running_leader();
         let is_led_by_new = leader.is_some_and(|id| self.adding.contains(&id));

@@ -1,4 +1,4 @@
-//! Tests the rules for changing one partition, and checks M2 and M3 with random changes.
+//! Tests the rules for changing one partition, and checks invariants M2 and M3 with random changes.
 
 use ottla_metadata::record::{BrokerRegistration, Entry, FEATURE, PartitionState, Record};
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ fn broker(id: i32) -> BrokerId {
     BrokerId::from_wire(id).unwrap()
 }
 
-/// An image with one partition and the brokers 1 to 4, of which those in `active` are unfenced.
+/// Builds metadata with one partition in `state`, and with brokers 1 to 4. Only the brokers in `active` are unfenced.
 fn image(state: PartitionState, active: &[i32]) -> MetadataImage {
     let mut records = vec![Record::FeatureLevel {
         name: FEATURE.to_owned(),
@@ -75,7 +75,7 @@ const CLEAN: Rules = Rules {
     is_unclean_election_allowed: false,
 };
 
-/// The partition after a change; `None` if nothing changed.
+/// Applies `update` to the image's only partition. Returns the partition's new state, or `None` if nothing changed.
 fn change(
     image: &MetadataImage,
     rules: &Rules,
@@ -220,7 +220,8 @@ fn a_reassignment_completes_when_all_targets_are_in_sync() {
 }
 
 proptest! {
-    /// M2 and M3 hold whichever replica leaves the ISR, and only an active broker is elected.
+    /// Whichever replica leaves the ISR, the partition's epochs and replica sets stay valid (invariants M2 and M3), and only an active
+    /// broker is elected.
     #[test]
     fn any_change_keeps_the_invariants(
         isr in prop::sample::subsequence(vec![1, 2, 3], 0..=3),
@@ -237,7 +238,7 @@ proptest! {
         let after = change(&image, &rules, |update| {
             if is_lost { update.remove_uncleanly(broker(leaving)) } else { update.leave_isr(broker(leaving)) }
         });
-        // Applying the change has already checked M2 and M3.
+        // `MetadataImage::apply` has already checked invariants M2 and M3.
         let Some(after) = after else { return Ok(()) };
         if let Some(elected) = after.leader {
             prop_assert!(active.contains(&elected.get()));

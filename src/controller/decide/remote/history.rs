@@ -1,4 +1,4 @@
-//! Guards the cluster's directory in the object store against diverged copies of the same cluster (decision 0046).
+//! Protects the cluster's data in the object store when a diverged copy of the same cluster writes to the same prefix (decision 0046).
 //!
 //! Brokers detect such a copy by its *stamps*, the tokens that each cluster writes to the store. A partition for which the copy has
 //! uploaded later records is *overtaken*, and rejects writes.
@@ -24,7 +24,8 @@ pub(super) fn stamp(
     if old.stamp != base {
         return Err(RemoteError::Outdated);
     }
-    // After a quorum recovery, an overtaken partition keeps rejecting writes until its leader has chosen the local or the uploaded records.
+    // For an overtaken partition, another copy of the cluster has uploaded later records. After a quorum recovery, such a partition keeps
+    // rejecting writes until its leader has chosen between the local and the uploaded records.
     let is_undecided = |key: &Key| {
         parse_partition_key(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
@@ -35,7 +36,8 @@ pub(super) fn stamp(
         Some(next),
         old.overtaken.iter().copied().filter(is_undecided).collect(),
     );
-    // The diverged cluster's uploads may be the only copy of its records, so suspend sweeps until an operator decides.
+    // The records that a diverged copy of the cluster uploaded may exist nowhere else. So suspend the deletion of unused objects until an
+    // operator resumes it.
     if let Some(store) = image.remote().store().filter(|_| !old.overtaken.is_empty()) {
         records.insert(
             0,
@@ -61,8 +63,9 @@ fn parse_partition_key((topic, index): Key) -> Option<(TopicId, PartitionIndex)>
     TopicId::from_wire(topic).zip(PartitionIndex::from_wire(index))
 }
 
-/// Returns the records that set the stamp and the overtaken partitions. A leader decides only once per epoch whether it accepts writes, so
-/// a partition that enters or leaves that set gets a new leader epoch.
+/// Returns the records that store `stamp` and `overtaken`. Overtaken partitions reject writes, because another copy of the cluster has
+/// uploaded later records. A leader checks for that only once per leader epoch, so a partition that enters or leaves `overtaken` gets a
+/// new leader epoch if it has a leader.
 fn history_records(
     image: &MetadataImage,
     stamp: Option<Stamp>,
@@ -127,8 +130,8 @@ pub(super) fn attach(
             .unwrap_or_default();
         let mut new = old.clone();
         let is_unlimited = |name: &str| old.get(name).is_some_and(|it| it == "-1");
-        // Re-enable tiering only with unlimited retention, because an outdated limit could delete the remote records immediately. Topics
-        // that the recovery rebuilt from their logs have unlimited retention.
+        // Re-enable tiering only for topics with unlimited retention, because an outdated limit could delete the remote records at once.
+        // Topics that a quorum recovery has rebuilt from their logs have unlimited retention, so they qualify.
         if is_unlimited(topic_keys::RETENTION_MS.key.name)
             && is_unlimited(topic_keys::RETENTION_BYTES.key.name)
             && image.mirrors().writer_of(topic.id()).is_none()

@@ -1,7 +1,7 @@
-//! Creates a topic that is restored from a backup, and makes it writable once it has been copied (decision 0047).
+//! Restores a topic from a backup. It creates the topic, and makes the topic writable once its records have been copied (decision 0047).
 //!
 //! The topic follows the rules for mirrored topics (invariants X1 to X3), with the backup as its source. From feature level 20 on it starts
-//! frozen, so that consumer groups wait until their offsets have been restored.
+//! in `Phase::Frozen`, so that consumer groups wait until their offsets have been restored.
 
 use ottla_metadata::epochs::{self, RaiseError};
 use ottla_metadata::feature::Feature;
@@ -82,7 +82,8 @@ pub(super) fn finish(
         .restoring_topics()
         .find(|(topic, _)| topic.id().to_bytes() == id);
     let (topic, state) = found.ok_or(RemoteError::Outdated)?;
-    // The reported ends are valid only in their leader epochs. After an unclean election, the new leader may have records left to copy.
+    // Each end offset in `ends` is valid only in the leader epoch that it was reported in. After an unclean election, the new leader may
+    // still have records to copy from the backup.
     if !topic
         .partitions()
         .map(|(_, it)| it.leader_epoch.get())
@@ -92,7 +93,8 @@ pub(super) fn finish(
     }
     let (first_epoch, changes) =
         epochs::raise_topic(topic, 0).map_err(|error| restore_error(&error))?;
-    // Invariant X3: the producers in the backup may still run, and their new batches must not be taken for duplicates.
+    // Invariant X3: producers whose batches are in the backup may still be running. Record where the restored data ends, so that their
+    // new batches are not mistaken for duplicates.
     let phase = Phase::Promoted(Promotion {
         at_ms: now_ms,
         forced: false,
