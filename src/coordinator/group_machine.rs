@@ -34,14 +34,15 @@ use pacer::Pacer;
 pub struct GroupMachine {
     shard: Shard,
     actions: Vec<Action>,
-    /// The `JoinGroup` and `SyncGroup` responses that are being sent gradually.
+    /// Queues `JoinGroup` and `SyncGroup` responses, so that a large group's responses are sent gradually instead of all at once.
     pacer: Pacer<(AskId, Response)>,
     accounts: Accounts,
     ranking: Ranking,
 }
 
 impl GroupMachine {
-    /// Updates the memory accounts and the ranking for lag metrics, for the groups that have changed since the last call.
+    /// For each group that may have changed since the last call, updates the group's recorded memory use, and its rank in the selection
+    /// of groups that get lag metrics.
     fn update_accounts_and_ranking(&mut self) {
         for id in self.shard.take_touched() {
             let footprint = self.shard.groups().footprint(&id);
@@ -51,7 +52,8 @@ impl GroupMachine {
     }
 }
 
-/// The group that a join, a heartbeat or a write of offsets uses. Reads and deletions do not count as using a group.
+/// Returns the group whose memory may be charged to the request's sender. That applies to joins, heartbeats, offset commits and changes
+/// of share offsets. `None` for all other requests.
 fn used_group(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
@@ -218,12 +220,14 @@ fn log_expiries(expiries: Option<String>) {
 }
 
 impl Coordinators<GroupMachine> {
-    /// Sends a request to a partition's coordinator. The request is queued immediately, even if the result is never awaited.
+    /// Sends a request to the coordinator of a partition of `__consumer_offsets`. The request is queued immediately, even if the result
+    /// is never awaited.
     pub fn ask<Q: Question>(&self, partition: PartitionIndex, question: Q) -> Pending<Q> {
         self.ask_for(None, partition, question)
     }
 
-    /// Like `ask`, but a group or a member that the request creates counts towards the limits of `caller`.
+    /// Like `ask`, but names the client that sent the request. A group or a member that the request would create is then checked against
+    /// the limits on the memory that clients' state may use.
     pub fn ask_for<Q: Question>(
         &self,
         caller: Option<Caller>,

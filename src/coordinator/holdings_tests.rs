@@ -1,4 +1,4 @@
-//! Tests how both coordinators account for clients' state, and which requests they reject at the limit.
+//! Tests how the group and transaction coordinators charge memory to clients, and which requests they reject at the memory limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::{Caller, GroupMachine, Machine, Output, TransactionMachine};
 /// Longer than any session, and than the retention of offsets and transactional ids.
 const LONG: Duration = Duration::from_hours(8 * 24);
 
-/// A machine whose log commits at once.
+/// The test fixture: a coordinator's state machine with a simulated log that commits every batch immediately.
 #[derive(Default)]
 struct World<M: Machine<Settings: Default>> {
     machine: M,
@@ -101,8 +101,8 @@ impl<M: Machine<Settings: Default>> World<M> {
         }
     }
 
-    /// Sets the limit so that 90% of it is in use. Other clients can then add state, but the client that holds all existing state
-    /// cannot.
+    /// Sets the memory limit on clients' state so that 90% of the limit is in use. The client that holds all existing state can then add
+    /// no more, but other clients still can.
     fn nearly_fill(&self) {
         let used = self.holdings.used(Pool::Memory);
         self.holdings.set_limit(Pool::Memory, used + used / 9);
@@ -154,7 +154,7 @@ fn commit(group: &str, metadata: &str) -> Request {
     })
 }
 
-/// The join of a static member, which has no member id after a restart.
+/// Builds a static member's `JoinGroup` request. The member id is empty, as it is after the member restarts.
 fn join_classic(group: &str, instance: &str) -> Request {
     Request::Join(Join {
         group: group.into(),
@@ -260,8 +260,8 @@ fn a_groups_memory_charge_tracks_its_offsets_and_is_released_on_unload() {
     assert_eq!(world.holdings.used(Pool::Memory), 0);
 }
 
-/// Regression: a new coordinator ranked groups only by their last commit. Abandoned groups then outranked a group on a quiet topic
-/// whose consumer had just died.
+/// Regression: when choosing the groups that get lag metrics, a newly loaded coordinator ranked groups only by their last commit. A
+/// group whose consumer had just died, but whose topic was quiet, then ranked below abandoned groups.
 #[test]
 fn a_group_ranks_by_the_loss_of_its_last_member_also_after_a_load() {
     let mut world = World::<GroupMachine>::new();

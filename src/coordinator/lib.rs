@@ -1,9 +1,9 @@
 //! The coordinators of consumer groups and of transactions.
 //!
 //! Each group belongs to one partition of `__consumer_offsets`, and each transactional id to one partition of `__transaction_state`.
-//! The leader of that partition is their coordinator. For each such partition it runs a state machine, called a *shard*, which writes
-//! its changes to the partition's log in Kafka's formats. After a failover, the new leader rebuilds the shard from that log and
-//! restarts the members' sessions.
+//! The broker that leads the partition is the coordinator of the partition's groups or ids. The broker runs one state machine, called a
+//! *shard*, for each such partition. A shard writes its changes to the partition's log, in Kafka's formats except for share groups. After
+//! a failover, the new leader rebuilds the shard from that log and restarts the members' sessions.
 //!
 //! - `group` and `transaction` make the decisions (pure). `runtime` does the I/O for both, through the trait [`Machine`].
 //! - `share` manages the record locks of share groups (pure). It runs on the leader of each consumed partition.
@@ -31,8 +31,8 @@ pub use transaction_machine::TransactionMachine;
 
 use ottla_metadata::PartitionIndex;
 
-/// Whether a coordinator that has replayed its log up to `end` may serve requests. All replayed records must be committed first, so
-/// that no later leader can contradict its responses.
+/// Whether a coordinator that has replayed its log up to `end` may serve requests. All replayed records must be committed first.
+/// Otherwise a response could depend on a record that a later leader does not have.
 pub fn may_serve(end: Offset, high_watermark: Offset) -> bool {
     end <= high_watermark
 }

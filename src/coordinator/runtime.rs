@@ -30,16 +30,17 @@ use super::core::{AskId, BatchId, Cx, Event, Unserved};
 use super::partition_of;
 use inbox::{Inbox, MetadataUpdate, QueuedRequest};
 
-/// The runtime's interface to a shard: a state machine together with the format of its records.
+/// The state machine that coordinates one partition of an internal topic (a *shard*), as the runtime sees it. The machine also encodes
+/// and decodes its own records.
 pub trait Machine: Debug + Default + Send + 'static {
     /// The internal topic that stores the shards' state.
     const TOPIC: &'static str;
-    /// The name of the coordinated things in log messages, such as "transactions".
+    /// What this coordinator manages, as a plural noun for log messages, such as "transactions".
     const SUBJECT: &'static str;
-    /// The name of the thread.
+    /// The name of the coordinator's thread.
     const THREAD: &'static str;
-    /// Whether the machine's state mirrors the committed log, including batches from other writers. If so, the runtime keeps calling
-    /// [`Machine::replay`] after the start, for every committed batch including the machine's own. Each call comes before the
+    /// Whether the machine keeps following the committed log after it has started, to see batches from other writers. If so, the runtime
+    /// calls [`Machine::replay`] for every committed batch, including the machine's own. A batch is replayed before the
     /// [`Event::Committed`] that covers the batch.
     const FOLLOWS_LOG: bool = false;
 
@@ -47,12 +48,12 @@ pub trait Machine: Debug + Default + Send + 'static {
     type Settings: Clone + Debug + Send + Sync;
     /// The requests that the machine handles.
     type Request: Debug + Send;
-    /// The responses to those requests.
+    /// The responses that the machine returns for its requests.
     type Response: Debug + Send;
     /// Work that needs the network, and therefore runs outside the coordinator's thread.
     type Work: Debug + Send;
 
-    /// Creates an empty machine that accounts for its clients' state in `holdings`.
+    /// Creates an empty machine. The machine may record in `holdings` how much memory it uses on behalf of each client.
     fn counting_in(_holdings: &Arc<Holdings>) -> Self {
         Self::default()
     }
@@ -68,8 +69,10 @@ pub trait Machine: Debug + Default + Send + 'static {
     /// The batch is not in the topic's format.
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError>;
 
-    /// Answers a list request after the log is replayed but before it is committed. Returns `None` for other requests. A listing gives
-    /// no guarantees, so it need not wait for the commit, which cannot happen while the partition has too few in-sync replicas.
+    /// Answers a list request, such as `ListGroups`, while the log is replayed but not yet committed. Returns `None` for other requests.
+    ///
+    /// A listing gives no consistency guarantees, so it need not wait for the commit. Listings therefore still work while the partition
+    /// has too few in-sync replicas to commit.
     fn list(
         &self,
         _cx: &Cx<'_, Self::Settings>,
@@ -78,7 +81,7 @@ pub trait Machine: Debug + Default + Send + 'static {
         None
     }
 
-    /// Called once the whole log is replayed and committed. Returns the number of groups or ids that were loaded.
+    /// Called once the whole log is replayed and committed. Returns the number of loaded entries, such as groups or transactional ids.
     fn start(&mut self, cx: &Cx<'_, Self::Settings>) -> usize;
 
     /// Handles one event.
@@ -118,7 +121,7 @@ pub enum Output<M: Machine> {
     Append(Encoded),
     /// Send the response to a request.
     Answer(AskId, M::Response),
-    /// Send work to the receiver from [`Coordinators::take_jobs`].
+    /// Run work outside the coordinator's thread. The work is sent to the channel that [`Coordinators::take_jobs`] returns.
     Work(M::Work),
 }
 
@@ -127,7 +130,7 @@ pub enum Output<M: Machine> {
 pub struct Encoded {
     /// The shard's id for the batch.
     pub id: BatchId,
-    /// The whole batch, beginning at offset 0.
+    /// The encoded record batch. Its base offset is 0 until the log assigns the real offset.
     pub bytes: Vec<u8>,
     /// The number of records in the batch.
     pub record_count: usize,
@@ -135,7 +138,7 @@ pub struct Encoded {
     pub txn: TxnContext,
 }
 
-/// Work that a shard has requested. It becomes obsolete when that shard is unloaded.
+/// Work that one partition's coordinator (a shard) wants done outside its thread. The job is obsolete once that shard is unloaded.
 #[derive(Debug)]
 pub struct Job<M: Machine> {
     /// The work to do.
@@ -148,7 +151,8 @@ pub struct Job<M: Machine> {
 }
 
 impl<M: Machine> Job<M> {
-    /// Whether the job's shard is still loaded. If not, the job can be dropped, because the next shard requests the work again.
+    /// Whether the shard that requested the job is still loaded. If not, the job can be dropped, because the partition's next
+    /// coordinator requests the work again.
     pub fn is_wanted(&self) -> bool {
         self.life.strong_count() > 0
     }
@@ -159,7 +163,7 @@ impl<M: Machine> Job<M> {
     }
 }
 
-/// A handle to all of this broker's shards of type `M`, and to their thread.
+/// A handle to this broker's coordinators of type `M`, one for each partition of `M::TOPIC` that it leads, and to their shared thread.
 #[derive(Debug)]
 pub struct Coordinators<M: Machine> {
     me: BrokerId,
@@ -188,12 +192,12 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    /// The settings at the node's start.
+    /// The settings that the coordinators were created with. Later changes of the settings are not reflected here.
     pub fn config(&self) -> &M::Settings {
         &self.settings
     }
 
-    /// Takes the receiver of the shards' jobs. Only the first call returns it.
+    /// Takes the channel on which the coordinators send work that must run outside their thread. Returns `None` after the first call.
     pub fn take_jobs(&self) -> Option<mpsc::UnboundedReceiver<Job<M>>> {
         self.jobs.lock().take()
     }
@@ -225,7 +229,8 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    /// Passes new metadata and the current settings to the thread. The replicas must already have applied the metadata.
+    /// Passes new cluster metadata and the current settings to the coordinator's thread. Call this only after this broker's replicas have
+    /// applied the same metadata.
     pub fn metadata_changed(
         &self,
         delta: &MetadataDelta,
@@ -246,7 +251,7 @@ impl<M: Machine> Coordinators<M> {
         });
     }
 
-    /// The partitions that this broker coordinates.
+    /// The partitions of the coordinator's internal topic that this broker leads according to `image`.
     pub fn led(&self, image: &MetadataImage) -> Vec<PartitionIndex> {
         let topic = image.topics().by_name(M::TOPIC);
         let all = topic.into_iter().flat_map(|topic| topic.partitions());
@@ -254,7 +259,8 @@ impl<M: Machine> Coordinators<M> {
         led.map(|(index, _)| index).collect()
     }
 
-    /// The partition that holds a group or a transactional id, and its leader. `None` if the internal topic does not exist yet.
+    /// Returns the partition of the internal topic that stores `key` (a group id or a transactional id), and that partition's leader.
+    /// `None` if the internal topic does not exist yet.
     pub fn locate(
         &self,
         image: &MetadataImage,
@@ -270,7 +276,7 @@ impl<M: Machine> Coordinators<M> {
         self.submit_for(None, partition, request)
     }
 
-    /// Like `submit`, but the state that the request creates counts towards the limits of `caller`.
+    /// Like `submit`, but names the client that sent the request, so that the memory limits on clients' state apply to the request.
     pub fn submit_for(
         &self,
         caller: Option<Caller>,
@@ -299,7 +305,7 @@ impl<M: Machine> Drop for Coordinators<M> {
 pub struct Answer<M: Machine>(Result<oneshot::Receiver<Result<M::Response, Unserved>>, Unserved>);
 
 impl<M: Machine> Answer<M> {
-    /// A response that fails with `NotCoordinator`, for a request that has no shard on any broker.
+    /// A response that fails with `NotCoordinator`. Use it when no broker can serve the request, as when the internal topic is missing.
     pub fn not_coordinator() -> Self {
         Self(Err(Unserved::NotCoordinator))
     }

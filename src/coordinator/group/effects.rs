@@ -22,13 +22,13 @@ impl Cx<'_> {
 
 /// The records, responses and log messages that result from one event.
 ///
-/// The group has already applied the records in memory, except for offsets. The shard sends the responses once these records, and all
-/// earlier records about the group's members, are committed.
+/// The group has already applied the records to its in-memory state, except for offset records. The coordinator holds the responses
+/// back until these records, and all earlier records about the group's members, are committed.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// The records to append in one batch, in this order.
     pub records: Vec<Record>,
-    /// The responses to send. Each request gets exactly one.
+    /// The responses to send, each with the id of the request that it answers. No request is answered twice.
     pub answers: Vec<(AskId, Response)>,
     /// Messages for the node's log, such as the reason for a rebalance or for the removal of a member.
     pub notes: Vec<String>,
@@ -38,7 +38,7 @@ pub struct Effects {
 #[derive(Clone, Copy, Debug)]
 pub struct Said<'a>(pub Option<&'a str>);
 
-/// Kafka's clients truncate their reasons to this length too.
+/// The maximum number of characters to log of a client's reason for joining or leaving. Kafka's clients apply the same limit.
 const REASON_CHARS_MAX: usize = 255;
 
 impl fmt::Display for Said<'_> {

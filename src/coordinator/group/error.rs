@@ -8,7 +8,7 @@ use crate::core::Unserved;
 /// Why a request about a group fails. Each variant maps to an error code of Kafka's protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// Another broker leads the group's partition of `__consumer_offsets`.
+    /// This broker does not lead the group's partition of `__consumer_offsets`.
     #[error("this broker does not coordinate the group")]
     NotCoordinator,
     /// The coordinator is still loading its log.
@@ -45,22 +45,23 @@ pub enum GroupError {
     /// The generation in the request is not the current one.
     #[error("the group is in another generation")]
     IllegalGeneration,
-    /// The member must join again.
+    /// The group is rebalancing, so the member must join again.
     #[error("the group is rebalancing")]
     RebalanceInProgress,
     /// A newer member has taken the instance id.
     #[error("another member has joined with the same group.instance.id")]
     FencedInstanceId,
-    /// The instance id is in use.
+    /// A joining member's `group.instance.id` still belongs to another member.
     #[error("the instance id belongs to another member")]
     UnreleasedInstanceId,
-    /// The member's epoch is not the one that the coordinator knows; it must join again.
+    /// The coordinator rejects the member epoch in a heartbeat, for the given reason. The member must join again.
     #[error("the member's epoch does not match the coordinator's, so the member must rejoin: {0}")]
     FencedMemberEpoch(&'static str),
     /// The epoch in the request is not the member's current epoch.
     #[error("the member epoch in the request is stale")]
     StaleMemberEpoch,
-    /// Another leader has loaded a share group's progress, or an operator has reset it.
+    /// A partition leader's write of a share group's progress is outdated: another leader has since loaded the progress, or an operator
+    /// has reset the progress.
     #[error("another leader has loaded the share group's progress, or an operator has reset it")]
     FencedStateEpoch,
     /// The broker does not offer the requested assignor.
@@ -72,7 +73,7 @@ pub enum GroupError {
     /// The metadata of a commit is longer than `offset.metadata.max.bytes`.
     #[error("the offset's metadata is longer than offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
-    /// The records would not fit in one batch of the log.
+    /// The records that the request would write do not fit in one batch of `__consumer_offsets`.
     #[error(
         "the group's records would exceed a quarter of segment.bytes of __consumer_offsets; raise the limit with \
          `ottla topic alter __consumer_offsets --set segment.bytes=BYTES`, and raise socket.request.max.bytes to the same value"
@@ -87,19 +88,20 @@ pub enum GroupError {
     /// A classic group with members cannot become a consumer group, for this reason.
     #[error("the classic group cannot become a consumer group because {0}")]
     NotUpgradable(&'static str),
-    /// A consumer group or a share group rejects a classic join. Unlike a classic group's response, this one omits the member id.
+    /// A consumer group or a share group rejects a `JoinGroup` request with the wrapped error. The response then omits the member id,
+    /// which a classic group's error response would include.
     #[error(transparent)]
     NotAdmitted(Box<Self>),
     /// The group still has members.
     #[error("the group has members")]
     NonEmptyGroup,
-    /// A member subscribes to the topic.
+    /// A topic's offsets cannot be deleted, because a member of the group subscribes to the topic.
     #[error("a member of the group is subscribed to the topic")]
     GroupSubscribedToTopic,
     /// The request's version is too old for this group.
     #[error("{0}")]
     UnsupportedVersion(&'static str),
-    /// The log has refused a transaction's offsets or its marker.
+    /// The log of `__consumer_offsets` has rejected a transactional offset commit or a transaction marker.
     #[error(transparent)]
     Producer(ProducerError),
     /// The cluster is read-only, so no member can join.

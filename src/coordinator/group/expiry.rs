@@ -11,7 +11,7 @@ use super::names::GroupId;
 use super::offsets::Expiry;
 use super::record::OffsetValue;
 
-/// Once the collected text about expired offsets has this size, it is logged without waiting for more groups.
+/// Expired offsets of many groups are reported in one log message. The message is written once its text reaches about this size.
 const LINE_BYTES: usize = 4096;
 
 /// The time, settings and group state that determine whether an offset expires.
@@ -19,12 +19,13 @@ const LINE_BYTES: usize = 4096;
 pub(super) struct Facts {
     pub(super) now: WallMillis,
     pub(super) retention: Duration,
-    /// How long the membership must be unchanged before a topic counts as unsubscribed, since its only consumer may be restarting.
+    /// How long after a membership change no offset expires in a group that has members. A topic may only seem unsubscribed during
+    /// this time, because its only consumer is restarting.
     pub(super) grace: Duration,
     /// The expiry rule for the group's protocol and state.
     pub(super) expiry: Expiry,
     pub(super) has_members: bool,
-    /// The time of the last record about the members.
+    /// The timestamp of the last log record that changed the group's membership state.
     pub(super) members_changed_at: Option<WallMillis>,
 }
 
@@ -52,7 +53,7 @@ impl Facts {
             Expiry::SinceCommit => (value.committed_at, Reason::NotRenewed),
             Expiry::SinceEmpty(stored) => {
                 let empty_since = stored.or(changed_at)?;
-                // An offset that was committed after the group became empty ages from its commit.
+                // The retention period starts when the group became empty or when the offset was committed, whichever is later.
                 (empty_since.max(value.committed_at), Reason::Abandoned)
             }
         };
@@ -76,7 +77,8 @@ impl Reason {
     }
 }
 
-/// The expiries that have not been logged yet. Many groups share a line, so that the log can name every one of them.
+/// The offset expiries that have not been logged yet. One log message covers many groups, so that every group can be named without
+/// flooding the node's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     groups: BTreeMap<(Reason, BTreeSet<Arc<str>>), Vec<GroupId>>,

@@ -35,7 +35,7 @@ use crate::core::deadlines::Deadlines;
 use crate::share::Stored;
 use walk::Walk;
 
-/// A group with more offsets than this is deleted in parts of this size.
+/// The maximum number of offsets that one step of a group's deletion removes. A group with more offsets is deleted in several steps.
 const OFFSETS_PER_DELETION_STEP: usize = 4096;
 
 /// The part of a group's state that depends on its protocol.
@@ -59,7 +59,7 @@ impl Kind {
         }
     }
 
-    /// The topics that the members subscribe to. Empty for a share group, which has no committed offsets to protect.
+    /// The topics that the members subscribe to, whose committed offsets must be kept. Empty for a share group, which commits no offsets.
     fn subscribed(&self) -> Subscribed {
         match self {
             Self::Classic(group) => group.subscribed(),
@@ -114,17 +114,18 @@ impl Kind {
 struct Group {
     kind: Kind,
     offsets: Offsets,
-    /// Set when offsets were deleted by an operator or with their topic. As in Kafka, the group then exists until the next expiry
-    /// check, so an operator can delete first the offsets and then the group without an error.
+    /// Keeps an otherwise empty group until the next expiry check, as Kafka does. Set when the group's offsets are deleted, by an
+    /// operator or along with their topic. An operator can thus delete first the offsets and then the group without an error.
     outlives_offsets: bool,
-    /// The timestamp of the last record about the members. For an empty consumer group, this is the epoch record written when its last
-    /// member left. Compaction keeps that record and its timestamp.
+    /// The timestamp of the last log record that changed the membership state. For an empty consumer group, that is the epoch record
+    /// written when the last member left. Compaction keeps the epoch record, so the timestamp survives a reload.
     members_changed_at: Option<WallMillis>,
-    /// The value of `Groups::metadata_changes` when this group was last notified.
+    /// The value of `Groups::metadata_changes` when this group was last notified of a change in the cluster metadata.
     metadata_changes: u64,
-    /// While the group is being deleted in parts, it rejects membership and offset requests until this time.
+    /// Until this time, the group rejects membership and offset requests. Set while a large group is being deleted in several steps.
     closed_until: MonoMillis,
-    /// Whether an open transaction prevents an offset of a deleted or restored topic from being moved or removed.
+    /// Set if the offsets of a deleted or restored topic could not be cleaned up because of an open transaction. The cleanup runs again
+    /// when a transaction with offsets in this group ends.
     awaits_transaction: bool,
 }
 
@@ -141,7 +142,7 @@ impl Group {
         }
     }
 
-    /// Notifies the group if the metadata have changed since the last call.
+    /// Notifies the group if the cluster metadata has changed since the last call. `changes` is the current `Groups::metadata_changes`.
     fn follow_metadata(&mut self, changes: u64) {
         if std::mem::replace(&mut self.metadata_changes, changes) == changes {
             return;
@@ -182,7 +183,8 @@ impl Group {
         is_unwritten && self.offsets.is_empty() && !self.outlives_offsets
     }
 
-    /// Writes tombstones for the group and all its offsets. This includes uncommitted offsets, which precede the tombstones in the log.
+    /// Writes tombstones for the group and all its offsets. Offsets whose records are not committed yet get tombstones too, because
+    /// those records are already in the log.
     fn delete(&mut self, id: &GroupId, fx: &mut Effects) {
         write_offset_tombstones(id, self.offsets.all(), fx);
         write_all(id, self.kind.tombstones(), fx);
@@ -210,7 +212,7 @@ fn write_offset_tombstones(
     write_all(group, facts.collect(), fx);
 }
 
-/// The group that a membership request, or a request to commit, fetch or restore offsets, is for. `None` for other requests.
+/// Returns the group id of a membership request, or of a request to commit, fetch or restore offsets. `None` for other requests.
 fn group_of(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
@@ -229,13 +231,14 @@ fn group_of(request: &Request) -> Option<&GroupId> {
 /// The effects of an event on each group that it concerned.
 pub type Outcomes = Vec<(GroupId, Effects)>;
 
-/// The groups of one partition.
+/// The groups that are stored in one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default)]
 pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
     walk: Walk,
-    /// Counts the changes of the metadata. A group is notified of a change only when it is next used.
+    /// Counts the changes of the cluster metadata. Each group compares this count with its own copy when the group is next used, so a
+    /// change need not visit all groups.
     metadata_changes: u64,
     /// The groups whose size or state may have changed since the last call of `take_touched`.
     touched: BTreeSet<GroupId>,
@@ -266,8 +269,8 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         match (fact, &mut group.kind) {
             (Fact::Offset(of, value), kind) => {
-                // Share groups have no offset records. So an older release, which ignores share groups, has reused the id for another
-                // kind of group. Discard the share group.
+                // A share group never has offset records. This record therefore comes from an older release that ignored the share group
+                // and reused its id for another kind of group. Discard the share group.
                 if value.is_some() && matches!(kind, Kind::Share(_)) {
                     *kind = Kind::none(&id);
                 }
@@ -309,7 +312,8 @@ impl Groups {
         }
     }
 
-    /// Applies a transactional offset record that was replayed or has just been committed. The offset is pending until the marker.
+    /// Applies a transactional offset record that was replayed or has just been committed in the log. The offset stays pending until
+    /// the transaction's commit or abort marker is applied.
     pub fn add_pending(&mut self, producer: ProducerId, record: Record) {
         let Record {
             group: id,
@@ -357,14 +361,15 @@ impl Groups {
                 outcomes.push((id.clone(), fx));
             }
         }
-        // Downgrade the groups that have only classic members. The previous coordinator's migration policy may have prevented that.
+        // Convert consumer groups that have only classic members to classic groups. Such groups can exist if the previous coordinator's
+        // migration policy forbade the downgrade.
         for (id, fx) in &mut outcomes {
             self.downgrade_if_eligible(cx, id, fx);
         }
         self.track_outcomes(outcomes)
     }
 
-    /// Handles a request. The outcome of a listing or a survey has an empty group id, because it concerns no single group.
+    /// Handles a request. For `List`, `Survey` and `SurveyGroups`, which concern several groups, the returned group id is empty.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
         if let Some(id) = group_of(&request)
@@ -523,7 +528,8 @@ impl Groups {
         self.deadlines.next()
     }
 
-    /// Records a change of the cluster's metadata. `deleted` lists the names in offset keys that no longer refer to the same topic.
+    /// Records a change of the cluster's metadata. `deleted` lists the topic names, as used in the keys of offset records, that no
+    /// longer refer to the topic that they referred to before the change.
     ///
     /// This visits no group and returns no outcomes. [`Groups::sweep`] later moves or removes the affected offsets.
     pub fn metadata_changed(&mut self, image: &MetadataImage, deleted: &[Arc<str>]) -> Outcomes {
@@ -624,8 +630,8 @@ impl Groups {
         {
             write_all(id, consumer.tombstones(), fx);
             group.kind = Kind::none(id);
-            // Write an empty classic group, because the join may never complete. Without this record, the offsets would age from their
-            // commit instead of from the time at which the group became empty.
+            // Write the record of an empty classic group, because the join may never complete. Without this record, the offsets'
+            // retention period would start at their commit, instead of when the group became empty.
             if !group.offsets.is_empty() {
                 let members = Vec::new();
                 let empty =
@@ -731,7 +737,8 @@ impl Groups {
                 group.kind = share;
                 return Err(GroupError::NotOfKind("consumer"));
             }
-            // This includes a group that has just lost its last member but is not `Empty` yet. The epoch continues from its generation.
+            // A classic group that has just lost its last member, but is not in state `Empty` yet, is also upgraded here. The consumer
+            // group's epoch continues from the classic generation.
             Kind::Classic(classic) if !classic.is_empty() => {
                 Box::new(ConsumerGroup::of_classic(cx, id.clone(), *classic, fx))
             }
@@ -777,8 +784,9 @@ impl Groups {
         let answer = self
             .share(&group, false)
             .and_then(|share| share.store(image, of, state, fx));
-        // A partition's leader drops its record locks when its save is rejected, so a deposed coordinator must not send a rejection.
-        // Write the stored state again: the rejection then waits for a commit, which only the current coordinator can achieve.
+        // When a request to save progress is rejected, the partition leader that sent it drops its record locks. A deposed coordinator
+        // must therefore not send a rejection. So write a record that changes nothing: the response waits for that record to be
+        // committed, and only the current coordinator can commit records.
         if is_save && answer.is_err() {
             if let Ok(share) = self.share(&group, false)
                 && let Some(stored) = share.last_written_state(of)
@@ -860,8 +868,8 @@ impl Groups {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());
-            // The request's handler saw a topic that the coordinator's metadata lack. Make the client retry, because the offset could
-            // belong to the deleted topic or to a new topic of that name.
+            // The topic existed when the request handler checked it, but is deleted in the coordinator's metadata. Make the client
+            // retry, because the offset could belong either to the deleted topic or to a new topic with the same name.
             if topic.is_none() && homes.was_deleted(&new.of.topic) {
                 return Err(GroupError::NotAvailable);
             }
@@ -871,7 +879,7 @@ impl Groups {
                     "an added partition starts at offset 0",
                 ));
             }
-            // Do not overwrite an offset that a member has already committed for the added partition.
+            // This commit only initializes a newly added partition to offset 0. It must not overwrite an offset that a member committed.
             if starts_added && group.offsets.may_have_offset(&new.of) {
                 return Ok(());
             }
@@ -904,7 +912,8 @@ impl Groups {
         let none = Offsets::default();
         let known = group.map_or(&none, |it| &it.offsets);
         let mut offsets = known.fetch(self.homes(image), fetch.of.as_deref(), fetch.require_stable);
-        // Only consumers must wait for a restore. A request for all offsets comes from an admin tool.
+        // Consumers, which name their partitions, must retry while a topic is being restored from a backup. A request for all offsets
+        // comes from an admin tool, and is answered at once.
         if fetch.of.is_some() {
             restored::defer_during_restore(image, &mut offsets, fetch.require_stable)?;
         }
@@ -947,8 +956,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Deletes some offsets of an empty group that has too many to delete in one step. Returns `None` for any other group, which
-    /// [`Self::delete`] then handles.
+    /// Runs one step of deleting a large group: deletes `OFFSETS_PER_DELETION_STEP` offsets. Returns `None` if the group does not exist,
+    /// has members, or is small enough to delete in one step. [`Self::delete`] handles those cases.
     pub(super) fn delete_part(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
         if group.kind.has_members() || group.offsets.count() <= OFFSETS_PER_DELETION_STEP {
@@ -957,7 +966,8 @@ impl Groups {
         let mut fx = Effects::default();
         let part = group.offsets.after(None).take(OFFSETS_PER_DELETION_STEP);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
-        // Reject the group's requests until the deletion finishes, or until it times out waiting for this part to be committed.
+        // Reject the group's membership and offset requests during the deletion. The deadline reopens the group if the deletion is
+        // abandoned because these tombstones are not committed in time.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
         Some(self.track_outcomes(vec![(id.clone(), fx)]))
     }

@@ -1,6 +1,6 @@
-//! Estimates of the memory that the parts of a group take, which counts towards the limits on clients' state.
+//! Estimates, in bytes, of the memory that the parts of a group use. The broker uses them to limit the state that clients can create.
 //!
-//! They include the allocator's overhead and the unused slots of B-trees, whose smallest node has room for eleven entries.
+//! The estimates include the allocator's overhead and the unused slots of B-trees, whose smallest node has room for eleven entries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,17 +15,19 @@ pub(super) const GROUP: usize = 2600;
 pub(super) const MEMBER_TABLES: usize = 3500;
 /// The overhead for each topic in which a group has offsets.
 pub(super) const TOPIC: usize = 400;
-/// The size of an offset without its metadata, or of a share group's progress in a partition without its spans.
+/// The size of a committed offset without its metadata string. Also used for a share group's progress in one partition, without the
+/// list of offset ranges.
 pub(super) const OFFSET: usize = 180;
 /// The size of a member without its subscription and assignment.
 pub(super) const MEMBER: usize = 1000;
 
-/// The overhead for each name in a set.
+/// The overhead for each entry in a set of topic names.
 const NAME: usize = 56;
 /// The size of each topic in an assignment, without its partitions.
 const ASSIGNED_TOPIC: usize = 140;
 const ASSIGNED_PARTITION: usize = 10;
-/// A member's current assignment is also indexed by owner and by epoch, which makes it this many times larger.
+/// A current assignment uses this many times the memory of a plain set of partitions, because the group also stores each partition's
+/// owner and assignment epoch.
 const CURRENT_FACTOR: usize = 4;
 
 pub(super) fn of_offset(value: &OffsetValue) -> usize {

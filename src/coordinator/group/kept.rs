@@ -1,8 +1,9 @@
 //! Decides where the offsets of a *kept* topic are stored. A kept topic has been deleted but can still be restored (decision 0032).
 //!
-//! An offset's key contains the topic's name, which a new topic may reuse. The offsets of a kept topic therefore move to a name that no
-//! topic can have, and move back when the topic is restored. The name under which an offset belongs is its *home*. The home follows
-//! from the offset's record and the image alone, so no response depends on whether the offset has moved yet.
+//! An offset's key contains the topic's name, which a new topic may reuse. The offsets of a kept topic therefore move to a placeholder
+//! name that no topic can have, and move back when the topic is restored. The topic name that an offset's key should contain is the
+//! offset's *home*. The home is computed from the offset's record and the cluster metadata, so no response depends on whether the offset
+//! has moved yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ pub(super) fn is_name(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// The name under which the offsets of a topic belong; `None` if the topic is gone for good.
+/// The topic name that the keys of this topic's offsets should contain: the real name, or a placeholder while the topic is deleted but
+/// restorable. `None` if the topic is permanently deleted.
 pub(super) fn home(image: &MetadataImage, id: TopicId) -> Option<Arc<str>> {
     match image.topics().by_id(id) {
         Some(topic) => Some(topic.name().clone()),
@@ -32,17 +34,18 @@ pub(super) fn home(image: &MetadataImage, id: TopicId) -> Option<Arc<str>> {
     }
 }
 
-/// The topic of this name that was deleted last, if the cluster remembers one.
+/// The id of the most recently deleted topic with this name, if the cluster metadata still records such a deletion.
 pub(super) fn last_deleted(image: &MetadataImage, name: &Arc<str>) -> Option<TopicId> {
     let deletions = image.deletions().named(name).filter(|it| it.name == *name);
     deletions.max_by_key(|it| it.deleted_at).map(|it| it.id)
 }
 
-/// Finds the topic for which an offset under `name` was committed at the time `at`, if that topic was deleted afterwards.
+/// Guesses the topic of an offset that has no topic id, from the `name` in its key and its commit time `at`. Only topics that were
+/// deleted at or after `at` are considered.
 fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Option<TopicId> {
     let current = image.topics().by_name(name);
-    // If the topic that now has this name was restored, prefer it. Its offsets were moved to this name, so their commit times may be
-    // from when another topic had the name.
+    // Prefer the topic that now has this name, if that topic was deleted and restored. The restore moved its offsets to this name, so
+    // their commit times may fall in a period when another topic had the name.
     let restored = current.and_then(|it| image.deletions().find(it.id()));
     let restored = restored.filter(|it| it.deleted_at >= at);
     let later = image
@@ -57,10 +60,10 @@ fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Opti
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Topic(TopicId),
-    /// The value has no topic id. It predates any deletion of a topic with this name, because commits without a topic id are rejected
-    /// after such a deletion.
+    /// The offset has no topic id. If a topic with this name has been deleted, the offset is older than the deletion, because later
+    /// commits without a topic id are rejected.
     Unknown,
-    /// The log stores no id for an offset that has its own retention time, so only the time of its commit is known.
+    /// Only the commit time is known. The record format for an offset with its own retention time has no field for the topic id.
     CommittedAt(WallMillis),
 }
 
@@ -74,16 +77,17 @@ impl Origin {
     }
 }
 
-/// Determines the topic name under which each stored offset belongs.
+/// Determines which topic name each offset's record key should contain. That name changes when the topic is deleted or restored.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Homes<'a> {
     pub(super) image: &'a MetadataImage,
-    /// The names of deleted topics that the image does not remember. A name stays here until its offsets have been removed.
+    /// The names of deleted topics whose deletion `image` does not record. A name stays here until the topic's offsets are removed.
     pub(super) dropped: &'a BTreeSet<Arc<str>>,
 }
 
 impl Homes<'_> {
-    /// The topic of an offset that is stored under `name`; `None` if nothing ties it to a particular topic of that name.
+    /// The id of the topic that an offset stored under `name` was committed for. `None` if the offset has no topic id, and neither
+    /// `name` nor the recorded topic deletions identify the topic.
     pub(super) fn topic(self, name: &Arc<str>, origin: Origin) -> Option<TopicId> {
         match (origin, name.strip_prefix(PREFIX)) {
             (Origin::Topic(id), _) => Some(id),
@@ -93,7 +97,8 @@ impl Homes<'_> {
         }
     }
 
-    /// The name under which an offset that is stored under `name` belongs. `None` if its topic is permanently deleted.
+    /// Returns the topic name that an offset's key should contain, given the `name` that the key contains now. `None` if the offset's
+    /// topic is permanently deleted.
     pub(super) fn of(self, name: &Arc<str>, origin: Origin) -> Option<Arc<str>> {
         match self.topic(name, origin) {
             Some(id) => home(self.image, id),
@@ -106,7 +111,8 @@ impl Homes<'_> {
         self.dropped.contains(name) || self.image.deletions().named(name).next().is_some()
     }
 
-    /// The other names under which the offsets of the topic `current` may still be stored. Only a restored topic has any.
+    /// If the topic named `current` was deleted and restored, returns its earlier names and its placeholder name, under which some of
+    /// its offsets may still be stored. Empty for any other topic.
     pub(super) fn former_names(self, current: &Arc<str>) -> Vec<Arc<str>> {
         let topic = self.image.topics().by_name(current);
         let Some(deletion) = topic.and_then(|it| self.image.deletions().find(it.id())) else {

@@ -3,7 +3,7 @@
 //! An offset is *in flight* from the time it is written until its record is committed in the log. A transactional offset is then
 //! *pending* until the transaction's marker is committed.
 //!
-//! - Invariant C2: fetches return only committed values. A value takes effect when its record is committed.
+//! - Invariant C2: fetches return only offsets whose records are committed in the log.
 //! - Invariant C3: a pending offset takes effect only if its transaction commits. If two offsets for a partition both take effect, the
 //!   later record in the log wins, as it does in compaction.
 //! - An offset is removed with its group or its topic, by an operator, or when it expires (KIP-211).
@@ -27,7 +27,8 @@ pub enum Expiry {
     Never,
     /// The period starts when the offset is committed.
     SinceCommit,
-    /// The period starts when the group becomes empty. With `None`, that time is the timestamp of the last record about the members.
+    /// The period starts when the group became empty. The value is that time. If it is `None`, the timestamp of the group's last
+    /// membership record is used.
     SinceEmpty(Option<WallMillis>),
 }
 
@@ -58,7 +59,8 @@ impl Entry<'_> {
         Origin::of(self.value)
     }
 
-    /// Whether both offsets have the same topic name and origin, and therefore belong under the same name.
+    /// Whether both offsets are stored under the same topic name and have the same `Origin`. If so, they were committed for the same
+    /// topic, and one lookup of that topic serves both.
     pub(super) fn has_same_origin(&self, other: &Self) -> bool {
         Arc::ptr_eq(self.topic, other.topic) && self.origin() == other.origin()
     }
@@ -68,7 +70,7 @@ impl Entry<'_> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
-    /// The in-flight records of each partition, in log order.
+    /// Each partition's offset records that are written but not committed in the log yet, in log order.
     in_flight: BTreeMap<TopicPartition, VecDeque<Written>>,
     /// The offsets of open transactions, in log order. A value is `None` if a later offset has already superseded it.
     pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
@@ -100,12 +102,12 @@ impl Offsets {
         self.last_commit
     }
 
-    /// Whether any offset record is in flight.
+    /// Whether any offset record is written but not committed in the log yet.
     pub(super) fn has_in_flight(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
-    /// Whether an offset record for this topic is in flight.
+    /// Whether an offset record for this topic is written but not committed in the log yet.
     pub(super) fn has_in_flight_in(&self, topic: &str) -> bool {
         self.in_flight.keys().any(|of| &*of.topic == topic)
     }
@@ -127,7 +129,8 @@ impl Offsets {
         }
     }
 
-    /// The partitions that have an in-flight or a pending offset.
+    /// The partitions that have an offset record that is not committed in the log yet (in flight), or an offset in an open transaction
+    /// (pending).
     fn in_flight_or_pending(&self) -> impl Iterator<Item = &TopicPartition> {
         self.in_flight.keys().chain(self.pending.keys())
     }
@@ -136,7 +139,7 @@ impl Offsets {
         self.in_flight.contains_key(of) || self.pending.contains_key(of)
     }
 
-    /// The origins of the partition's transactional offsets that may still take effect.
+    /// Returns the `Origin`, which identifies the topic, of each transactional offset under the key `of` that may still take effect.
     fn open_transaction_origins(&self, of: &TopicPartition) -> Vec<Origin> {
         let pending = self.pending.get(of).into_iter().flatten();
         let pending = pending.filter_map(|(_, value)| value.as_ref());
@@ -160,10 +163,11 @@ impl Offsets {
         last.unwrap_or_else(|| self.find(of))
     }
 
-    /// Returns the facts that move an offset to the key under which it belongs, or that remove it if its topic is permanently deleted.
+    /// Returns the records that move the offset under `of` to its correct key, after its topic was deleted or restored. If the topic is
+    /// permanently deleted, the records only remove the offset.
     ///
-    /// A tombstone would also drop an open transaction's offset under the same key. In that case the value is only copied, and a later
-    /// call removes the original.
+    /// A tombstone for the old key would also drop an open transaction's offset under that key. If such an offset is still needed, the
+    /// tombstone is left out, and a later call writes it.
     pub(super) fn relocation(&self, homes: Homes<'_>, of: &TopicPartition) -> Vec<Fact> {
         let open = self.open_transaction_origins(of);
         let is_needed = open.iter().any(|it| homes.of(&of.topic, *it).is_some());
@@ -191,7 +195,8 @@ impl Offsets {
         !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
     }
 
-    /// Returns the fact that copies an offset, or `None` if `to` already holds the same value or a newer offset of the same topic.
+    /// Returns the record that copies the offset under `from` to the key `to`. `None` if there is nothing to copy, or if `to` already
+    /// holds the same value or a newer offset of the same topic.
     fn copy(&self, homes: Homes<'_>, from: &TopicPartition, to: &TopicPartition) -> Option<Fact> {
         let found = self.latest(from)?;
         let value = OffsetValue {
@@ -207,8 +212,8 @@ impl Offsets {
         (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
     }
 
-    /// Returns the fact that saves another topic's offset before its key is overwritten. The copy is stored under that topic's id
-    /// instead of its name, because two restored topics may have swapped their names.
+    /// Called before the key `of` is overwritten. If the key holds an offset of a different topic, returns the record that copies that
+    /// offset to the topic's id-based placeholder name. The topic's real name is not safe, as two restored topics may have swapped names.
     fn save_displaced(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
         let id = homes.topic(&of.topic, Origin::of(self.latest(of)?))?;
         if kept::home(homes.image, id)? == of.topic {
@@ -230,7 +235,7 @@ impl Offsets {
         pending.push((producer, Some(value)));
     }
 
-    /// Applies or discards the producer's pending offsets, once its marker is committed in the log.
+    /// Applies (on commit) or discards (on abort) the offsets of the producer's transaction, once the marker is committed in the log.
     pub(super) fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
         let mut counting = Vec::new();
         self.pending.retain(|of, pending| {
@@ -251,7 +256,8 @@ impl Offsets {
         }
     }
 
-    /// Applies a committed non-transactional record. It supersedes the partition's pending offsets.
+    /// Applies a non-transactional offset record that is committed in the log. The record supersedes the offsets that open transactions
+    /// wrote earlier for the partition.
     pub(super) fn set(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
         if value.is_none() {
             self.pending.remove(of);
@@ -358,7 +364,7 @@ impl Offsets {
         self.committed.get(&of.topic)?.get(&of.partition)
     }
 
-    /// The committed offsets after a key, or all of them, in the order of their keys.
+    /// Iterates in key order over the committed offsets whose key is greater than `key`, or over all committed offsets if `key` is `None`.
     pub(super) fn after(&self, key: Option<&TopicPartition>) -> impl Iterator<Item = Entry<'_>> {
         let first = key.map_or(Bound::Unbounded, |it| Bound::Included(&*it.topic));
         let topics = self.committed.range::<str, _>((first, Bound::Unbounded));
@@ -414,8 +420,9 @@ impl Offsets {
     }
 }
 
-/// Ranks the offsets that one partition has under several topic names. The latest commit wins. For equal commit times, the value under
-/// `home`, the name where it belongs, ranks highest. A copy under a deleted topic's placeholder name ranks lowest.
+/// Returns a rank for choosing among the offsets that one partition has under several topic names. The highest rank wins. Later commits
+/// rank higher. Among equal commit times, a real topic name beats a deleted topic's placeholder name, and then the correct name
+/// (`home`) beats the other names.
 fn precedence(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
     (value.committed_at, !kept::is_name(name), name == home)
 }

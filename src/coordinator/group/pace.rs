@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use ottla_config::GroupConfig;
 
-/// The units of work for one member. A partition or a subscribed topic is one unit.
+/// The estimated cost of processing one member, in units of work. Processing one partition or one subscribed topic costs one unit.
 pub(super) const MEMBER_WORK: usize = 10;
 /// The length of the pause for every [`GroupConfig::work_at_once`] units of work.
 const PAUSE_MILLIS: usize = 20;
-/// The longest pause. It equals Kafka's default interval between two assignments, which applies to groups of any size.
+/// The longest pause of a large group after costly work. It equals Kafka's default interval between two assignment computations.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How long a group must pause after this amount of work.
@@ -23,7 +23,7 @@ pub(super) fn pause_after(work: usize, settings: &GroupConfig) -> Duration {
     Duration::from_millis(millis as u64).min(PAUSE_MAX)
 }
 
-/// How many members are removed in one step.
+/// The maximum number of timed-out members that a group removes in one step.
 pub(super) fn members_at_once(settings: &GroupConfig) -> usize {
     (settings.work_at_once / MEMBER_WORK).max(1)
 }

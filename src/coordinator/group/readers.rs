@@ -25,11 +25,11 @@ pub enum Position {
     Shared(Progress),
 }
 
-/// One group's positions in a topic. They are all of the same kind.
+/// One group's position in each partition of a topic. The positions are either all `Committed` or all `Shared`.
 pub type Positions = BTreeMap<PartitionIndex, Position>;
 
-/// A request that stores a group's positions in the partitions where it has none yet. It works even if the group has members, and
-/// creates the group if necessary. The response lists the partitions in which the group keeps a different position.
+/// A request to restore a group's positions from a backup. Partitions in which the group already has a position are skipped. The group
+/// may have members, and is created if necessary. The response lists the skipped partitions whose position differs from the backup's.
 #[derive(Clone, Debug)]
 pub struct RestorePositions {
     pub group: GroupId,
@@ -38,7 +38,7 @@ pub struct RestorePositions {
 }
 
 impl Position {
-    /// The first offset that the group has not finished.
+    /// The offset of the first record that the group has not finished processing.
     pub fn offset(&self) -> i64 {
         match self {
             Self::Committed(offset, _) => offset.get(),
@@ -59,17 +59,19 @@ impl RestorePositions {
     }
 }
 
-/// Replays one partition of `__consumer_offsets` as its coordinator would, but keeps only the facts about one topic.
+/// Finds the groups' positions in one topic, by replaying one partition of `__consumer_offsets` as its coordinator would. Records
+/// about other topics are ignored.
 #[derive(Debug)]
 pub struct Readers {
     topic: TopicId,
-    /// The names under which the topic's offsets may be stored. After an undeletion, some remain under earlier names for a while.
+    /// The topic names that the keys of the topic's offset records may contain. After a deleted topic is restored, some of its offsets
+    /// stay under earlier names for a while.
     names: Vec<Arc<str>>,
     groups: Groups,
 }
 
 impl Readers {
-    /// `name` is the topic's name at the end of the log.
+    /// Starts a replay for `topic`. `name` is the name that the topic has at the end of the replayed log.
     pub fn of(topic: TopicId, name: &str) -> Self {
         Self {
             topic,
@@ -116,7 +118,8 @@ impl Readers {
                     .as_ref()
                     .is_some_and(|it| it.topic == Some(self.topic));
                 if is_of_topic && !self.names.contains(&of.topic) {
-                    // Keep the name derived from the topic's id at the end, because the copies under it are the oldest.
+                    // Insert before the placeholder name that is used while the topic is deleted. The placeholder must stay last, because
+                    // earlier entries win ties, and the offsets under the placeholder are the oldest.
                     self.names.insert(1, of.topic.clone());
                 }
                 self.names.contains(&of.topic)

@@ -19,7 +19,7 @@ use super::share::ShareFact;
 pub struct Record {
     /// The group's id.
     pub group: GroupId,
-    /// The rest of the key, and the value.
+    /// The record's content: the part of its key that follows the group id, and its value.
     pub fact: Fact,
 }
 
@@ -42,13 +42,13 @@ pub enum Fact {
     ConsumerTarget(MemberId, Option<Partitions>),
     /// The current assignment of a consumer group's member.
     ConsumerCurrent(MemberId, Option<ConsumerCurrentValue>),
-    /// Anything about a share group.
+    /// A part of a share group's state.
     Share(ShareFact),
 }
 
 impl Record {
-    /// Whether the record is anything other than an offset. Such records take effect in memory immediately, so the group's responses
-    /// must wait until they are committed. This includes a share group's progress.
+    /// Whether the record is anything other than an offset record. Despite the name, a share group's progress counts too. These records
+    /// take effect in memory immediately, so the group's responses must wait until the records are committed in the log.
     pub fn is_about_members(&self) -> bool {
         !matches!(self.fact, Fact::Offset(..))
     }
@@ -72,11 +72,11 @@ pub struct OffsetValue {
     pub committed_at: WallMillis,
     /// When the offset expires, if the client gave a retention time.
     pub expires_at: Option<WallMillis>,
-    /// The topic's id, which distinguishes it from a later topic of the same name. `None` if the id is not known.
+    /// The topic's id, which tells the topic apart from a later topic with the same name. `None` if the id is not known.
     pub topic: Option<TopicId>,
 }
 
-/// A generation of a classic group.
+/// The stored state of a classic group in one generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicValue {
     /// The protocol type, such as `consumer`. Empty if the group has never had members.
@@ -93,14 +93,14 @@ pub struct ClassicValue {
     pub members: Vec<ClassicMemberValue>,
 }
 
-/// A member of a classic generation.
+/// The stored state of a member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMemberValue {
     /// The member id.
     pub member: MemberId,
     /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// The client's name and address, for descriptions of the group.
+    /// The member's client id and host, as shown by `DescribeGroups`.
     pub client: Client,
     /// How long the member may take to rejoin in a rebalance.
     pub rebalance_timeout: Duration,
@@ -136,7 +136,7 @@ pub struct ConsumerMemberValue {
     pub instance: Option<InstanceId>,
     /// `client.rack`.
     pub rack: Option<Arc<str>>,
-    /// The client's name and address, for descriptions of the group.
+    /// The member's client id and host, as shown by `ConsumerGroupDescribe`.
     pub client: Client,
     /// The topics that the member subscribes to by name.
     pub topics: BTreeSet<Arc<str>>,
@@ -171,7 +171,7 @@ pub struct ConsumerClassicValue {
     pub protocols: Vec<Protocol>,
 }
 
-/// The result of resolving a subscription pattern.
+/// The result of matching a subscription's regular expression against the cluster's topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRegexValue {
     /// The names of the matching topics.
@@ -204,8 +204,8 @@ pub struct ConsumerCurrentValue {
     pub assigned: Partitions,
     /// The partitions that the member must revoke but still owns.
     pub revoking: Partitions,
-    /// The epoch in which the member got each partition in `assigned` and `revoking` (KIP-1251). Empty if the record lacks these
-    /// epochs.
+    /// For each partition in `assigned` and `revoking`, the member epoch in which the partition was assigned (KIP-1251). Empty if the
+    /// log record was written without these epochs.
     pub assigned_since: BTreeMap<TopicId, BTreeMap<ottla_metadata::PartitionIndex, i32>>,
 }
 

@@ -22,9 +22,9 @@ pub use crate::core::{AskId, TopicPartition};
 use crate::share::Stored;
 use ottla_metadata::{PartitionIndex, TopicId};
 
-/// An upper bound on the size of a record without its strings.
+/// An upper bound on the fixed overhead of a log record, in bytes. Size estimates add the lengths of the record's strings to it.
 pub(super) const RECORD_BYTES: usize = 96;
-/// An upper bound on the size of a record's field without its string.
+/// An upper bound on the fixed overhead of one list entry in a record, such as a member or a topic. Strings are counted separately.
 pub(super) const FIELD_BYTES: usize = 32;
 
 /// Partitions by topic.
@@ -57,9 +57,9 @@ pub enum Request {
     DescribeConsumer(GroupId),
     /// Lists the groups that pass the filter.
     List(ListFilter),
-    /// Returns all groups with their committed offsets in one step. The node itself uses [`Request::SurveyGroups`] instead.
+    /// Returns all groups with their committed offsets in one response. The metrics use [`Request::SurveyGroups`] instead.
     Survey(Survey),
-    /// Writes the marker of a transaction that may have offsets in this partition.
+    /// Writes the commit or abort marker of a transaction that may have offsets in this partition of `__consumer_offsets`.
     EndTransaction(MarkerAppend),
     /// A member of a share group joins, stays or leaves.
     ShareHeartbeat(ShareHeartbeat),
@@ -81,7 +81,7 @@ pub enum Request {
     SurveyGroups(SurveyGroups),
 }
 
-/// The answer to the request of the same name.
+/// A response of the group coordinator. Each variant answers the `Request` variant with the same name.
 #[derive(Clone, Debug)]
 pub enum Response {
     /// To [`Request::Join`].
@@ -213,7 +213,7 @@ pub struct Join {
     pub group: GroupId,
     /// The member id. Empty if the client has none yet.
     pub member: MemberId,
-    /// The id to use if `member` is empty. It consists of the instance id or the client id, and a UUID.
+    /// The member id to assign if `member` is empty. It is the instance id (or else the client id) followed by a UUID.
     pub new_member: MemberId,
     /// Whether a dynamic member without an id must repeat its join with the new id (KIP-394).
     pub must_know_id: bool,
@@ -221,7 +221,7 @@ pub struct Join {
     pub knows_skipped_assignment: bool,
     /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// The client's name and address, for descriptions of the group.
+    /// The member's client id and host, as shown when the group is described.
     pub client: Client,
     /// `session.timeout.ms`. The member is removed if it sends no heartbeat for this long.
     pub session_timeout: Duration,
@@ -254,7 +254,7 @@ pub struct Joined {
     pub members: Vec<JoinedMember>,
 }
 
-/// A member of a generation, as its leader sees it.
+/// An entry in the member list that the group's leader receives in its `JoinGroup` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
     /// The member id.
@@ -327,7 +327,7 @@ pub struct Leave {
     pub members: Vec<Leaving>,
 }
 
-/// A member that leaves.
+/// A member that a `LeaveGroup` request asks to remove.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaving {
     /// The member id. It may be empty if `instance` is set.
@@ -338,12 +338,12 @@ pub struct Leaving {
     pub reason: Option<String>,
 }
 
-/// A `ConsumerGroupHeartbeat` request. A protocol field that is `None` has not changed since the last heartbeat.
+/// A `ConsumerGroupHeartbeat` request. In the optional fields other than `sight`, `None` means unchanged since the last heartbeat.
 #[derive(Clone, Debug)]
 pub struct ConsumerHeartbeat {
     /// The group's id.
     pub group: GroupId,
-    /// The member id. The handler generates one for a client that joins with version 0 and has none.
+    /// The member id. If a client joins with request version 0 and sends no id, the broker's request handler generates the id.
     pub member: MemberId,
     /// The member's epoch, or 0 to join, -1 to leave, and -2 for a static member to leave temporarily.
     pub epoch: i32,
@@ -361,7 +361,7 @@ pub struct ConsumerHeartbeat {
     pub assignor: Option<Arc<str>>,
     /// The partitions that the member currently owns.
     pub owned: Option<Partitions>,
-    /// The client's name and address, for descriptions of the group.
+    /// The member's client id and host, as shown when the group is described.
     pub client: Client,
     /// The topics that the client is authorized to see. `None` means all topics.
     pub sight: Option<Sight>,
@@ -418,7 +418,7 @@ pub struct NewOffset {
 pub struct CommitOffsets {
     /// The group's id.
     pub group: GroupId,
-    /// The sender. An admin tool, or a consumer with a manual assignment, sends no ids and the generation -1.
+    /// The sender. An admin tool, or a consumer with a manual assignment, sends an empty member id and the generation -1.
     pub by: Identity,
     /// Whether the request's version has separate errors for an unknown group and a wrong generation (from version 9).
     pub knows_unknown_group: bool,
@@ -426,7 +426,7 @@ pub struct CommitOffsets {
     pub retention: Option<Duration>,
     /// The offsets, one for each partition.
     pub offsets: Vec<NewOffset>,
-    /// The transaction that the offsets belong to, if any. They take effect only if it commits.
+    /// The transaction that the offsets belong to, if any. The offsets take effect only if the transaction commits.
     pub transaction: Option<InTransaction>,
 }
 
@@ -435,9 +435,9 @@ pub struct CommitOffsets {
 pub struct InTransaction {
     /// The transaction's producer id.
     pub producer: ProducerId,
-    /// The epoch that the producer claims; the log checks it.
+    /// The producer epoch from the request. It is validated when the offsets are appended to the log.
     pub epoch: ProducerEpoch,
-    /// Whether the transaction's coordinator has confirmed this partition.
+    /// Says whether the transaction coordinator has confirmed that this partition of `__consumer_offsets` is part of the transaction.
     pub context: TxnContext,
 }
 
@@ -446,11 +446,12 @@ pub struct InTransaction {
 pub struct FetchOffsets {
     /// The group's id.
     pub group: GroupId,
-    /// The sender, if it identifies itself (from version 9).
+    /// The member id and epoch of the sender, if the request has them (from version 9).
     pub by: Option<Identity>,
     /// The partitions to fetch. `None` means all partitions.
     pub of: Option<Vec<TopicPartition>>,
-    /// Whether to wait for in-flight commits, and to mark the partitions that have an offset in an open transaction (KIP-447).
+    /// The request's `RequireStable` flag (KIP-447). If set, the fetch waits for offset commits that are still being written, and
+    /// reports a partition as unstable if an open transaction has an offset for it.
     pub require_stable: bool,
 }
 
@@ -468,7 +469,8 @@ pub struct FetchedOffset {
     pub of: TopicPartition,
     /// The committed offset, or `None` if there is none.
     pub committed: Option<CommittedOffset>,
-    /// Whether the client must retry because of an open transaction or a running restore. Set only if it asked for stable offsets.
+    /// Whether the client must retry, because an open transaction has an offset for the partition or the topic is being restored from a
+    /// backup. Always false unless the request set `require_stable`.
     pub is_unstable: bool,
 }
 
@@ -512,7 +514,7 @@ pub struct DescribedMember {
     pub member: MemberId,
     /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// The client's name and address, for descriptions of the group.
+    /// The member's client id and host.
     pub client: Client,
     /// The member's metadata for the chosen protocol. Empty unless the group is stable.
     pub metadata: Bytes,
@@ -523,7 +525,7 @@ pub struct DescribedMember {
 /// The description of a consumer group (KIP-848).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerDescribed {
-    /// Kafka's name for the state: `Empty`, `Assigning`, `Reconciling`, `Stable` or `Dead`.
+    /// Kafka's name for the group's state: `Empty`, `Assigning`, `Reconciling` or `Stable`.
     pub state: &'static str,
     /// The group's epoch.
     pub epoch: i32,
@@ -546,7 +548,7 @@ pub struct ConsumerDescribedMember {
     pub rack: Option<Arc<str>>,
     /// The member epoch.
     pub epoch: i32,
-    /// The client's name and address, for descriptions of the group.
+    /// The member's client id and host.
     pub client: Client,
     /// The topics that the member subscribes to by name.
     pub topics: BTreeSet<Arc<str>>,
@@ -582,7 +584,7 @@ pub struct Listed {
     pub kind: &'static str,
 }
 
-/// A group as the metrics show it.
+/// A snapshot of a group's state and offsets, from which the metrics are computed.
 #[derive(Clone, Debug)]
 pub struct Surveyed {
     pub listed: Listed,
@@ -604,9 +606,10 @@ impl Request {
         }
     }
 
-    /// Whether the request counts as a write, which the shard rejects while too many records are uncommitted. The heartbeats of
-    /// existing members do not count. Their writes are bounded by the number of members, and rejecting them would end the members'
-    /// sessions.
+    /// Whether the request counts as a write. The coordinator rejects writes while too many of its records are uncommitted.
+    ///
+    /// Heartbeats of existing members do not count, although they can write records. The number of members bounds those records, and
+    /// rejecting the heartbeats would make the members' sessions expire.
     pub fn writes(&self) -> bool {
         match self {
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.epoch == 0,
@@ -678,8 +681,8 @@ impl Protocol {
         FIELD_BYTES + self.name.len() + self.metadata.len()
     }
 
-    /// The size of the largest of a member's protocols. A classic group's record stores only the chosen protocol, so this is an upper
-    /// bound.
+    /// The size of the largest of a member's protocols. This bounds the size of the member's subscription in a classic group's record,
+    /// which stores only the one protocol that the group has chosen.
     pub(super) fn largest_bytes(protocols: &[Self]) -> usize {
         protocols.iter().map(Self::bytes).max().unwrap_or(0)
     }
@@ -720,7 +723,7 @@ impl ConsumerHeartbeat {
     }
 }
 
-/// A request with the type of its answer.
+/// Links a request type to the type of its successful response, so that callers need not match on `Response`.
 pub trait Question {
     /// The type of a successful response.
     type Answer;

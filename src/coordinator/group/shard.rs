@@ -9,9 +9,9 @@
 //! - The records of all events between two flushes share a batch (group commit).
 //! - Each transactional offset commit and each marker has its own batch, because the log checks whether the producer is fenced. Nothing
 //!   depends on such a batch before it is committed, so its rejection fails only its own request.
-//! - Work on all groups is done in slices. Each slice waits until the previous slice's records are committed, so this work never fills
-//!   the log's queue or the memory.
-//! - Groups in a read-only cluster have no members. Members could not commit their work, and would keep a mirror from storing offsets.
+//! - The background scan of all groups runs in short steps, called slices. A tick runs the next slice only after the previous slice's
+//!   records are committed, so the scan does not fill the log's queue or the memory.
+//! - Groups in a read-only cluster have no members. Members could not commit offsets, and would keep a mirror from storing offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use super::request::{AskId, InTransaction, ListFilter, Listed, Request, Response
 pub use crate::core::BatchId;
 use crate::core::uncommitted::Uncommitted;
 
-/// An input to a shard of groups.
+/// An input to the state machine for one partition of `__consumer_offsets`.
 pub type Event = crate::core::Event<Request>;
 
 /// An action that the shard asks its caller to carry out.
@@ -46,7 +46,8 @@ pub enum Action {
     Note(GroupId, String),
 }
 
-/// The limits of one batch. A batch can exceed them, because the records of one event are never split.
+/// The record count at which a batch is closed. A batch can exceed this limit and `BATCH_BYTES_MAX`, because the records that one event
+/// writes for a group are never split.
 const BATCH_RECORDS_MAX: usize = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
@@ -66,12 +67,12 @@ enum Contents {
 #[derive(Clone, Debug)]
 enum Held {
     Answer(Response),
-    /// A request that is handled once all earlier batches are committed: a fetch of stable offsets, or the rest of a large group's
-    /// deletion.
+    /// A request whose handling is postponed until the earlier batches are committed. This is either an `OffsetFetch` with
+    /// `require_stable`, or the deletion of a large group, which takes several steps.
     Question(Request),
 }
 
-/// The coordinator of one partition.
+/// The group coordinator's state machine for one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default)]
 pub struct Shard {
     groups: Groups,
@@ -81,9 +82,11 @@ pub struct Shard {
     /// The transaction that the records in `open` belong to, if any.
     open_in: Option<InTransaction>,
     uncommitted: Uncommitted<Contents, (AskId, Held)>,
-    /// For each group, the last uncommitted batch with a record about its members.
+    /// For each group, the last uncommitted batch that has one of the group's non-offset records. The group's responses wait until
+    /// this batch is committed.
     last_member_batch: BTreeMap<GroupId, BatchId>,
-    /// The last uncommitted batch of the background scan. Ticks do not continue the scan until this batch is committed.
+    /// The last uncommitted batch written by the background scan that moves and expires offsets. Ticks do not continue the scan until
+    /// this batch is committed.
     last_slice: Option<BatchId>,
 }
 
@@ -112,8 +115,8 @@ impl Shard {
         self.groups.replay(record);
     }
 
-    /// Like `replay`, but also takes the record's timestamp. Without the timestamp, a consumer group counts as empty only from the time
-    /// at which the shard starts.
+    /// Like `replay`, but also takes the record's timestamp, from which offset expiry learns when a consumer group became empty. With
+    /// plain `replay`, the retention period of such a group's offsets restarts when the shard starts.
     pub(crate) fn replay_at(&mut self, record: Record, at: WallMillis) {
         let changed = record.is_about_members().then(|| record.group.clone());
         self.groups.replay(record);
@@ -122,7 +125,8 @@ impl Shard {
         }
     }
 
-    /// Returns a log message about expired offsets, if one is due. With `is_last_call`, it covers all expiries not reported yet.
+    /// Returns a log message about expired offsets, if one is ready. Set `is_last_call` to get the message even if it would otherwise
+    /// be held back to collect more expiries.
     pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
         self.groups.take_expiries(is_last_call)
     }
@@ -191,7 +195,7 @@ impl Shard {
         both.into_iter().flatten().min()
     }
 
-    /// Runs one slice of the background work on all groups.
+    /// Calls `sweep` to run one bounded step of the background scan that moves and expires offsets, and queues the resulting records.
     fn run_background_slice(
         &mut self,
         cx: &Cx<'_>,
@@ -316,7 +320,8 @@ impl Shard {
             }
         }
         self.last_slice.take_if(|last| *last <= reached.last);
-        // Start a requested pass now. A transaction that has just ended may have kept offsets of a deleted topic from being moved.
+        // If a scan of the groups has been requested, start it now. The end of a transaction requests a scan if the transaction had
+        // kept a deleted topic's offsets from being moved.
         if self.last_slice.is_none() && self.groups.wants_pass() {
             self.run_background_slice(cx, Groups::sweep_briefly, actions);
         }
@@ -325,8 +330,8 @@ impl Shard {
         for (ask, held) in reached.waiters {
             match held {
                 Held::Answer(response) => actions.push(Action::Answer(ask, response)),
-                // Call `decide` instead of `ask`, so that a fetch does not wait again for newer commits. In a busy group it would
-                // starve.
+                // Bypass `ask`, which would make a fetch of stable offsets wait again for newer offset commits. In a busy group, the
+                // fetch would never be answered.
                 Held::Question(request) => self.decide(cx, ask, request, actions),
             }
         }
@@ -374,7 +379,8 @@ impl Shard {
         self.uncommitted.wait(id, until, (ask, held));
     }
 
-    /// The id of the newest batch. This is the open batch, unless that is empty and an earlier batch is uncommitted.
+    /// The id of the batch with the newest records. If no records are waiting for a flush, this is the last uncommitted batch, if any.
+    /// Otherwise it is the id that the next flush will use.
     fn last_batch(&self) -> BatchId {
         let last = self.uncommitted.last().filter(|_| self.open.is_empty());
         last.unwrap_or_else(|| self.uncommitted.next())

@@ -44,7 +44,7 @@ pub(super) struct ShareGroup {
     /// Whether topics were created, deleted or expanded since the last heartbeat.
     are_topics_stale: bool,
     sessions: Deadlines<MemberId>,
-    /// The estimated memory use of the members' subscriptions and assignments. `replay` keeps this and `span_count` up to date.
+    /// The estimated memory use of the members' subscriptions and assignments. `replay` updates this total for each member record.
     member_bytes: usize,
     span_count: usize,
 }
@@ -182,7 +182,7 @@ impl ShareGroup {
         heap::MEMBER * self.members.len() + self.member_bytes
     }
 
-    /// The number of partitions with progress, and the memory of that progress.
+    /// Returns the number of partitions for which the group stores delivery progress, and the estimated memory use of that progress.
     pub(super) fn progress_count_and_heap_bytes(&self) -> (usize, usize) {
         let count = self.partitions.len();
         let entry_bytes = heap::OFFSET + size_of::<Logged>();

@@ -1,6 +1,7 @@
-//! Charges the memory of one shard's groups to clients, in the ledger of clients' state (decision 0053).
+//! Charges the memory of one shard's groups to clients, so that the broker can limit the state that each client creates (decision 0053).
 //!
-//! A group is charged to the first client that uses it on this coordinator. All its members are charged to the first member's client.
+//! A group is charged to the first client that uses the group on this coordinator. All of the group's members are charged to the first
+//! client that uses the group while it has members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ impl Accounts {
         }
     }
 
-    /// Checks that `growth` is within the limits. A new member counts towards the limits of the client that is charged for the members.
+    /// Checks that the new group and the new member in `growth` fit within the limits on clients' state. A new group counts against
+    /// `caller`. A new member counts against the client that is charged for the group's other members, or else against `caller`.
     pub(super) fn admit(
         &self,
         id: &GroupId,

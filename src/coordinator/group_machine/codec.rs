@@ -60,7 +60,7 @@ impl LogRecord for Record {
     }
 }
 
-/// Returns the key and the value. A tombstone has no value.
+/// Encodes a record's key and value. The value is `None` for a tombstone.
 fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
     let group = record.group.as_str();
     let key = key_of(group, &record.fact)?;
@@ -291,7 +291,7 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
                 Fact::ConsumerCurrent(member, read_value(value, consumer_current)?),
             )
         }
-        // The coordinator takes the topics' metadata from the image, so it does not need this record.
+        // Ignore this record. It is Kafka's copy of the subscribed topics' metadata, which this coordinator reads from the metadata image.
         Key::ConsumerGroupPartitionMetadata(_) => return Ok(None),
         Key::Unknown(key) => return share::decode(key, value),
     };
@@ -357,7 +357,8 @@ fn classic(value: &GroupMetadataValue<'_>) -> ClassicValue {
 }
 
 fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemberValue {
-    // An absent field decodes as a default value without protocols, not as null.
+    // If the record has no `classic_member_metadata`, the field decodes as a default value with no protocols instead of as `None`.
+    // Treat that value as `None`.
     let classic = value
         .classic_member_metadata
         .as_ref()

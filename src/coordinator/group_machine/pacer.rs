@@ -1,7 +1,7 @@
 //! Spreads a burst of responses over time, such as the responses to a large group's members at the end of a rebalance.
 //!
-//! Each member sends its next request as soon as it is answered. If all did so together, they would delay the other clients of the data
-//! cores. The responses are therefore sent in chunks, with a pause after each chunk.
+//! Each member sends its next request as soon as it gets a response. If all members did so at once, they would delay other clients on
+//! the threads that serve requests. The responses are therefore sent in chunks, with a pause after each chunk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use ottla_storage::time::MonoMillis;
 
 /// The number of responses in a chunk. A burst of at most this size is never delayed.
 const RESPONSES_PER_CHUNK: usize = 25;
-/// The pause between chunks. It is longer than the data cores need for the requests that one chunk triggers.
+/// The pause between two chunks of responses. It gives the broker time to serve the follow-up requests of the members in one chunk.
 const PAUSE: Duration = Duration::from_millis(4);
 
 /// The queue of delayed responses.
@@ -43,7 +43,7 @@ impl<T> Pacer<T> {
         together
     }
 
-    /// When the next chunk is due.
+    /// When the next chunk of responses should be sent. `None` if no responses are queued.
     pub(super) fn next(&self) -> Option<MonoMillis> {
         (!self.waiting.is_empty()).then_some(self.next)
     }

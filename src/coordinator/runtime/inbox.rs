@@ -1,8 +1,8 @@
 //! The inbox through which requests and notifications reach the coordinator's thread.
 //!
-//! - The number of requests is limited, and further requests are rejected immediately. Notifications need no limit, because they either
-//!   complete work that the thread has started or are merged when they repeat.
-//! - A sender never waits for room, because a partition's writer sends notifications while it holds its lock.
+//! - The number of requests is limited, and further requests are rejected immediately. Notifications need no limit: each one either
+//!   reports the end of work that the thread started, or is merged with an earlier notification of its kind.
+//! - Sending never blocks on a full inbox, because a partition's writer sends notifications while it holds the partition's lock.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -18,13 +18,13 @@ use super::{Job, Machine};
 use crate::caller::Caller;
 use crate::core::{BatchId, Unserved};
 
-/// The maximum number of requests that wait for the thread.
+/// The maximum number of requests that may wait for the coordinator's thread. Further requests are rejected.
 const QUEUED_REQUESTS_MAX: usize = 10_000;
 
 /// The channel for the response to a request.
 pub(super) type ReplyTo<M> = oneshot::Sender<Result<<M as Machine>::Response, Unserved>>;
 
-/// A client's request.
+/// A request that waits for the coordinator's thread, with the channel for its response.
 #[derive(Debug)]
 pub(super) struct QueuedRequest<M: Machine> {
     pub(super) partition: PartitionIndex,
@@ -44,7 +44,7 @@ impl<M: Machine> QueuedRequest<M> {
 #[derive(Debug)]
 pub(super) struct Appended {
     pub(super) partition: PartitionIndex,
-    /// Shows whether the shard that wrote the batch is still loaded. If not, the result is ignored.
+    /// Alive while the shard that wrote the batch is loaded. If the shard has been unloaded, the result of the append is ignored.
     pub(super) life: Weak<()>,
     pub(super) batch: BatchId,
     /// The offset after the batch's last record, or the reason why the append failed.
@@ -56,7 +56,8 @@ pub(super) struct Appended {
 pub(super) struct MetadataUpdate<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
     pub(super) deleted: Vec<Arc<str>>,
-    /// Whether topics were created, deleted or expanded, the feature level fell, or the cluster became read-only or writable.
+    /// Whether the shards must be notified of this update. They must if topics were created, deleted or expanded, if the feature level
+    /// fell, or if the cluster became read-only or writable.
     pub(super) concerns_shards: bool,
     pub(super) settings: M::Settings,
 }
@@ -67,7 +68,7 @@ pub(super) struct Inputs<M: Machine> {
     pub(super) asked: VecDeque<QueuedRequest<M>>,
     pub(super) appended: Vec<Appended>,
     pub(super) done: Vec<Job<M>>,
-    /// The partitions whose replica has changed, or that have more of their log to load.
+    /// The partitions that the thread must look at again, because the local replica's state has changed or the log is not fully loaded.
     pub(super) changed: BTreeSet<PartitionIndex>,
     pub(super) news: Option<MetadataUpdate<M>>,
     pub(super) is_stopping: bool,
@@ -109,6 +110,8 @@ impl<M: Machine> Inbox<M> {
         self.wakeup.notify_one();
     }
 
+    /// Queues a request for the coordinator's thread.
+    ///
     /// # Errors
     /// The inbox is full, or the thread is stopping.
     pub(super) fn push_request(&self, asked: QueuedRequest<M>) -> Result<(), Unserved> {
@@ -130,7 +133,8 @@ impl<M: Machine> Inbox<M> {
     }
 
     pub(super) fn job_done(&self, job: Job<M>) {
-        // A job holds an `Arc` of the inbox. Queueing it after the thread has stopped would leak both in a reference cycle.
+        // Drop the job if the thread is stopping. A job holds an `Arc` of the inbox, so a job that stayed in the inbox would form a
+        // reference cycle and leak.
         self.put(|mail| mail.done.extend((!mail.is_stopping).then_some(job)));
     }
 

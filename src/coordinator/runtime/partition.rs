@@ -33,18 +33,19 @@ use super::{Encoded, Job, Machine, Output};
 use crate::core::{AskId, BatchId, Cx, Event, Unserved};
 use crate::may_serve;
 
-/// The delay before retrying a load that failed for a reason other than damage, such as a lack of file descriptors.
+/// The delay before retrying to load a log, if the load failed for a reason other than a damaged log (for example, too many open files).
 const LOAD_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// The delay before retrying an append when the disk is full or the log is busy.
+/// The delay before retrying an append that failed with a transient error, such as a full disk.
 const APPEND_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The timeout of an append. It is never reached in practice, because an open log accepts a batch immediately.
 const APPEND_TIMEOUT: Duration = Duration::from_mins(1);
-/// A shard whose log has fewer records than this is freed on the coordinator's thread instead of a separate thread.
+/// The log end offset from which a shard (one partition's coordinator state) counts as large. A large shard is dropped on a separate
+/// thread, so that freeing its memory does not stall the coordinator's thread.
 const LARGE_SHARD_RECORDS_MIN: u64 = 2000;
-/// The capacity that the table of unanswered requests keeps when it is shrunk.
+/// When the map of unanswered requests (`Serving::asked`) is empty, it is shrunk to this capacity.
 const REQUEST_TABLE_CAPACITY: usize = 256;
 
-/// A partition of the coordinator's topic.
+/// One partition of the coordinator's internal topic, with its local replica and, if this broker leads it, its state machine (shard).
 #[derive(Debug)]
 pub(super) struct Partition<M: Machine> {
     index: PartitionIndex,
@@ -57,7 +58,8 @@ pub(super) struct Partition<M: Machine> {
     load: Load,
     /// The last known log end offset. It serves as an estimate of the shard's size: a large shard is freed on a separate thread.
     log_end: Offset,
-    /// Keeps the last failure in the node's list of problems, until the shard serves again or another broker becomes the coordinator.
+    /// Reports a failed load or write in the node's list of problems. The entry stays until this broker serves the partition again or
+    /// stops leading it.
     reporter: Reporter,
     holdings: Arc<Holdings>,
 }
@@ -66,11 +68,11 @@ pub(super) struct Partition<M: Machine> {
 enum State<M: Machine> {
     /// No shard is loaded, usually because another broker is the coordinator.
     Unloaded,
-    /// The log is being opened. Contains the time at which to ask the replica again.
+    /// The replica has been asked to open its log. Contains the time at which to repeat that request.
     Opening(MonoMillis),
-    /// The log is being replayed up to the end that it had at the election.
+    /// The log is being replayed up to the end offset that it had when the load began.
     Loading(LeaderEpoch, Arc<LogView>, Box<M>),
-    /// The shard waits for the log to be committed up to this offset.
+    /// The log has been replayed. The shard starts serving once the high watermark reaches this offset.
     AwaitingCommit(LeaderEpoch, Offset, Box<M>),
     Serving(Box<Serving<M>>),
     /// The log is damaged. It is loaded again as soon as it has been repaired.
@@ -83,7 +85,7 @@ enum State<M: Machine> {
 struct Serving<M: Machine> {
     epoch: LeaderEpoch,
     shard: M,
-    /// The shard's appends and jobs hold weak references to this, which show whether the shard is still loaded.
+    /// A liveness token. Appends and jobs hold weak references to the token, to detect that their shard has been unloaded.
     life: Arc<()>,
     asked: HashMap<AskId, ReplyTo<M>>,
     next_ask: u64,
@@ -106,7 +108,7 @@ enum Sending {
     Again(MonoMillis),
 }
 
-/// Wakes the thread when the replica changes, or when the replica's queue has room again.
+/// Wakes the coordinator's thread when the replica's state changes, or when the replica's append queue has room again.
 #[derive(Debug)]
 struct Watcher<M: Machine> {
     index: PartitionIndex,
@@ -172,7 +174,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Whether this partition uses exactly this replica object.
+    /// Whether `replica` is the same object (by pointer) as the replica that this partition was created with.
     pub(super) fn uses_replica(&self, replica: &Arc<Replica>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
     }
@@ -241,7 +243,7 @@ impl<M: Machine> Partition<M> {
             Err(RequestError::Prepare(PrepareError::Producer(error))) => {
                 Event::Refused(appended.batch, error)
             }
-            // Keep the shard's state and retry the batch. The shard itself times out the requests that wait too long.
+            // After a transient error, keep the shard and retry the batch later. Requests that wait too long are timed out by the shard.
             Err(error) if is_transient(&error) => {
                 serving.sending = Sending::Again(cx.now.saturating_add(APPEND_RETRY_DELAY));
                 return;
@@ -253,8 +255,8 @@ impl<M: Machine> Partition<M> {
         serving.shard.handle(cx, event);
     }
 
-    /// Does the work that requests wait for: applies the high watermark, sends responses and appends batches. Returns the time at which
-    /// [`Self::work`] is due.
+    /// Does the urgent work, which requests are waiting for: passes the high watermark to the shard, sends responses and appends
+    /// batches. Returns when the background work in [`Self::work`] is next due.
     pub(super) fn serve(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
         let view = self.replica.view_owned();
         match (&self.state, &*view) {
@@ -342,7 +344,8 @@ impl<M: Machine> Partition<M> {
             State::Serving(serving) => serving.epoch == epoch,
         };
         let high_watermark = led.high_watermark();
-        // Reload if the log was truncated. Reversing a mirror's direction can truncate a log without changing its leader epoch.
+        // A machine that follows the log must be reloaded if records that it has replayed were truncated. Reversing a mirror's
+        // direction can truncate a log without a new leader epoch.
         let was_cut = M::FOLLOWS_LOG && high_watermark < self.load.next();
         if !is_of_epoch || was_cut {
             self.unload(Unserved::NotCoordinator);
@@ -399,7 +402,7 @@ impl<M: Machine> Partition<M> {
                     "this partition of the internal topic is damaged, so it has no coordinator until it is repaired",
                     &error,
                 );
-                // Check again at once. The load read an earlier view of the log, so the repair may have finished already.
+                // Look at the partition again at once. The load used an older snapshot of the log, so the damage may already be repaired.
                 self.inbox.mark_changed(self.index);
             }
             Err(error) => {
@@ -414,7 +417,7 @@ impl<M: Machine> Partition<M> {
         false
     }
 
-    /// Whether damage explains the failure of a load.
+    /// Whether a failed load can be blamed on damage: either the snapshot of the log that was being read or the current log is damaged.
     fn has_met_damage(&self, led: &Led) -> bool {
         let read_damaged_view = matches!(&self.state, State::Loading(_, log, _) if is_damaged(log));
         read_damaged_view || is_damaged(&led.log)
@@ -426,7 +429,8 @@ impl<M: Machine> Partition<M> {
         let is_large = self.log_end >= Offset::ZERO.saturating_add(LARGE_SHARD_RECORDS_MIN);
         match state {
             State::Serving(mut serving) => {
-                // Invalidate the shard's appends and jobs now, because another thread may drop the shard only later.
+                // Replace the liveness token now, so that results of the shard's appends and jobs are ignored. A large shard is dropped
+                // later, on another thread.
                 serving.life = Arc::default();
                 free_shard(is_large, move || serving.refuse_all(why));
             }
@@ -501,7 +505,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Discards the shard after a failed write and schedules a reload, because its memory no longer matches the log.
+    /// Discards the shard after a failed write and schedules a reload, because the shard's in-memory state no longer matches the log.
     fn schedule_reload(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
         self.warn("a write to this partition of the internal topic failed, so the coordinator's state is read back from the log", error);
         let State::Serving(serving) = &self.state else {
@@ -548,7 +552,8 @@ impl<M: Machine> Serving<M> {
     }
 }
 
-/// Runs `end`, which drops a shard. Freeing a large shard is slow, so a separate thread does that if one can be started.
+/// Runs `end`, a closure that drops a shard. Freeing a large shard is slow, so if `is_large` is set, `end` runs on a new thread. If the
+/// thread cannot be started, `end` runs on the current thread.
 fn free_shard<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
     if !is_large {
         return end();
@@ -593,7 +598,7 @@ fn produce_request(
             topic_deleted_at: None,
             holding: None,
         },
-        // The shard learns of the commit from the high watermark.
+        // Do not wait for replication here. The shard watches the high watermark to learn when the batch is committed.
         acks: Acks::None,
         deadline: now.saturating_add(APPEND_TIMEOUT),
         by: AskedBy { asker, part: 0 },

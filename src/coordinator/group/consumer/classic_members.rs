@@ -97,9 +97,10 @@ impl ConsumerGroup {
         let said = embedded::decode_subscription(&protocol.metadata, cx.image);
         let said = said.map_err(|_| GroupError::InconsistentGroupProtocol)?;
         let before = self.facts.member(old.as_ref().unwrap_or(id)).cloned();
-        // Reject an unknown member that reports owned partitions: it was fenced and has not noticed. The error makes it drop its
-        // partitions and join without an id. Kafka admits it instead, so it consumes other members' partitions until its `SyncGroup`.
-        // Joins without an id are exempt, because some static members still report their old partitions and would be rejected forever.
+        // An unknown member that reports owned partitions was fenced and has not noticed. Reject the join, so that the member drops its
+        // partitions and rejoins without a member id. Kafka admits such a member, which then consumes other members' partitions until
+        // its `SyncGroup`.
+        // Joins without a member id are exempt: some static members still report their old partitions, and would be rejected forever.
         if before.is_none() && said.claims_any && !join.member.is_empty() {
             return Err(GroupError::UnknownMemberId);
         }
@@ -109,7 +110,7 @@ impl ConsumerGroup {
             self.replace_static_member(&old, id, fx);
         }
         let must_begin_epoch = self.update_member(cx, id, before.as_ref(), wanted, None, fx);
-        // A group that is about to be downgraded keeps its epoch, so that its members' generation stays valid.
+        // A group that is about to be downgraded to a classic group keeps its epoch, so that its members' generation stays valid.
         if !self.is_to_be_classic(cx.settings) {
             self.begin_epoch_if_needed(cx, must_begin_epoch, fx);
             self.update_target_assignment(cx, fx);
@@ -178,7 +179,8 @@ impl ConsumerGroup {
                 cx.image,
             ),
         };
-        // A member with partitions to revoke may sync even if it is behind. It must learn which partitions those are before it rejoins.
+        // A member whose epoch is behind the group epoch must rejoin. The exception is a member with partitions to revoke: it first
+        // needs the `SyncGroup` response, to learn which partitions to give up.
         if is_behind && MemberState::of(current) != MemberState::UnrevokedPartitions {
             self.set_rejoin_deadline(&sync.by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
@@ -209,7 +211,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Whether no other member owns a partition of this member's target.
+    /// Whether each partition in the target assignment of member `id` is either unowned or already owned by that member.
     fn is_target_free(&self, id: &MemberId) -> bool {
         let mut target = self.facts.target(id).into_iter().flatten();
         target.all(|(topic, indexes)| {
@@ -255,7 +257,8 @@ impl ConsumerGroup {
     }
 }
 
-/// Builds the member's new metadata from its join. If the member asked for an assignor under the new protocol, it keeps that choice.
+/// Builds a member's metadata from its `JoinGroup` request. `known` is the member's previous metadata, of which only the choice of a
+/// server-side assignor is kept.
 fn updated_member(known: Option<&Member>, join: &Join, said: &Subscription) -> Member {
     Member {
         instance: join.instance.clone(),

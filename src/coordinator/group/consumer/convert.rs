@@ -79,7 +79,7 @@ fn check_members(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> 
         let (Ok(_), Ok(assigned)) = (subscription, assigned) else {
             return refused("the subscription or assignment of a member is malformed");
         };
-        // The user data that a custom assignor sends to its members would be lost.
+        // Refuse an assignment with user data from a custom assignor, because the upgrade would lose that data.
         if assigned.has_user_data {
             return refused(
                 "an unsupported custom assignor is in use; switch to a default assignor, or stop all members first",
@@ -108,8 +108,8 @@ impl ConsumerGroup {
             let wanted = Some(to_consumer_member(member, said));
             group.write(Fact::ConsumerMember(member.member.clone(), wanted), fx);
         }
-        // The classic leader's assignment may be based on outdated metadata. The hash 0 differs from the hash of the topics, which
-        // forces a new assignment even if no subscription changes.
+        // The classic leader's assignment may be based on outdated topic metadata. Store 0 instead of the real metadata hash, so that
+        // the group sees a metadata change and computes a new assignment even if no subscription changes.
         let value = ConsumerEpochValue {
             epoch,
             metadata_hash: 0,
@@ -119,13 +119,14 @@ impl ConsumerGroup {
             group.inherit_assignment(&member.member, epoch, share, fx);
             group.restart_session_timer(cx, &member.member);
         }
-        // This target was inherited and not computed, so the next target does not wait for the assignment interval.
+        // The target assignment was copied from the classic group, so it has no computation time (`at`). The next target assignment can
+        // therefore be computed at once, without waiting for the assignment interval.
         let value = ConsumerTargetEpochValue { epoch, at: None };
         group.write(Fact::ConsumerTargetEpoch(Some(value)), fx);
         group
     }
 
-    /// Writes `share` as both the target and the current assignment of the member.
+    /// Writes the partitions in `share` as both the target assignment and the current assignment of member `id`.
     fn inherit_assignment(
         &mut self,
         id: &MemberId,
@@ -149,7 +150,8 @@ impl ConsumerGroup {
         self.write(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
     }
 
-    /// Whether the group should be downgraded: all its members are classic, and the policy and the size limits allow it.
+    /// Whether the group should be downgraded to a classic group: it has members, all of them use the classic protocol, and the
+    /// migration policy and the size limits allow the downgrade.
     pub fn is_to_be_classic(&self, settings: &GroupConfig) -> bool {
         let is_allowed = matches!(
             settings.consumer.migration,
@@ -175,7 +177,7 @@ impl ConsumerGroup {
                 session_timeout: classic.session_timeout,
                 rebalance_timeout: member.rebalance_timeout,
                 protocols: classic.protocols.clone(),
-                // `of_members` fills this in once it has chosen the protocol.
+                // `ClassicGroup::of_members` fills in the assignment after choosing the group's protocol.
                 assignment: Bytes::new(),
             })
         });
@@ -196,9 +198,9 @@ impl ConsumerGroup {
     }
 }
 
-/// Returns the partitions that each member owns, in the order of `members`. These are the partitions of its last assignment, plus those
-/// that it reported as owned when it joined. The latter matter because cooperative members keep consuming during a rebalance, when the
-/// log has no assignment for them.
+/// Returns the partitions that each member owns, in the order of `members`. A member owns the partitions of its last assignment, and
+/// the partitions that its subscription (in `said`) reports as owned. The subscription matters because cooperative members keep
+/// consuming during a rebalance, when no assignment is stored for them.
 fn partitions_by_member(
     members: &[ClassicMember],
     said: &[embedded::Subscription],

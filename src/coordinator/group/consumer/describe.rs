@@ -53,7 +53,7 @@ impl ConsumerGroup {
 
     fn describe_member(&self, id: &MemberId, member: &Member) -> ConsumerDescribedMember {
         let current = self.facts.current(id);
-        // The member is responsible for a partition until it has confirmed the revocation.
+        // Report the partitions that are being revoked as assigned, because the member owns them until it confirms the revocation.
         let mut assigned = current.assigned.clone();
         for (topic, indexes) in &current.revoking {
             assigned.entry(*topic).or_default().extend(indexes);

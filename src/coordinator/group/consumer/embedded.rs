@@ -1,5 +1,5 @@
-//! Decodes and encodes the subscriptions and assignments that classic consumers embed in `JoinGroup` and `SyncGroup`. These identify
-//! topics by name, while a consumer group assigns partitions by topic id.
+//! Decodes and encodes the subscriptions and assignments that classic consumers embed in `JoinGroup` and `SyncGroup`. The embedded data
+//! identifies topics by name, while a consumer group assigns partitions by topic id.
 //!
 //! The bytes come from clients. Malformed bytes are an error, and partitions that do not exist are left out.
 
@@ -20,9 +20,9 @@ use crate::group::request::Partitions;
 #[derive(Debug, Default)]
 pub(super) struct Subscription {
     pub(super) topics: BTreeSet<Arc<str>>,
-    /// The partitions that the consumer still owned when it rejoined. Always empty unless it rebalances cooperatively.
+    /// The partitions that the consumer reported as still owned when it rejoined. Consumers that rebalance eagerly normally report none.
     pub(super) owned: Partitions,
-    /// Whether the consumer reported any owned partition, including those of deleted topics, which `owned` omits.
+    /// Whether the consumer reported any partition as owned. Unlike `owned`, this also counts partitions that no longer exist.
     pub(super) claims_any: bool,
     pub(super) rack: Option<Arc<str>>,
 }
@@ -98,7 +98,7 @@ pub(super) fn encode_assignment(
         assigned_partitions: topics.collect(),
         user_data: None,
     };
-    // Encoding cannot fail, because the image's topic names and partition counts arrived through the same protocol.
+    // Encoding cannot fail: the topic names and partition counts were received in Kafka requests, so they fit the wire format.
     versioned::encode(&assignment, version.clamp(versions.min, versions.max)).unwrap_or_default()
 }
 

@@ -38,7 +38,8 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// Applies a fact, and returns whether the subscribed topics may have changed. Facts about other kinds of groups are ignored.
+    /// Applies the content of one log record, and returns whether the group's subscribed topics may have changed. Records about offsets
+    /// and about other kinds of groups are ignored.
     pub(super) fn apply(&mut self, fact: Fact) -> bool {
         let id = match &fact {
             Fact::ConsumerMember(id, _) | Fact::ConsumerCurrent(id, _) => id.clone(),
@@ -111,7 +112,7 @@ impl Facts {
         insert_or_remove(&mut self.currents, id, value);
     }
 
-    /// The memory use of the value that the fact replaces, and that of the new value.
+    /// Returns the estimated memory use of the pattern or assignment that `fact` sets, before and after `fact` is applied.
     fn heap_bytes_before_and_after(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
         match fact {
             Fact::ConsumerRegex(pattern, value) => (
@@ -144,7 +145,7 @@ impl Facts {
         self.epoch.map_or(0, |value| value.epoch)
     }
 
-    /// The hash that the subscribed topics had when the group epoch started.
+    /// The hash of the subscribed topics' metadata at the start of the current group epoch.
     pub(super) fn metadata_hash(&self) -> i64 {
         self.epoch.map_or(0, |value| value.metadata_hash)
     }
@@ -163,7 +164,7 @@ impl Facts {
         self.members.by_id()
     }
 
-    /// The members, with the counts of their topics, patterns and assignors.
+    /// The members, together with counts of how many members use each topic, pattern and assignor.
     pub(super) const fn member_index(&self) -> &Members {
         &self.members
     }
@@ -177,7 +178,7 @@ impl Facts {
         self.members.of_instance(instance)
     }
 
-    /// The resolved patterns, each with the topics that it matches.
+    /// The subscription patterns (regular expressions) that have been evaluated, each with the topics that it matched.
     pub(super) const fn patterns(&self) -> &BTreeMap<Arc<str>, ConsumerRegexValue> {
         &self.patterns
     }
@@ -187,7 +188,7 @@ impl Facts {
         self.targets.get(id)
     }
 
-    /// The member's current assignment. A member without one gets an empty assignment with epoch 0.
+    /// The member's current assignment. Returns an empty assignment with epoch 0 if none is stored.
     pub(super) fn current(&self, id: &MemberId) -> &ConsumerCurrentValue {
         static NOTHING: ConsumerCurrentValue = ConsumerCurrentValue {
             epoch: 0,

@@ -51,8 +51,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Marks a static member as temporarily absent. It has stopped consuming, so the partitions that it was revoking become free. Its
-    /// other partitions stay reserved for it.
+    /// Marks a static member as temporarily absent. The member has stopped consuming, so the partitions that it was revoking become
+    /// free. The member keeps the rest of its assignment.
     fn leave_temporarily(&mut self, id: &MemberId, fx: &mut Effects) {
         let current = ConsumerCurrentValue {
             epoch: LEAVE_TEMPORARILY,
@@ -70,7 +70,8 @@ impl ConsumerGroup {
         self.fence(cx, first.as_slice(), fx);
     }
 
-    /// Removes these members. A later heartbeat of a remaining member computes the new target assignment.
+    /// Removes the members in `ids` from the group. The new target assignment is computed later, when a remaining member heartbeats or
+    /// rejoins.
     pub(super) fn fence(&mut self, cx: &Cx<'_>, ids: &[MemberId], fx: &mut Effects) {
         let ids = ids.iter().filter(|id| self.facts.member(id).is_some());
         let ids: Vec<MemberId> = ids.cloned().collect();
@@ -81,8 +82,8 @@ impl ConsumerGroup {
             self.remove(id, fx);
             self.cancel_timers(id);
         }
-        // A group that is about to be downgraded keeps its epoch. Otherwise its members would have an outdated generation, and would
-        // lose their partitions instead of being asked to rejoin.
+        // Do not bump the epoch of a group that is about to be downgraded to a classic group. The epoch becomes the classic generation,
+        // and members with an outdated generation would lose their partitions instead of being asked to rejoin.
         if !self.is_to_be_classic(cx.settings) {
             let metadata_hash = self.topics_hash(cx.image);
             self.begin_epoch(metadata_hash, fx);

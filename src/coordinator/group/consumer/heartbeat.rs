@@ -72,7 +72,7 @@ pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<()
 }
 
 impl ConsumerGroup {
-    /// Answers a heartbeat that has been [checked](check).
+    /// Answers a `ConsumerGroupHeartbeat` request. The caller must have validated the request with [`check`].
     pub fn heartbeat(
         &mut self,
         cx: &Cx<'_>,
@@ -161,7 +161,7 @@ impl ConsumerGroup {
         Ok(has_subscription_changed || assignor != self.preferred_assignor(&cx.settings.consumer))
     }
 
-    /// Checks that the group has room for a new member. Unlike in Kafka, a returning static member does not count as new.
+    /// Checks that the group has room for a new member. Unlike in Kafka, callers skip this check for a returning static member.
     pub(super) fn check_size(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.facts.members().len() >= cx.settings.consumer.size_max {
             return Err(GroupError::GroupMaxSizeReached);
@@ -169,8 +169,8 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Stores the member's new metadata, and returns whether the group needs a new epoch. `pattern` is set if the member subscribes to
-    /// a pattern that the group has not resolved yet.
+    /// Stores `wanted` as the member's metadata, and returns whether the group needs a new epoch. `pattern` is set if the member
+    /// subscribes to a regular expression that the group has not yet matched against the topics.
     pub(super) fn update_member(
         &mut self,
         cx: &Cx<'_>,
@@ -198,7 +198,7 @@ impl ConsumerGroup {
         have_topics_changed || has_pattern_changed || self.facts.epoch() == 0
     }
 
-    /// Moves the member one step towards its target. Returns whether its assigned partitions have changed.
+    /// Moves the member's current assignment one step towards its target assignment. Returns whether the assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         cx: &Cx<'_>,
@@ -217,7 +217,8 @@ impl ConsumerGroup {
         }
         let nothing = Partitions::new();
         let target = self.facts.target(id).unwrap_or(&nothing);
-        // Check only the topics in the member's current and target assignments, because it may subscribe to many more.
+        // Check the subscription only for the topics in the member's current and target assignments. This saves time, because the
+        // member may subscribe to many more topics.
         let concerned = current.assigned.keys().chain(target.keys()).copied();
         let subscribed = concerned.filter(|topic| self.is_subscribed_to(member, *topic, cx.image));
         let next = step(

@@ -14,7 +14,7 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::{ConsumerClassicValue, ConsumerMemberValue};
 use crate::group::request::{Client, Protocol};
 
-/// Like [`ConsumerMemberValue`], but its set of topics can be shared with other members.
+/// A member's metadata in memory. Unlike in [`ConsumerMemberValue`], the set of topics can be shared with other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) instance: Option<InstanceId>,
@@ -50,7 +50,7 @@ impl Member {
         self.client.bytes() + protocols + texts
     }
 
-    /// Converts the member to the value of its record.
+    /// Converts the member to the value that is stored in the member's log record.
     pub(super) fn into_value(self) -> ConsumerMemberValue {
         ConsumerMemberValue {
             instance: self.instance,
@@ -87,7 +87,8 @@ pub(super) struct Members {
 impl Members {
     /// Adds, replaces or removes a member. Returns whether the group's combined set of topics or patterns has changed.
     pub(super) fn put(&mut self, id: MemberId, mut member: Option<Member>) -> bool {
-        // Count the new value first, so that a topic in both the old and the new subscription never drops to zero.
+        // Add the new metadata to the counts before subtracting the old metadata. Otherwise the count of a topic in both subscriptions
+        // could briefly drop to zero, which would be reported as a change.
         let has_more = member
             .as_mut()
             .is_some_and(|member| self.add_to_counts(member));
@@ -107,7 +108,7 @@ impl Members {
         has_more || has_fewer
     }
 
-    /// Adds the member to the counts. Returns whether it has a topic or a pattern that is new to the group.
+    /// Adds the member to the usage counts. Returns whether the member is the first subscriber of a topic or a pattern.
     fn add_to_counts(&mut self, member: &mut Member) -> bool {
         if let Some(shared) = self.topic_sets.find(&member.topics) {
             member.topics = Arc::clone(shared);
@@ -166,12 +167,12 @@ impl Members {
         self.instances.get(instance)
     }
 
-    /// The topics that members subscribe to by name, in order.
+    /// The topics that members subscribe to by name, sorted by name.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
         self.topics.keys()
     }
 
-    /// The patterns that members subscribe to, whether they are resolved or not.
+    /// The regular expressions that members subscribe to, whether or not they have been matched against the topics yet.
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Arc<str>> {
         self.patterns.keys()
     }

@@ -50,8 +50,8 @@ impl MayCommit {
 }
 
 impl ConsumerGroup {
-    /// Checks that a client may commit. `knows_epochs` says whether its request supports member epochs, as `OffsetCommit` does from
-    /// version 9.
+    /// Checks that the client `by` may commit offsets, and returns for which partitions. `knows_epochs` says whether the request's
+    /// version supports member epochs, as `OffsetCommit` does from version 9.
     ///
     /// # Errors
     /// [`GroupError::UnknownMemberId`], [`GroupError::UnsupportedVersion`], [`GroupError::IllegalGeneration`],
@@ -99,7 +99,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The patterns that members subscribe to, whether or not they are resolved yet.
+    /// Compiles the regular expressions that members subscribe to. Expressions that do not compile are left out.
     pub(in crate::group) fn compiled_patterns(&self) -> Vec<Pattern> {
         let texts = self.facts.member_index().patterns();
         texts.filter_map(|text| Pattern::new(text).ok()).collect()

@@ -1,6 +1,7 @@
 //! Finds the member that a heartbeat belongs to, and validates the heartbeat's epoch and instance id.
 //!
-//! - A member that has missed a response sends its previous epoch. This is accepted if it owns only partitions that are assigned to it.
+//! - A member that has missed a response sends its previous epoch. That epoch is accepted if every partition that the heartbeat reports
+//!   as owned is assigned to the member.
 //! - An instance id belongs to one member. A new member can take the id only if the old member has left temporarily or uses the classic
 //!   protocol, in which a static member can always be replaced.
 
@@ -40,7 +41,8 @@ impl ConsumerGroup {
                 Some(known) if known != id && !is_joining => {
                     return Err(GroupError::FencedInstanceId);
                 }
-                // An existing member must not replace another one. That would overwrite its assignment, and leave those partitions unowned.
+                // A sender that is already a member must not take another member's instance id. The replacement would overwrite the
+                // sender's own assignment, and leave the sender's partitions without an owner.
                 Some(known) if known != id && is_member => {
                     return Err(GroupError::UnreleasedInstanceId);
                 }

@@ -3,8 +3,8 @@
 //! - Invariant C1: a partition is assigned only when it has no owner. A member that must revoke a partition owns it until it confirms the
 //!   revocation.
 //! - A member advances to the target's epoch only after it has revoked all partitions that are not in its target.
-//! - A step never lowers a member's epoch. `previous_epoch` keeps the value before the last change, because a member that has missed
-//!   the response sends that value again.
+//! - A step never lowers a member's epoch. When the epoch rises, the old epoch is kept in `previous_epoch`, because a member that misses
+//!   the response sends the old epoch again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(super) enum MemberState {
     UnrevokedPartitions,
     /// The member waits for partitions that other members still own.
     UnreleasedPartitions,
-    /// A newer release has written a state that this release does not know.
+    /// The stored state code is unknown, for example because a newer release wrote it.
     Unknown,
 }
 
@@ -45,15 +45,15 @@ impl MemberState {
 
 /// The inputs for one step of a member's reconciliation.
 pub(super) struct Goal<'a, F> {
-    /// The epoch of the target.
+    /// The group epoch for which the target assignment was computed.
     pub(super) epoch: i32,
     /// The member's target assignment.
     pub(super) target: &'a Partitions,
-    /// The topics in the member's current or target assignment that it still subscribes to.
+    /// The topics that the member still subscribes to, among the topics of its current and target assignments.
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     /// The partitions that the member reports as owned. `None` if its heartbeat omits them.
     pub(super) owned: Option<&'a Partitions>,
-    /// Whether no other member has the partition.
+    /// A predicate that is true for a partition that no other member owns.
     pub(super) is_free: F,
 }
 
@@ -134,7 +134,8 @@ where
     }
 }
 
-/// Adds the partitions of unsubscribed topics to the pending revocation, so that the member needs no second round to revoke them.
+/// Moves the assigned partitions of topics that are not in `subscribed` to `revoking`. The member can then give them up together with
+/// the partitions that it is already revoking.
 fn revoke_unsubscribed(
     current: &ConsumerCurrentValue,
     subscribed: &BTreeSet<TopicId>,
@@ -162,7 +163,7 @@ fn owns_any(owned: Option<&Partitions>, partitions: &Partitions) -> bool {
     })
 }
 
-/// Whether `owned` is a subset of `assigned`. False if the member does not report its partitions, because it may then own any.
+/// Whether `owned` is a subset of `assigned`. False if `owned` is `None`, because the member's partitions are then unknown.
 pub(super) fn owns_only(owned: Option<&Partitions>, assigned: &Partitions) -> bool {
     let owned = owned.map(|owned| owned.iter().filter(|(_, indexes)| !indexes.is_empty()));
     owned.is_some_and(|mut owned| {
@@ -183,7 +184,7 @@ pub(super) fn contains_partition(
     indexes.is_some_and(|indexes| indexes.contains(&index))
 }
 
-/// The partitions for which `is_first` holds, and the others.
+/// Splits `partitions` in two: first the partitions for which `is_first` is true, then the rest.
 fn split(
     partitions: &Partitions,
     is_first: impl Fn(TopicId, PartitionIndex) -> bool,

@@ -23,20 +23,22 @@ use crate::group::effects::{Cx, Effects};
 use crate::group::record::{ConsumerEpochValue, ConsumerRegexValue, Fact};
 use crate::group::request::Sight;
 
-/// The minimum time between two refreshes of a group's patterns.
+/// The minimum time between two refreshes. A refresh matches all of a group's subscription patterns against the topics again.
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// The number of new patterns that are resolved immediately between two refreshes. Further patterns wait for the next refresh.
+/// How many new subscription patterns may be matched against the topics immediately, between two refreshes of all the group's patterns.
+/// Further new patterns wait for the next refresh.
 const NEW_PATTERNS_MAX: usize = 4;
-/// The maximum number of patterns that one heartbeat resolves during a refresh. Each member has at most one pattern, so the refresh is
-/// complete once every member has sent a heartbeat.
+/// The maximum number of subscription patterns that one heartbeat matches against the topics during a refresh. Each member has at most
+/// one pattern, so a refresh needs no more heartbeats than the group has members.
 const PATTERNS_PER_HEARTBEAT: usize = 4;
 
-/// The progress of refreshing a group's patterns. It is not durable, so a group resolves all its patterns after a load.
+/// Tracks the refreshes in which a group's subscription patterns are matched against the topics again. This state is not persisted, so
+/// a refresh is due after the group is loaded from the log.
 #[derive(Clone, Debug)]
 pub(super) struct PatternRefresh {
     /// Whether topics have changed since the last refresh, or a new pattern is waiting to be resolved.
     pub(super) is_due: bool,
-    /// When the last refresh started.
+    /// When the last refresh started. Before the first refresh, this is when the first new pattern was resolved.
     last: Option<MonoMillis>,
     /// The number of new patterns that were resolved since the last refresh.
     new_count: usize,
@@ -55,7 +57,7 @@ impl Default for PatternRefresh {
     }
 }
 
-/// A pattern that is new to the group, with the filter for the topics that its member is authorized to see.
+/// A subscription pattern that is new to the group. `sight` selects the topics that the subscribing member is authorized to see.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NewPattern<'a> {
     pub(super) pattern: &'a Pattern,
@@ -95,8 +97,8 @@ impl ConsumerGroup {
         member.topics.contains(name) || resolved.is_some_and(|value| value.topics.contains(name))
     }
 
-    /// Handles a change of a member's pattern. Drops the old pattern if it is now unused, and resolves the new pattern unless
-    /// `NEW_PATTERNS_MAX` has been reached.
+    /// Handles a change of a member's subscription pattern. Drops the `old` pattern if no member uses it any more. The `new` pattern is
+    /// matched against the topics now, or in the next refresh if `NEW_PATTERNS_MAX` has been reached.
     pub(super) fn change_pattern(
         &mut self,
         cx: &Cx<'_>,
@@ -119,7 +121,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Deletes a resolved pattern if no member subscribes to it.
+    /// Deletes the stored list of topics that match `pattern`, if no member subscribes to the pattern.
     pub(super) fn drop_unused_pattern(&mut self, pattern: &Arc<str>, fx: &mut Effects) {
         if self.facts.patterns().contains_key(pattern)
             && !self.facts.member_index().uses_pattern(pattern)
@@ -153,7 +155,8 @@ impl ConsumerGroup {
         self.write(Fact::ConsumerEpoch(Some(value)), fx);
     }
 
-    /// Resolves the next few patterns if a refresh is due or in progress. Returns whether any of them now matches different topics.
+    /// Matches up to `PATTERNS_PER_HEARTBEAT` subscription patterns against the topics again, if a refresh is due or in progress.
+    /// Returns whether the matching topics of any pattern have changed.
     pub(super) fn refresh_patterns(
         &mut self,
         cx: &Cx<'_>,
@@ -177,7 +180,7 @@ impl ConsumerGroup {
         texts.retain(|text| self.facts.member_index().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
-            // A pattern that does not compile was written by a version that supports more syntax. It keeps its stored topics.
+            // Skip a pattern that does not compile, and keep its stored topics. A release that supports more syntax wrote the pattern.
             if let Ok(pattern) = Pattern::new(&text) {
                 has_changed |= self.store_matching_topics(
                     cx,

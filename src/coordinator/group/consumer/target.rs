@@ -18,7 +18,8 @@ use crate::group::pace;
 use crate::group::record::{ConsumerTargetEpochValue, Fact};
 
 impl ConsumerGroup {
-    /// Computes the target for the current group epoch, unless it already exists or the assignment interval has not passed.
+    /// Computes the target assignment for the current group epoch. Does nothing if that assignment already exists, or if the assignment
+    /// interval has not passed since the previous computation.
     pub(super) fn update_target_assignment(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         if self.facts.epoch() <= self.facts.target_epoch() || self.must_target_wait(cx) {
             return;
@@ -57,7 +58,8 @@ impl ConsumerGroup {
         preferred.unwrap_or(Assignor::Uniform)
     }
 
-    /// Builds the assignor's input, and estimates the work of the assignment in the units of `pace`.
+    /// Builds the assignor's input. Also returns the estimated cost of computing the assignment, which `pace::pause_after` converts to
+    /// a delay before the next computation.
     fn subscribers(&self, image: &MetadataImage) -> (Subscribers<'_>, usize) {
         let mut subscribers = Subscribers::default();
         // Most members have the same subscription, so each distinct subscription is looked up only once.

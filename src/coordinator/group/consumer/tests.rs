@@ -31,7 +31,8 @@ use crate::group::request::{
 
 type Heard = Result<ConsumerHeard, GroupError>;
 
-/// A group with its environment, and a second copy of the group that only replays the written records.
+/// The test fixture: a consumer group with a simulated clock, metadata and log. `replica` only replays the records that `group` writes,
+/// so that tests can compare the replayed state with the live state.
 struct World {
     image: MetadataImage,
     settings: GroupConfig,
@@ -119,7 +120,7 @@ impl World {
         [(self.topic(topic), indexes.collect())].into()
     }
 
-    /// Runs one event on the group, and applies its effects.
+    /// Calls `act` on the group, then appends the records that the group wrote to the log and replays them on `replica`.
     fn event<T>(&mut self, act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T) -> T {
         self.event_with_answers(act).0
     }
@@ -303,7 +304,7 @@ impl World {
         self.event(|group, cx, _| group.start(cx));
     }
 
-    /// Checks C1 in the coordinator's state: no partition has two owners.
+    /// Asserts that no partition is in the current assignments of two members (invariant C1).
     fn check_owners(&self) {
         let mut seen = BTreeSet::new();
         for id in self.group.facts.members().keys() {

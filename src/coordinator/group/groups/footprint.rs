@@ -26,7 +26,8 @@ pub(crate) struct Footprint {
     pub(crate) is_share: bool,
 }
 
-/// The bytes of the new state that a request would create.
+/// The estimated memory, in bytes, of the group and of the member that a request would create. A field is `None` if the request would
+/// create no group or no member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Growth {
     pub(crate) group: Option<usize>,
@@ -50,7 +51,7 @@ impl Groups {
         std::mem::take(&mut self.touched)
     }
 
-    /// `None` if there is no such group.
+    /// Returns the group's estimated memory use and its state, or `None` if there is no such group.
     pub(crate) fn footprint(&self, id: &GroupId) -> Option<Footprint> {
         let group = self.all.get(id)?;
         let ((member_count, epoch), member_bytes) = match &group.kind {
@@ -66,7 +67,7 @@ impl Groups {
         };
         let has_had_members = member_count > 0 || epoch > 0;
         let table_bytes = heap::MEMBER_TABLES * usize::from(has_had_members);
-        // If the group never had members, `members_changed_at` is only the time at which this coordinator started.
+        // Ignore `members_changed_at` if the group never had members, because it then only says when this coordinator loaded the group.
         let changed_at = group.members_changed_at.filter(|_| has_had_members);
         Some(Footprint {
             bytes: heap::GROUP + id.as_str().len() + table_bytes + offset_bytes,
@@ -79,7 +80,7 @@ impl Groups {
         })
     }
 
-    /// Estimates the state that the request would create if it succeeded.
+    /// Estimates the memory of the group and the member that the request would create if it succeeded.
     pub(crate) fn growth(&self, request: &Request) -> Growth {
         let (id, joiner) = match request {
             Request::Join(it) => (&it.group, Some((&it.member, it.instance.as_ref()))),

@@ -1,4 +1,5 @@
-//! Restores the groups' positions when a topic is restored from a backup (decision 0047).
+//! Restores the groups' positions (committed offsets, or the progress of share groups) when a topic is restored from a backup
+//! (decision 0047).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,8 @@ impl Group {
 }
 
 impl Groups {
-    /// Returns each group's positions in the topic. The topic's offsets may be stored under any of `names`.
+    /// Returns each group's committed offsets or share progress in the topic. The keys of the topic's offset records may use any of the
+    /// topic names in `names`.
     pub(in crate::group) fn positions_in(
         &self,
         topic: TopicId,
@@ -67,8 +69,8 @@ impl Groups {
         // If the topic is unknown, return a retriable error, because this broker's metadata may be behind.
         let topic = cx.image.topics().by_id(restore.topic);
         let topic = topic.ok_or(GroupError::NotAvailable)?;
-        // Make the caller retry while an offset record for the topic is uncommitted. The caller unfreezes the topic after a successful
-        // response, so that response must not depend on a record that may still be lost.
+        // Make the caller retry while one of the group's offset records for the topic is not committed in the log. The caller takes a
+        // successful response as final and opens the topic to clients, so the response must not depend on a record that may be lost.
         if self.is_committing_in(&restore.group, topic.name()) {
             return Err(GroupError::NotAvailable);
         }
@@ -78,7 +80,7 @@ impl Groups {
                 Position::Committed(offset, metadata) => {
                     let value = OffsetValue {
                         offset: offset.get(),
-                        // Omit the leader epoch, because consumers would validate it against a log that is still incomplete.
+                        // Omit the leader epoch, because consumers would validate the epoch against a log that is not fully restored yet.
                         leader_epoch: -1,
                         metadata: metadata.clone(),
                         committed_at: cx.wall,
@@ -104,7 +106,8 @@ impl Groups {
         group.is_some_and(|it| it.offsets.has_in_flight_in(topic))
     }
 
-    /// Stores the value unless the group already has an offset in the partition. In that case, returns the existing offset.
+    /// Writes `value` as the group's offset in the partition, and returns `None`. If the group already has an offset there, writes
+    /// nothing and returns the existing offset.
     fn restore_offset(
         &mut self,
         image: &MetadataImage,

@@ -25,9 +25,10 @@ use crate::group::request::{Request, TopicPartition};
 
 /// The number of offsets that one slice (one step of the background scan) visits. A group without offsets counts as one offset.
 const OFFSETS_PER_SLICE: usize = 256;
-/// The size of the slice right after a load or a metadata change. It is smaller because all partitions run it in the same step.
+/// The number of offsets that the background scan visits right after a load or a metadata change. This is less than `OFFSETS_PER_SLICE`
+/// because all of the coordinator's partitions then scan at the same moment.
 const OFFSETS_PER_SHORT_SLICE: usize = 32;
-/// The cost of removing a member, measured in visited offsets.
+/// In the work budget of the background scan, removing one member counts as visiting this many offsets.
 const MEMBER_REMOVAL_COST: usize = 8;
 
 /// The progress and the schedule of the background passes over all groups, which move and expire offsets.
@@ -35,7 +36,8 @@ const MEMBER_REMOVAL_COST: usize = 8;
 pub(super) struct Walk {
     /// When the next pass that expires offsets is due.
     pub(super) next_sweep: Option<MonoMillis>,
-    /// Whether another pass is needed. A running pass finishes first, so that frequent changes cannot starve the last groups.
+    /// Whether another pass over the groups is needed. A running pass is not restarted, because frequent restarts could keep the last
+    /// groups from ever being visited.
     pub(super) is_wanted: bool,
     /// The names of deleted topics that the metadata no longer record, and whose offsets must still be removed.
     pub(super) dropped: BTreeSet<Arc<str>>,
@@ -50,22 +52,23 @@ struct Pass {
     dropped: BTreeSet<Arc<str>>,
     /// The last group that the pass has finished.
     done: Option<GroupId>,
-    /// The group that the last slice ended in.
+    /// The position in a group that the pass has visited only partly. The pass resumes there.
     begun: Option<Visit>,
 }
 
-/// The progress in one group.
+/// How far the background scan has got in one group's offsets.
 #[derive(Clone, Debug)]
 struct Visit {
     id: GroupId,
     /// The key of the last offset that was visited.
     after: Option<TopicPartition>,
-    /// The subscriptions from an earlier slice, cached because they are costly to compute. They may be stale, so they can justify
-    /// keeping an offset but not expiring it.
+    /// The group's subscriptions, cached from an earlier step of the scan because they are costly to compute. The cache may be stale,
+    /// so the subscriptions must be computed again before an offset is expired.
     reading: Option<Subscriptions>,
 }
 
-/// The topics that a group's members subscribe to. A pattern counts even if the group has not resolved it yet.
+/// The topics that a group's members subscribe to. The patterns are matched directly, so they also cover topics that the group has not
+/// discovered yet.
 #[derive(Clone, Debug)]
 struct Subscriptions {
     subscribed: Subscribed,
@@ -130,29 +133,30 @@ impl Subscriptions {
 }
 
 impl Groups {
-    /// Runs the next slice of the background work on all groups, if there is any.
+    /// Runs one bounded step of the background scan that moves and expires the groups' offsets. Does nothing if no scan is running or due.
     pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.run_slice(cx, OFFSETS_PER_SLICE)
     }
 
-    /// Like `sweep`, but runs a short slice. That is enough for a whole pass over a small partition.
+    /// Like `sweep`, but with a smaller work budget, `OFFSETS_PER_SHORT_SLICE`. A partition with few offsets is still scanned completely.
     pub(in crate::group) fn sweep_briefly(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.run_slice(cx, OFFSETS_PER_SHORT_SLICE)
     }
 
-    /// Whether a pass has been requested and has not started yet.
+    /// Whether a background pass over all groups has been requested and has not started yet.
     pub(in crate::group) const fn wants_pass(&self) -> bool {
         self.walk.is_wanted
     }
 
-    /// Returns a log message about expired offsets. During a pass, expiries accumulate until a line is full or `is_last_call` is set.
+    /// Returns a log message about expired offsets, if one is ready. While a pass over the groups is running, the message is held back
+    /// until it is long enough, unless `is_last_call` is set.
     pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
         let is_time = is_last_call || self.walk.pass.is_none() || self.walk.report.is_full();
         is_time.then(|| self.walk.report.take())?
     }
 
-    /// Moves those offsets of deleted or restored topics that the request would otherwise overwrite or miss. The background pass may
-    /// not have moved them yet.
+    /// When a topic is deleted or restored, a background pass moves its offsets to different record keys. This method immediately moves
+    /// the offsets that `request` would overwrite or miss if the pass has not reached them yet.
     pub(in crate::group) fn relocate_for_request(
         &mut self,
         cx: &Cx<'_>,
@@ -256,7 +260,7 @@ impl Slice<'_> {
         *self.budget = self.budget.saturating_sub(cost.max(1));
     }
 
-    /// Removes the group's members if the cluster is read-only. Returns whether the slice has budget left.
+    /// If the cluster is read-only, removes as many of the group's members as the work budget allows. Returns whether budget is left.
     fn remove_members_if_read_only(&mut self, id: &GroupId, group: &mut Group) -> bool {
         let is_read_only = self.cx.image.read_only().is_some();
         while is_read_only && group.kind.has_members() && *self.budget > 0 {
@@ -271,7 +275,8 @@ impl Slice<'_> {
                     "all members were removed, because the cluster is read-only"
                 ));
             }
-            // The shard sets this time only after the slice, but the expiry check in this slice already needs it.
+            // Set `members_changed_at` now, because the expiry check that follows needs it. The shard would set it only later, when it
+            // writes the records.
             group.members_changed_at = Some(self.cx.wall);
             self.outcomes.push((id.clone(), fx));
             self.spend(MEMBER_REMOVAL_COST);
@@ -381,7 +386,8 @@ impl Slice<'_> {
 }
 
 impl Group {
-    /// Moves an offset to the key under which it belongs, or removes it if its topic is permanently deleted.
+    /// Moves the offset stored under `of` if its topic has been deleted or restored, and so needs a different name in the record key.
+    /// Removes the offset if the topic is permanently deleted.
     fn relocate(
         &mut self,
         id: &GroupId,
@@ -395,7 +401,8 @@ impl Group {
         self.write_as_outcome(id, facts, outcomes);
     }
 
-    /// Writes the facts as one outcome, so that they go into the same batch. Later decisions see them immediately.
+    /// Adds records for `facts` to `outcomes` as one entry, so that they are appended in the same batch. Offset records are tracked as
+    /// in flight at once, so that later moves and expiry checks take them into account.
     fn write_as_outcome(&mut self, id: &GroupId, facts: Vec<Fact>, outcomes: &mut Outcomes) {
         if facts.is_empty() {
             return;

@@ -31,7 +31,7 @@ struct World {
     settings: GroupConfig,
     image: MetadataImage,
     actions: Vec<Action>,
-    /// Batches that the shard wanted to append, in order.
+    /// The batches that the shard has asked to append and that are not in `log` yet, in order.
     wanted: Vec<(BatchId, Vec<Record>)>,
     /// The ids of transactional batches and markers, which `log` cannot represent.
     of_producers: Vec<BatchId>,
@@ -125,7 +125,7 @@ impl World {
         self.event(Event::Committed(end));
     }
 
-    /// Lets the shard work until it has nothing more to do now.
+    /// Appends and commits the shard's batches and sends it ticks, until no deadline is due. Does not advance the clock.
     fn run_until_idle(&mut self) {
         loop {
             self.append();
@@ -205,7 +205,7 @@ fn fetch(group: &str, require_stable: bool) -> Request {
     })
 }
 
-/// The first join of a member that predates KIP-394, and is therefore admitted without a member id.
+/// Builds the first `JoinGroup` of a client that predates KIP-394. Such a client is admitted without a `MEMBER_ID_REQUIRED` round trip.
 fn join(group: &str) -> Join {
     Join {
         group: group.into(),
@@ -262,7 +262,8 @@ fn requests_during_an_append_share_the_next_batch() {
     assert_eq!(sizes, [1, 2]);
 }
 
-/// The high watermark may pass a batch before the shard learns the batch's end offset. The next `Committed` event then covers it.
+/// The high watermark may pass a batch before the shard learns the batch's end offset. The shard then treats the batch as committed
+/// at the next `Committed` event.
 #[test]
 fn the_order_of_append_and_high_watermark_does_not_matter() {
     let mut world = World::new();
@@ -331,7 +332,7 @@ fn acknowledged_offsets_survive_a_failover() {
     assert_eq!(world.committed("g", false), None);
 }
 
-/// Deleting a group also deletes its in-flight offsets.
+/// Deleting a group also deletes the offsets whose records are not committed in the log yet.
 #[test]
 fn deleting_a_group_deletes_its_in_flight_offsets() {
     let mut world = World::new();
@@ -423,7 +424,8 @@ fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     assert!(is_accepted(world.answers.get(&ask)));
 }
 
-/// Heartbeats are accepted even while writes are rejected. They write nothing, and rejecting them would end the member's session.
+/// Classic heartbeats are accepted even while the shard rejects writes because too many records are uncommitted. A classic heartbeat
+/// writes nothing, and rejecting it would make the member's session expire.
 #[test]
 fn heartbeats_are_accepted_while_writes_are_rejected() {
     let mut world = World::new();
@@ -469,7 +471,8 @@ fn a_stable_fetch_does_not_wait_for_the_commits_after_it() {
     assert_eq!(committed.map(|it| it.offset), Some(7));
 }
 
-/// If the shard accepted the request, the log would reject the batch, and all groups of the shard would have to be reloaded.
+/// The shard must reject an oversized request itself. Otherwise the log would reject the request's batch, and all groups of the shard
+/// would have to be reloaded.
 #[test]
 fn an_oversized_request_is_rejected_without_affecting_others() {
     let mut world = World::new();
@@ -538,7 +541,7 @@ fn an_offset_that_is_named_twice_is_deleted_once() {
     assert_eq!(world.committed("g", false), None);
 }
 
-/// Kafka measures the length in UTF-16 code units.
+/// Despite its name, `offset.metadata.max.bytes` counts UTF-16 code units, as in Kafka.
 #[test]
 fn the_offset_metadata_limit_counts_utf16_units() {
     let mut world = World::new();
@@ -571,7 +574,7 @@ fn a_session_timeout_out_of_bounds_is_refused() {
     }
 }
 
-/// The expiry check runs in slices, so that requests can be served in between.
+/// Each tick checks only a limited number of offsets for expiry, so that requests can be served between the ticks.
 #[test]
 fn offsets_expire_a_slice_at_a_time() {
     let mut world = World::new();

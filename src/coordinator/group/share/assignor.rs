@@ -12,7 +12,8 @@ pub(super) fn assign(topic: &TopicImage, subscribers: Vec<&mut Partitions>) {
     if subscribers.is_empty() || topic.partition_count() == 0 {
         return;
     }
-    // If there are more members than partitions, spread the members over the partitions. Otherwise do the reverse.
+    // If there are more members than partitions, give each member one partition. Otherwise give each partition one member. In both
+    // cases, the more numerous side is the "items", and the other side is the "bins".
     let is_crowded = subscribers.len() > topic.partition_count();
     let turn = |a, b| if is_crowded { (a, b) } else { (b, a) };
     let (item_count, bin_count) = turn(subscribers.len(), topic.partition_count());
@@ -35,7 +36,8 @@ pub(super) fn assign(topic: &TopicImage, subscribers: Vec<&mut Partitions>) {
     }
 }
 
-/// Gives each item a bin, so that the bins' loads differ by at most one. An item stays in its bin if that has room.
+/// Returns a bin for each item, such that the bins' item counts differ by at most one. `bins` has each item's previous bin, if any. An
+/// item stays in its previous bin if that bin has room.
 fn spread(mut bins: Vec<Option<usize>>, bin_count: usize) -> Vec<usize> {
     let (share, mut extras) = (bins.len() / bin_count, bins.len() % bin_count);
     let mut loads = vec![0; bin_count];

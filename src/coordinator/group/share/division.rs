@@ -1,8 +1,8 @@
-//! The target assignment of a share group that divides its partitions.
+//! The target assignment of a share group that divides the partitions among its members, instead of giving each member all partitions.
 //!
 //! A *pass* reassigns every topic. In a small group, one heartbeat completes the pass. In a large group, each heartbeat assigns a few
-//! topics, and a pause separates two passes. Until a pass reaches a new member, it gets one provisional partition of each topic. This
-//! is safe because the members of a share group may consume the same partition.
+//! topics, and a pause separates two passes. A new member gets one provisional partition of each topic that has not been reassigned
+//! yet. This is safe because the members of a share group may consume the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,13 +17,14 @@ use crate::group::names::MemberId;
 use crate::group::pace;
 use crate::group::request::Partitions;
 
-/// The target assignment and the progress of the pass. Neither is durable, so a new coordinator starts from the current assignments.
+/// A share group's target assignment, and the progress of the pass that recomputes it topic by topic. This state is not persisted. A new
+/// coordinator starts from the members' current assignments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Division {
     target: BTreeMap<MemberId, Partitions>,
-    /// Whether members and topics are as they were when the last pass began.
+    /// False if a new reassignment pass is needed: no pass has run yet, or members or topics have changed since the last pass began.
     is_current: bool,
-    /// The topics that the pass has not reached.
+    /// The topics that the running reassignment pass has not assigned yet.
     waiting: Vec<Arc<str>>,
     /// The minimum number of topics that one heartbeat assigns.
     topics_at_once: usize,
@@ -31,7 +32,7 @@ pub(super) struct Division {
 }
 
 impl Division {
-    /// Requests another pass, because members or topics have changed.
+    /// Requests a reassignment of all topics, because members or topics have changed.
     pub(super) const fn invalidate(&mut self) {
         self.is_current = false;
     }
@@ -45,7 +46,7 @@ impl Division {
         self.invalidate();
     }
 
-    /// Assigns the next few topics, and first starts a pass if one is due. Called for each heartbeat.
+    /// Reassigns the next few topics. If no pass over the topics is running and a pass is due, starts it first. Called on heartbeats.
     pub(super) fn advance(
         &mut self,
         cx: &Cx<'_>,
@@ -61,7 +62,7 @@ impl Division {
         for id in members.keys() {
             self.target.entry(id.clone()).or_default();
         }
-        // Take enough topics for one round of heartbeats to finish the pass, even if members have left since it started.
+        // Assign enough topics that the pass finishes after one heartbeat from each member, even if members have left during the pass.
         let own_part = topics.keys().len().div_ceil(members.len().max(1));
         let rest = self
             .waiting
@@ -94,7 +95,8 @@ impl Division {
         self.next_pass = cx.now.saturating_add(pace::pause_after(work, cx.settings));
     }
 
-    /// Returns the member's target. It has at least one partition of each subscribed topic, and none of other topics.
+    /// Returns the member's target assignment, which covers exactly the existing topics that the member subscribes to. In a topic that
+    /// has not been assigned to the member yet, the member gets one provisional partition.
     pub(super) fn target_of(
         &mut self,
         image: &MetadataImage,

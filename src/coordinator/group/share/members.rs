@@ -136,7 +136,7 @@ impl ShareGroup {
             is_new_epoch = true;
         }
         let target = self.target_of(cx, &id, &member);
-        // A changed assignment needs a new group epoch only if the member already has the current epoch.
+        // A changed assignment must come with a higher member epoch. If the member is already at the group epoch, bump the group epoch.
         is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
         for topic in target.keys() {
             is_new_epoch |= self.add_topic(cx.image, *topic);
@@ -179,7 +179,7 @@ impl ShareGroup {
         self.write_value(fx);
     }
 
-    /// Removes the member and raises the group epoch. The caller must then call `write_value`.
+    /// Removes the member and raises the group epoch in memory. The caller must then call `write_value` to persist the epoch.
     fn forget_member(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
         self.division.remove(id);

@@ -1,4 +1,4 @@
-//! The requests about a share group, their answers, and the facts that the coordinator writes.
+//! The requests and responses for share groups, and the contents of the log records that the coordinator writes for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,13 +9,14 @@ use crate::group::names::{GroupId, MemberId};
 use crate::group::request::{Client, FIELD_BYTES, Partitions, RECORD_BYTES};
 use crate::share::{Progress, Stored, Supplement};
 
-/// The size of one span in a record.
+/// The encoded size of one `Span`, which is a range of offsets with the same delivery state.
 const SPAN_BYTES: usize = 10;
 
-/// A partition that a share group consumes. It is identified by topic id, so its progress follows a topic that is deleted and restored.
+/// A partition that a share group consumes. The topic is identified by id, so the group keeps its progress if the topic is deleted and
+/// then restored, even under another name.
 pub type SharePartition = (TopicId, PartitionIndex);
 
-/// The state of every partition of the group's topics.
+/// A share group's stored delivery progress in every partition of its topics.
 pub type ShareOffsets = BTreeMap<SharePartition, Stored>;
 
 /// A `ShareGroupHeartbeat` request. A field that is `None` has not changed since the member's last heartbeat.
@@ -30,7 +31,7 @@ pub struct ShareHeartbeat {
     pub client: Client,
 }
 
-/// Asks for a [`ShareDescribed`].
+/// A request to describe a share group. The response is a [`ShareDescribed`].
 #[derive(Clone, Debug)]
 pub struct DescribeShare(pub GroupId);
 
@@ -42,7 +43,7 @@ pub struct ShareDescribed {
     pub members: BTreeMap<MemberId, ShareMember>,
 }
 
-/// Asks for [`ShareOffsets`].
+/// A request for a share group's progress in all its partitions. The response is a [`ShareOffsets`].
 #[derive(Clone, Debug)]
 pub struct FetchShareOffsets(pub GroupId);
 
@@ -51,11 +52,12 @@ pub struct FetchShareOffsets(pub GroupId);
 pub struct AlterShareOffsets {
     pub group: GroupId,
     pub starts: BTreeMap<SharePartition, Option<i64>>,
-    /// The progress that a mirror has read from its source. It replaces the partition's entry in `starts`.
+    /// The full progress that a mirror has copied from its source cluster. Each partition here must also be in `starts`, and gets this
+    /// progress instead of the start offset given there.
     pub copies: BTreeMap<SharePartition, Progress>,
 }
 
-/// Deletes a group's progress in these topics. The response lists the topics that the group had used.
+/// A request to delete a share group's progress in `topics`. The response lists the requested topics that the group had used.
 #[derive(Clone, Debug)]
 pub struct DeleteShareOffsets {
     pub group: GroupId,
@@ -83,7 +85,8 @@ pub enum ShareFact {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupValue {
     pub epoch: i32,
-    /// The topics in which the group may have progress, each with the number of partitions that it had when the group first used it.
+    /// The topics in which the group may have progress. The value is the topic's partition count when the group first used the topic,
+    /// or 0 if the topic was created after a member subscribed. Partitions beyond this count are consumed from their first record.
     pub topics: BTreeMap<TopicId, i32>,
 }
 
@@ -91,7 +94,7 @@ pub struct ShareGroupValue {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareMember {
     pub epoch: i32,
-    /// The epoch that the member sent when its epoch was last raised. A member that has missed the response sends it again.
+    /// The epoch in the heartbeat that last raised `epoch`. It stays valid, because a member that missed the response sends it again.
     pub previous_epoch: i32,
     pub rack: Option<Arc<str>>,
     pub client: Client,
@@ -130,8 +133,8 @@ impl Stored {
 }
 
 impl ShareFact {
-    /// Whether the fact shows that its group exists. A supplement does not, because an older release leaves the supplements behind when
-    /// it deletes a group.
+    /// Whether replaying this record proves that its share group exists. False for tombstones. Also false for `Supplement` records,
+    /// because an older release does not know those records and leaves them behind when it deletes a group.
     pub(in crate::group) fn is_set(&self) -> bool {
         !matches!(
             self,

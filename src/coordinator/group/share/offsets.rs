@@ -27,8 +27,8 @@ impl ShareGroup {
         is_new
     }
 
-    /// Like `add_topic`, for all topics that were created after a member had subscribed to them. They are recorded with 0 partitions, so
-    /// that the group consumes every partition from its first record.
+    /// Adds the topics that were created after a member subscribed to them. Each is recorded with a partition count of 0, so that the
+    /// group consumes all its partitions from their first record. If this returns true, the caller must call `write_value`.
     pub(super) fn add_created_topics(&mut self, image: &MetadataImage) -> bool {
         let count_before = self.value.topics.len();
         let names = self.subscribed.keys();
@@ -38,7 +38,8 @@ impl ShareGroup {
         self.value.topics.len() > count_before
     }
 
-    /// The state of a partition, if the group uses its topic. A partition that was added later starts at its first record.
+    /// The group's stored state in a partition, or `None` if the group does not use the topic. If nothing is stored, and the partition
+    /// was created after the group began to use the topic, the progress starts at offset 0.
     pub(in crate::group) fn stored(&self, of: SharePartition) -> Option<Stored> {
         let is_added = of.1.get() >= *self.value.topics.get(&of.0)?;
         let initial = || Stored {
@@ -85,9 +86,9 @@ impl ShareGroup {
         }
     }
 
-    /// After a downgrade of the feature level, rewrites each partition's progress as a full snapshot, because an older release ignores
-    /// the incremental `Supplement` records (invariant C5). Each partition gets its own entry in `outcomes`, because together they may not
-    /// fit in one batch.
+    /// After a downgrade of the feature level, rewrites the progress of each partition that has an incremental `Supplement` record as a
+    /// full snapshot. An older release would ignore the supplements (invariant C5). Each partition gets its own entry in `outcomes`,
+    /// because the snapshots together may not fit in one batch.
     pub(in crate::group) fn snapshot_after_downgrade(
         &mut self,
         image: &MetadataImage,
@@ -104,7 +105,7 @@ impl ShareGroup {
         }
     }
 
-    /// The facts that delete the progress in the topics that `is_doomed` selects.
+    /// Returns the tombstones that delete the group's progress in the topics for which `should_delete` is true.
     pub(super) fn partition_tombstones(
         &self,
         is_doomed: &dyn Fn(TopicId) -> bool,
@@ -137,7 +138,7 @@ impl ShareGroup {
         offsets
     }
 
-    /// The start offsets, sorted by the topics' names.
+    /// The group's start offset in each partition in which it has progress, sorted by topic name and partition.
     pub(in crate::group) fn start_offsets(
         &self,
         image: &MetadataImage,
@@ -174,8 +175,9 @@ impl ShareGroup {
         Ok(())
     }
 
-    /// Stores the progress from a backup. If the group already has progress in the partition, returns its start offset instead. The
-    /// group may have members, because no leader loads the progress in a topic that is being restored.
+    /// Stores `progress` from a backup, and returns `None`. If the group already has progress in the partition, stores nothing and
+    /// returns the existing start offset. This is safe even if the group has members, because partition leaders do not load share
+    /// progress while the topic is being restored.
     pub(in crate::group) fn restore(
         &mut self,
         image: &MetadataImage,
@@ -194,7 +196,7 @@ impl ShareGroup {
         None
     }
 
-    /// Deletes the progress in the topics that `is_doomed` selects, and returns those topics.
+    /// Deletes the group's progress in the topics for which `should_delete` is true, and returns those topics.
     pub(in crate::group) fn delete_progress(
         &mut self,
         is_doomed: &dyn Fn(TopicId) -> bool,
@@ -217,7 +219,7 @@ impl ShareGroup {
         topics
     }
 
-    /// Deletes the progress in topics that cannot be restored any more. Nothing else of a share group expires.
+    /// Deletes the group's progress in permanently deleted topics. Unlike committed offsets, share progress does not expire with age.
     pub(in crate::group) fn sweep(&mut self, image: &MetadataImage, fx: &mut Effects) {
         self.delete_progress(&|id| kept::home(image, id).is_none(), fx);
     }

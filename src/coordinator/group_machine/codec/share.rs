@@ -1,4 +1,5 @@
-//! The records of share groups in `__consumer_offsets` (docs/formats/share-groups.md). Their types are ottla's own.
+//! Encodes and decodes the records of share groups in `__consumer_offsets` (docs/formats/share-groups.md). These record types are
+//! specific to ottla, and do not exist in Kafka.
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ const GROUP: i16 = 31_000;
 const MEMBER: i16 = 31_001;
 const PARTITION: i16 = 31_002;
 const SUPPLEMENT: i16 = 31_003;
-/// The first format version of the progress that includes the delivery statistics (`Tally`). Snapshots in the log are still written
-/// in version 0, so that older releases can read them.
+/// The first version of the `ShareProgress` format that includes the delivery statistics (`Tally`). Full snapshots of a partition's
+/// progress are still written to the log in version 0, so that older releases can read them.
 const WITH_TALLY: i16 = 1;
 const VERSIONS: Versions = Versions { min: 0, max: 0 };
 

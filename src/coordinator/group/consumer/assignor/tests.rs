@@ -5,7 +5,8 @@ use uuid::Uuid;
 
 use super::*;
 
-/// An owned input for an assignor: each member's id, instance id and topic numbers, and the partition count of each topic.
+/// A test input for an assignor. `members` has each member's id, instance id and subscribed topics. A topic is identified by its index
+/// in `counts`, which has the topics' partition counts.
 #[derive(Clone, Debug)]
 struct AssignorInput {
     members: Vec<(String, Option<InstanceId>, BTreeSet<u8>)>,
@@ -198,7 +199,8 @@ fn random_input(same: bool) -> impl Strategy<Value = AssignorInput> {
 }
 
 proptest! {
-    /// C1 holds, and the members' partition counts differ by at most one, whatever the previous targets were.
+    /// Each subscribed partition has exactly one owner (invariant C1), and the members' partition counts differ by at most one, whatever
+    /// the previous assignment was.
     #[test]
     fn uniform_is_complete_balanced_and_sticky(
         before in random_input(true),
@@ -212,7 +214,7 @@ proptest! {
         let least = counts.iter().min().copied().unwrap_or(0);
         prop_assert!(most - least <= 1);
         prop_assert_eq!(&after.ask(Assignor::Uniform, &new), &new, "asked again, nothing moves");
-        // A remaining member may lose only the partitions that exceed its share.
+        // Stickiness: a member either keeps all of its old partitions that it still subscribes to, or receives no new partition.
         for (id, partitions) in &new {
             let Some(had) = old.get(id) else { continue };
             let valid = flatten_partitions(had.iter()).filter(|(of, index)| {
@@ -231,7 +233,8 @@ proptest! {
         }
     }
 
-    /// C1 holds, and a partition's owner has at most one partition more than any other subscriber of the topic.
+    /// Each subscribed partition has exactly one owner (invariant C1). The owner has at most one partition more than any other
+    /// subscriber of the partition's topic.
     #[test]
     fn mixed_is_complete_even_and_stable(before in random_input(false), after in random_input(false)) {
         let old = before.ask(Assignor::Uniform, &Assignment::new());
@@ -249,7 +252,7 @@ proptest! {
         prop_assert_eq!(&after.ask(Assignor::Uniform, &new), &new, "asked again, nothing moves");
     }
 
-    /// C1 holds, and each member's partitions of a topic are contiguous.
+    /// Each subscribed partition has exactly one owner (invariant C1), and each member's partitions of a topic are contiguous.
     #[test]
     fn range_is_complete_and_contiguous(question in random_input(false)) {
         let assignment = question.ask(Assignor::Range, &Assignment::new());

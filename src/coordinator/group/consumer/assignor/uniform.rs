@@ -18,7 +18,8 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let mut larger_shares = total % member_count;
     let (mut assignment, mut free) = subscribers.split_kept_and_unassigned();
 
-    // The members with the most partitions get the larger shares, so that the fewest partitions move.
+    // If the division leaves a remainder, some members get one extra partition. Choose the members that already own the most
+    // partitions, so that the fewest partitions move.
     let mut by_count: Vec<(usize, MemberId)> = assignment
         .iter()
         .map(|(id, partitions)| (count(partitions), id.clone()))
@@ -41,7 +42,8 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     assignment
 }
 
-/// Assigns the free partitions round-robin, so that each topic is spread over the members. `rooms` says how many each member needs.
+/// Assigns the `free` partitions round-robin, so that each topic is spread over the members. `rooms` has the number of partitions that
+/// each member still needs.
 fn assign_round_robin(
     mut free: Vec<(TopicId, PartitionIndex)>,
     mut rooms: Vec<(usize, MemberId)>,

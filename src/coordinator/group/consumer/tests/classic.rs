@@ -15,7 +15,7 @@ fn nothing() -> Partitions {
 /// Creates a group in which the classic member `c` owns both partitions, and `m` has just joined with the new protocol.
 fn with_both_kinds() -> World {
     let mut world = World::new(&[("t", 2)]);
-    // Prevent a downgrade while `c` is the only member.
+    // Prevent a downgrade to a classic group while the classic member `c` is the only member.
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
     world.heartbeat_ok(&join("m", &["t"]));
     world.heartbeat_ok(&beat("m", -1));
@@ -327,7 +327,7 @@ fn each_leaving_member_gets_its_own_result() {
     );
 }
 
-/// KAFKA-18188: an operator removes members of either protocol, by instance or by id.
+/// KAFKA-18188: an operator can use `LeaveGroup` to remove members of the new protocol too, by instance id or by member id.
 #[test]
 fn members_of_the_new_protocol_can_be_removed() {
     let mut world = with_both_kinds();

@@ -86,9 +86,10 @@ fn a_member_must_fetch_with_its_current_epoch() {
     assert_eq!(group.check_fetch(&identity("", -1)), Ok(()));
 }
 
-/// Regression: if a member confirmed one revocation and got another in the same heartbeat, the first partition stayed in
-/// `assigned_since`. With an old epoch, the member could then commit for a partition that another member owned. The log does not store
-/// such entries, so the state also differed after a failover.
+/// Invariant C4: a member cannot use an old epoch to commit for a partition that it has revoked.
+///
+/// Regression: if one heartbeat confirmed a revocation and started a second revocation, the revoked partition stayed in
+/// `assigned_since`, which allowed such a commit. The log does not store the stale entry, so the state also differed after a failover.
 #[test]
 fn c4_a_revoked_partition_loses_its_assignment_epoch() {
     let topic = TopicId::from_wire([1; 16]).unwrap();

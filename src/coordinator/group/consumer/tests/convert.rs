@@ -6,7 +6,7 @@ use super::*;
 use crate::group::classic::ClassicGroup;
 use crate::group::record::{ClassicMemberValue, ClassicValue};
 
-/// A stable classic group at generation 5, whose members have these partitions of `t`.
+/// Builds the record of a stable classic group at generation 5. `members` has each member's id and its partitions of topic `t`.
 fn classic_value(world: &World, members: &[(&str, &[i32])]) -> ClassicValue {
     let subscription = world.subscription(&["t"], &Partitions::new());
     let members = members.iter().map(|(id, indexes)| ClassicMemberValue {
@@ -126,8 +126,8 @@ fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
     }
 }
 
-/// Regression: the log has no assignment while a group waits for its leader's `SyncGroup`. A coordinator that loaded and upgraded such
-/// a group immediately gave the new member partitions that `a` was still consuming.
+/// Regression: the log has no assignment while a classic group waits for its leader's `SyncGroup`. When a coordinator loaded and
+/// upgraded such a group, the new member immediately received partitions that a cooperative member (here `a`) was still consuming.
 #[test]
 fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() {
     let mut world = World::new(&[("t", 4)]);
@@ -140,7 +140,7 @@ fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() 
     assert_eq!(world.current("a").assigned, all);
     let heard = world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    // `m` gets partitions only after `a` has confirmed their revocation.
+    // The new member `m` gets partitions only after the classic member `a` has confirmed that it has revoked them.
     world
         .join_classic(&world.classic_join("a", &["t"], &all))
         .unwrap();
@@ -182,8 +182,8 @@ fn a_revoking_partition_keeps_its_owner_across_a_downgrade_and_an_upgrade() {
     assert_eq!(world.current("a").assigned, all);
 }
 
-/// Regression: the leader had assigned `t` when it had only one of its three partitions. A static member then switched protocols
-/// without changing its subscription, and the other two partitions were never assigned.
+/// Regression: the classic leader computed its assignment before topic `t` grew from one partition to three. A static member then
+/// switched protocols without changing its subscription, and the two added partitions were never assigned.
 #[test]
 fn the_first_heartbeat_assigns_the_partitions_that_the_leader_omitted() {
     let mut world = World::new(&[("t", 3)]);
@@ -285,7 +285,8 @@ fn the_first_assignment_after_an_upgrade_does_not_wait_for_the_interval() {
     assert!(!world.target("m").is_empty());
 }
 
-/// Regression: a classic member was admitted, and fenced the running member that had the same instance id.
+/// Regression: a classic member could join although migration was disabled, and its join fenced the running member that had the same
+/// instance id.
 #[test]
 fn no_classic_member_joins_while_migration_is_disabled() {
     let mut world = World::new(&[("t", 2)]);

@@ -80,7 +80,7 @@ fn an_answer_has_the_assignment_only_if_the_member_may_not_know_it() {
     world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(world.heartbeat_ok(&beat("m", 1)).assignment, None);
     assert_eq!(world.heartbeat_ok(&owning("m", 1, &all)).assignment, None);
-    // A member sends all fields after a failed request, so it may have missed its assignment.
+    // A client sends all fields after a failed request. The client may have missed its assignment, so the response repeats it.
     let full = ConsumerHeartbeat {
         epoch: 1,
         owned: Some(all.clone()),
@@ -255,7 +255,8 @@ fn a_deleted_group_leaves_no_state() {
     assert!(world.group.is_nothing());
 }
 
-/// Regression: the description showed no owner for a partition that was being revoked, which hid the member that delayed a rebalance.
+/// Regression: `ConsumerGroupDescribe` showed no owner for a partition that was being revoked. Operators could therefore not see which
+/// member was delaying a rebalance.
 #[test]
 fn a_members_description_includes_its_unrevoked_partitions() {
     let mut world = World::new(&[("t", 2)]);

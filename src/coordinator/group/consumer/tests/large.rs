@@ -12,7 +12,8 @@ fn target_count(world: &World) -> usize {
 /// Regression: each join computed the whole assignment, so the work grew quadratically with the number of joins.
 #[test]
 fn members_that_join_a_large_group_together_share_one_assignment() {
-    // Columns: number of partitions, whether the operator has set an interval of 0, assignments computed for ten joins.
+    // Each case has the partition count, whether the operator has explicitly set the assignment interval to 0, and the expected number
+    // of assignor runs for ten joins.
     for (partition_count, is_given, expected) in
         [(800, false, 10), (1200, false, 1), (1200, true, 10)]
     {
@@ -33,7 +34,7 @@ fn members_that_join_a_large_group_together_share_one_assignment() {
 fn equal_subscriptions_are_stored_and_hashed_once() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
     world.heartbeat_ok(&join("a", &["t", "u"]));
-    // Hashing the topics again would replace this value.
+    // Put a fake value in the cached hash. The value survives only as long as the group does not hash its topics again.
     world.group.cached_topics_hash = Some(7);
     world.heartbeat_ok(&join("b", &["t", "u"]));
     world.heartbeat_ok(&join("c", &["t"]));

@@ -21,7 +21,7 @@ fn a_partition_is_revoked_before_it_is_reassigned() {
         (1, Some(world.of("t", &[0])))
     );
     assert_eq!(world.heartbeat_ok(&beat("b", 2)).assignment, None);
-    // Nothing moves while `a` still reports the revoked partition, or reports no partitions at all.
+    // `b` does not get the partition while the heartbeats of `a` still list it as owned, or omit the list of owned partitions.
     let both = world.of("t", &[0, 1]);
     assert_eq!(world.heartbeat_ok(&owning("a", 1, &both)).epoch, 1);
     assert_eq!(world.heartbeat_ok(&beat("a", 1)).epoch, 1);
@@ -163,7 +163,7 @@ fn a_recreated_topic_counts_as_a_different_topic() {
     world.create("t", 1);
     let new = world.of("t", &[0]);
     assert_ne!(old, new);
-    // The member must revoke the old topic's partition before it gets that of the new topic.
+    // The member must revoke the deleted topic's partition before it gets the recreated topic's partition.
     let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(heard.assignment, Some(Partitions::new()));
     let heard = world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
@@ -208,7 +208,7 @@ fn a_member_in_an_unknown_state_is_fenced_until_it_owns_nothing() {
     assert_eq!(world.state(), "Stable");
 }
 
-/// KIP-1263: while many members join, the coordinator computes one target for several of them.
+/// KIP-1263: the coordinator computes at most one target assignment per assignment interval, so one computation covers several joins.
 #[test]
 fn the_next_target_waits_for_the_groups_interval() {
     let mut world = World::new(&[("t", 2)]);

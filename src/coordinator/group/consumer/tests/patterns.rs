@@ -57,7 +57,7 @@ fn an_invalid_pattern_is_rejected_and_changes_nothing() {
     let refused = world.heartbeat_err(&by_pattern("m", "t("));
     assert!(matches!(refused, GroupError::InvalidRegularExpression(_)));
     assert!(world.group.is_nothing());
-    // A join with an invalid pattern does not replace an absent static member either.
+    // A join with an invalid pattern must not replace a static member that has left temporarily (epoch -2).
     world.heartbeat_ok(&with_instance("i", join("m", &["t"])));
     world.heartbeat_ok(&with_instance("i", beat("m", -2)));
     world.heartbeat_err(&with_instance("i", by_pattern("n", "[")));
@@ -108,7 +108,7 @@ fn a_pattern_without_subscribers_is_deleted() {
     world.heartbeat_ok(&by_pattern("n", "t.*"));
     world.heartbeat_ok(&beat("n", -1));
     assert_eq!(world.group.facts.patterns().len(), 1);
-    // An empty pattern removes the member's pattern.
+    // Sending an empty string as the pattern ends the member's pattern subscription.
     let epoch = world.current("m").epoch;
     let no_more = ConsumerHeartbeat {
         topics_regex: Some("".into()),

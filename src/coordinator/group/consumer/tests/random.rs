@@ -164,7 +164,7 @@ impl ClassicReader {
         *self = Self::new(self.number);
     }
 
-    /// Receives an assignment. If that takes partitions away, the member must revoke them and rejoin.
+    /// Stores a new assignment. If the assignment lacks partitions that the member owns, the member must revoke them and rejoin.
     fn take(&mut self, assigned: Partitions) {
         self.must_sync = false;
         self.must_join = intersection(&self.owned, &assigned) != self.owned;
@@ -368,7 +368,8 @@ impl Run {
         self.check_readers();
     }
 
-    /// Checks C1 on the client side. Each member counts as consuming its latest assignment and the partitions that it has not revoked.
+    /// Asserts that no two members consume the same partition (invariant C1), using the clients' state. A member counts as consuming
+    /// its latest assignment, and any older partitions that it has not revoked.
     fn check_readers(&self) {
         let mut seen = BTreeMap::new();
         let readers = self.readers.iter();
@@ -394,7 +395,7 @@ impl Run {
         self.world.advance_seconds(11);
         for round in 0..16 {
             for member in 0..MEMBERS {
-                // The first round sends full heartbeats, so that a member that lacks part of its assignment receives it again.
+                // The heartbeats of the first round include all optional fields, which makes the coordinator resend each assignment.
                 self.heartbeat(member, Report::Done, round == 0, false);
                 self.check();
             }
@@ -478,7 +479,8 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(250))]
 
-    /// C1 and C4 hold, epochs never decrease, a loaded group equals the live group, and all members eventually reach their targets.
+    /// No partition has two consumers (invariant C1), epochs never decrease, a group loaded from the log equals the live group, and all
+    /// members eventually reach their target assignments.
     #[test]
     fn no_partition_has_two_consumers_and_the_group_converges(
         steps in prop::collection::vec(step(), 1..120),

@@ -72,7 +72,7 @@ fn an_active_static_member_cannot_be_replaced() {
         world.heartbeat_err(&with_instance("i1", beat("x", -1))),
         FencedInstanceId
     );
-    // The same member joins again when the answer to its join was lost.
+    // The member that holds the instance id may repeat its join, for example after a lost response.
     world.heartbeat_ok(&with_instance("i1", join("a", &["t"])));
 }
 
@@ -124,7 +124,7 @@ fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
                 ..join(new, &["t"])
             },
         ));
-        // The second vote for the same assignor changes nothing.
+        // Only the first returning member changes the group's assignor, so the assignment epoch is 3 in both iterations.
         assert_eq!(world.group.describe(&world.settings).assignment_epoch, 3);
     }
 }

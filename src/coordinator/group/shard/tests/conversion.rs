@@ -92,8 +92,8 @@ fn classic_state(world: &mut World) -> Option<&'static str> {
     }
 }
 
-/// Regression: the group was upgraded before the heartbeat was rejected, and then downgraded again. Each such heartbeat forced all
-/// members to rejoin.
+/// Regression: an invalid `ConsumerGroupHeartbeat` upgraded a classic group before being rejected, and the group was then downgraded
+/// again. Each such heartbeat forced all members to rejoin.
 #[test]
 fn a_heartbeat_that_is_refused_leaves_a_classic_group_alone() {
     for has_member in [true, false] {
@@ -163,11 +163,13 @@ pub(super) fn with_both_kinds() -> World {
     world
 }
 
-/// Static members return to the classic protocol by replacing themselves, so the downgrade must happen without any member leaving.
+/// A static member returns to the classic protocol by sending `JoinGroup` with its instance id, without leaving first. That join must
+/// therefore trigger the downgrade.
 #[test]
 fn a_group_is_classic_again_when_its_last_new_member_comes_back_as_a_classic_one() {
     let mut world = with_both_kinds();
-    // The subscription changes, but the epoch must not rise. The other member then keeps a valid generation and is asked to rejoin.
+    // The rejoining static member changes its subscription, but the group epoch must stay 6. Member `a` then still has a valid
+    // generation, and is asked to rejoin.
     assert_eq!(
         join(&mut world, classic_join("", Some("i"), &["t", "u"])),
         6

@@ -41,10 +41,11 @@ impl World {
     }
 }
 
-/// Regression: a consumer group's offsets aged from their commit, so the group lost them when its only member restarted.
+/// Regression: the retention period of an empty consumer group's offsets started at their commit. The group therefore lost old offsets
+/// when its only member restarted.
 #[test]
 fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
-    // The image has no such topic, so the group never resolves the pattern to it.
+    // Topic "t" is not in the metadata, so the group finds no topic for this pattern. The pattern must still protect the offset in "t".
     let by_pattern = ConsumerHeartbeat {
         topics: Some([].into()),
         topics_regex: Some("t.*".into()),

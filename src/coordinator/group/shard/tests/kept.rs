@@ -32,7 +32,7 @@ pub(super) fn restoration(name: &str) -> Metadata {
 }
 
 impl World {
-    /// The group "g" has committed the offset 7 in the topic "t".
+    /// Creates a fixture in which group "g" has committed offset 7 in topic "t".
     fn with_offset() -> Self {
         let mut world = Self::new();
         world.image.apply_records(&[creation(OLD)]).unwrap();
@@ -76,7 +76,7 @@ impl World {
     }
 }
 
-/// C2 holds even if the topic is deleted while the last offset commit is in flight.
+/// An acknowledged offset commit is not lost (invariant C2), even if the topic is deleted while the commit is still being written.
 #[test]
 fn offsets_are_hidden_with_their_topic_and_return_with_it() {
     let mut world = World::with_offset();

@@ -50,7 +50,7 @@ fn share_beat(world: &mut World, member: &str, epoch: i32) -> ConsumerHeard {
     call(world, heartbeat).unwrap()
 }
 
-/// Regression: each join reassigned all topics among all members.
+/// Regression: each join to a share group reassigned all topics among all members, which is slow in a large group.
 #[test]
 fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
     let world = &mut World::new();
@@ -111,8 +111,8 @@ fn an_added_partitions_start_is_stored_despite_members_and_replaces_no_offset() 
     assert_eq!(world.committed("g", false), Some(0));
 }
 
-/// Earlier releases derived the size limit only from the node's setting. A topic with a lowered segment size may therefore already hold
-/// large groups, which must keep working.
+/// Earlier releases limited a group's size by the node's setting alone, and ignored `segment.bytes` of `__consumer_offsets`. A cluster
+/// that has lowered `segment.bytes` may therefore already have large groups, and those groups must keep working.
 #[test]
 fn a_group_that_fits_a_lowered_segment_size_is_not_refused() {
     const MIB: u32 = 1 << 20;

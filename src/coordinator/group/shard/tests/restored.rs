@@ -21,7 +21,7 @@ fn first() -> PartitionIndex {
     PartitionIndex::default()
 }
 
-/// A world in which the topic "t" is being restored.
+/// Creates a fixture in which topic "t" is being restored from a backup, and the restore is in `phase`.
 fn restoring(phase: Phase) -> World {
     let state = MirroredTopic {
         mirror: NO_MIRROR.to_owned(),
@@ -66,7 +66,7 @@ fn restore(position: Position) -> RestorePositions {
     }
 }
 
-/// The position of "g" in the first partition of a topic named "t", according to the log.
+/// Replays the log, and returns the position of group "g" in partition 0 of the topic with this `id` and the name "t".
 fn logged(world: &World, id: TopicId) -> Option<Position> {
     let bytes = crate::batch::encode(&world.log, WallMillis::ZERO).unwrap();
     let mut readers = Readers::of(id, "t");

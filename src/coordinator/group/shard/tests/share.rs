@@ -1,4 +1,4 @@
-//! Share groups in a shard: membership over a failover, other kinds of groups, and the bytes of their records.
+//! Tests share groups in a shard: membership across a failover, requests meant for other kinds of groups, and the record encoding.
 
 use std::fmt::Write as _;
 

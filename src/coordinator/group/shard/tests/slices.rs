@@ -10,7 +10,7 @@ use super::*;
 use crate::group::record::Fact;
 use crate::group::request::ConsumerHeartbeat;
 
-/// The number of offsets in the group "a", which a pass visits before it reaches "g".
+/// The number of offsets in group "a". The background scan needs several steps for these offsets before it reaches group "g".
 const MANY: i32 = 700;
 
 fn commit_many(group: &str, count: i32) -> Request {
@@ -40,7 +40,8 @@ fn fetch_of(group: &str, of: Option<Vec<TopicPartition>>) -> Request {
 }
 
 impl World {
-    /// The groups "a" and "g" have the offset 7 in the topic "t". Without `has_ids`, they lack a topic id, as imported offsets may.
+    /// Creates a fixture in which groups "a" (many partitions) and "g" (one partition) have committed offset 7 in topic "t". If
+    /// `has_ids` is false, the offsets are stored without a topic id, as imported offsets may be.
     fn with_many_offsets(has_ids: bool) -> Self {
         let mut world = Self::new();
         if has_ids {
@@ -64,7 +65,7 @@ impl World {
         found.collect()
     }
 
-    /// Fetches the offsets of "g", and checks that fetching all topics gives the same result as naming them.
+    /// Fetches all offsets of group "g". Asserts that a fetch that lists the partitions explicitly returns the same offsets.
     fn visible_offsets(&mut self) -> Vec<(String, i64)> {
         let named = ["old", "t"].map(|topic| TopicPartition {
             topic: topic.into(),
@@ -75,7 +76,7 @@ impl World {
         all
     }
 
-    /// How many offsets the log holds under each name.
+    /// Counts the offsets in the log that are not deleted, by the topic name in their key.
     fn stored_offset_counts(&self) -> BTreeMap<String, usize> {
         let mut last = BTreeMap::new();
         for record in &self.log {
@@ -93,7 +94,8 @@ impl World {
     }
 }
 
-/// Regression: all offsets of a deleted topic moved in one step. That blocked all other groups, and took ten times the offsets' memory.
+/// Regression: all offsets of a deleted topic were moved to their new keys in one step. The step blocked all other groups, and needed
+/// ten times as much memory as the offsets themselves.
 #[test]
 fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
     let mut world = World::with_many_offsets(true);
@@ -117,11 +119,11 @@ fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Delete,
-    /// Deletes the topic permanently, without a trace in the image.
+    /// Deletes the topic permanently, and leaves no record of the deletion in the cluster metadata.
     Drop,
     Create,
     Restore(&'static str),
-    /// Deletes the second topic "t" and restores it as "old".
+    /// Deletes the topic "t" that `Create` made, and restores that topic under the name "old".
     RenameNew,
     Purge,
     Commit(i64),
@@ -166,8 +168,8 @@ fn apply_step(world: &mut World, step: Step) {
     }
 }
 
-/// Invariant C2: fetches return the right offsets however many of them the background pass has moved. After each step, the test either
-/// finishes the pass or leaves it halfway through the group "a". It tries every combination.
+/// Invariant C2: fetches return the right offsets while a background pass moves a deleted or restored topic's offsets to new keys.
+/// After each step, the test either finishes the pass or leaves the pass partway through group "a". The test tries every combination.
 #[test]
 fn no_answer_depends_on_how_far_the_offsets_have_moved() {
     use Step::{

@@ -64,6 +64,8 @@ impl World {
     }
 }
 
+/// Invariant C3: a transaction's offset takes effect only if the transaction commits. Among the offsets that take effect, the last
+/// record in the log wins.
 #[test]
 fn c3_the_last_committed_offset_in_log_order_wins() {
     let pending = |producer, offset| commit_in(producer, offset, anonymous());
@@ -90,6 +92,7 @@ fn c3_the_last_committed_offset_in_log_order_wins() {
     }
 }
 
+/// Invariant C4: a producer that the log rejects cannot commit offsets. The rejection does not affect other requests.
 #[test]
 fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
     let mut world = World::new();
@@ -108,6 +111,7 @@ fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
     ));
 }
 
+/// Invariant C4: a fenced member cannot commit offsets, even in a transaction.
 #[test]
 fn c4_a_transactional_commit_with_a_member_id_needs_the_current_generation() {
     let mut world = World::new();
