@@ -44,14 +44,16 @@ use crate::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 
 /// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// The limits of one turn. A connection yields to the core's other connections after reading this many bytes, or after this much time.
+/// A connection yields to the core's other connections after it has read `TURN_BYTES` bytes, or has run for `TURN_TIME`.
 const TURN_BYTES: usize = 4 << 20;
 const TURN_TIME: Duration = Duration::from_micros(500);
-/// No request starts while unsent responses occupy this much memory.
+/// A connection starts no further request while its unsent responses occupy at least this many bytes of memory.
 const UNSENT_RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// When a frame is longer than all earlier frames of its connection, its buffer grows to this multiple of the bytes received so far.
+/// Limits how fast the read buffer grows for a frame that is longer than all earlier frames of the connection. When the buffer is full,
+/// the connection asks for a new buffer of at most this multiple of the bytes received so far.
 const BUFFER_GROWTH_FACTOR: usize = 4;
-/// The extra bytes that a read requests beyond a short frame's expected length. A read that returns less shows that the socket is empty.
+/// For a short frame, a read asks for this many bytes more than the frame is expected to need. If the read returns fewer bytes than it
+/// asked for, the socket is known to be empty without a second read.
 const READ_AHEAD: usize = 4 << 10;
 /// An idle connection frees its queues if their capacity exceeds this number of entries.
 const IDLE_SLOTS_MAX: usize = 16;
@@ -93,7 +95,8 @@ impl Shared {
 /// A request that is not yet answered.
 struct Slot {
     state: State,
-    /// The frame's reservation in the budget. A handler that keeps parts of the frame for longer holds a clone.
+    /// The memory that the request's frame has reserved in the budget. A handler that keeps parts of the frame after the response clones
+    /// the reservation.
     holding: Option<Holding>,
     /// The waker of the pending reply. `None` if no reply is pending, or if the reply has not been polled yet.
     wakeup: Option<Arc<Wakeup>>,
@@ -171,30 +174,31 @@ pub(crate) struct Connection<S> {
     session: Option<Rc<Session>>,
     service: S,
     shared: Rc<Shared>,
-    /// The connection's own budget for requests in flight, which is a child of the listener's budget.
+    /// The memory budget for this connection's unanswered requests. Bytes reserved here also count against the listener's budget.
     budget: Arc<Budget>,
     /// The received bytes that have not been split into frames yet. An idle connection's buffer has no capacity.
     buffer: BytesMut,
     /// The size of the last frame, which predicts the size of the next one.
     last_frame: usize,
     longest_frame: usize,
-    /// The budget reserved for the frame in `buffer`, once its size is known. It covers the received bytes and room for the next read.
+    /// The memory reserved for the frame in `buffer`: the received bytes plus room for the next read. Nothing is reserved until the frame's
+    /// size prefix has arrived.
     share: Option<Share>,
     /// Detects whether the incomplete frame in `buffer` has stalled.
     pace: StallDetector,
     /// The unanswered requests, in the order of their arrival.
     slots: VecDeque<Slot>,
     output: Output,
-    /// One stopwatch for each response in `output`.
+    /// For each response in `output`, the stopwatch that measures the latency of its request.
     sending: VecDeque<Stopwatch>,
     /// The reason for closing the connection. For some reasons, earlier requests are still answered first (see `is_drained`).
     end: Option<End>,
-    /// The client id of the first request, for the log.
+    /// The client id of the first request, for log messages.
     client_id: Option<String>,
     freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
-    /// The timer of a quota's throttle. No request starts until it expires.
+    /// Set while the client is throttled for exceeding a quota. No request starts until this timer expires.
     throttle: Option<Pin<Box<Sleep>>>,
     active: Instant,
     last_read: Instant,
@@ -233,7 +237,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Serves the connection until it ends. Also returns the client id, if the client has sent one.
+    /// Serves the connection until it ends. Returns the reason for the end, and the client id of the first request, if any.
     pub(crate) async fn serve(mut self) -> (End, Option<String>) {
         let end = std::future::poll_fn(|cx| self.poll(cx)).await;
         (end, self.client_id.take())
@@ -249,7 +253,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Starts requests, writes responses and reads frames, until no step can make progress or the turn is over.
+    /// Starts requests, writes responses and reads frames, until no step can make progress or the time slice (`turn`) is used up.
     fn poll_turn(&mut self, turn: &Turn, cx: &mut Context<'_>) -> Poll<Result<End, End>> {
         let mut read = 0;
         last_read::expire();
@@ -272,7 +276,7 @@ impl<S: Service> Connection<S> {
                 Poll::Pending if progress || self.poll_timers(cx).is_ready() => {}
                 Poll::Pending => {
                     self.release_queues();
-                    // This also limits the time that a closing connection waits for its client to read the last responses.
+                    // The idle timeout also limits how long a closing connection waits for its client to read the last responses.
                     ready!(self.poll_idle(cx));
                     return Poll::Ready(Ok(self.end.take().unwrap_or(End::Idle)));
                 }
@@ -290,7 +294,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Whether the connection can close now, because it has a reason to end and no responses left to send.
+    /// Whether the connection can close now. `self.end` must be set, and for some reasons all pending responses must also have been sent.
     fn is_drained(&self) -> bool {
         match &self.end {
             None => false,
@@ -341,7 +345,7 @@ impl<S: Service> Connection<S> {
                 }
                 Ok(None) => break,
                 Err(fault) => {
-                    // The earlier requests are still answered.
+                    // The frame is invalid, so the connection closes, but only after it has answered the earlier requests.
                     self.end = Some(End::Frame(fault));
                     return true;
                 }
@@ -409,7 +413,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL_BUFFER_BYTES`, but at most the
-    /// frame's `size`. If that fails, returns false and arranges a wake-up for when bytes are released.
+    /// frame's `size`. If the budget has no room, returns false and subscribes `self.freed` to the next release of memory.
     fn reserve_frame_memory(&mut self, size: usize) -> bool {
         let received = self.buffer.len() - SIZE_BYTES;
         let wanted = size.min((2 * received).max(SMALL_BUFFER_BYTES)).max(1);
@@ -442,7 +446,7 @@ impl<S: Service> Connection<S> {
         for slot in &mut self.slots {
             let changed = slot.poll(turn, cx);
             progress |= changed;
-            // The remaining slots keep their wake-up flags, so the next turn polls them.
+            // Stop when the time slice is used up. The remaining slots keep their wake-up flags, so they are polled next time.
             if changed && turn.is_over() {
                 break;
             }
@@ -533,7 +537,7 @@ impl<S: Service> Connection<S> {
         Ok(Poll::Ready(count))
     }
 
-    /// Bytes that the frame in the buffer still lacks; 0 while its size is not known.
+    /// The number of bytes of the current frame that have not arrived yet. Returns 0 while the frame's size is unknown.
     fn missing_frame_bytes(&self) -> usize {
         let size = frame::announced_size(&self.buffer, self.shared.limits.frame_bytes);
         let whole = size.ok().flatten().map_or(0, |size| SIZE_BYTES + size);
@@ -589,7 +593,8 @@ impl<S: Service> Connection<S> {
         missing.min(self.buffer.capacity() - received).max(1)
     }
 
-    /// Polls the budget, the shutdown signal, the throttle and the stall detector. Returns `Ready` if the connection has to run its loop again.
+    /// Polls for released budget memory, the shutdown signal, the end of a quota throttle, and a stalled frame. Returns `Ready` if one of
+    /// these events has occurred.
     fn poll_timers(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(freed) = &mut self.freed
             && freed.as_mut().poll(cx).is_ready()

@@ -42,7 +42,7 @@ pub(crate) struct CoreHandle {
 struct AssignedSocket {
     socket: TcpStream,
     peer: SocketAddr,
-    /// How long the connection must wait because its address has exceeded the connection rate.
+    /// How long to wait before serving the connection, because the client's IP address has exceeded its connection rate quota.
     delay: Duration,
     count: (Count, IpCountGuard),
     pass: Option<DescriptorGuard>,
@@ -64,7 +64,7 @@ pub(crate) struct CoreConfig {
     pub(crate) index: usize,
     pub(crate) limits: ConnectionLimits,
     pub(crate) budget: Arc<Budget>,
-    /// The separate budget for small frames, if there is one.
+    /// If set, small frames reserve their memory here instead of in `budget`, so that large frames cannot block them.
     pub(crate) small_budget: Option<Arc<Budget>>,
     pub(crate) guard: Guard,
     pub(crate) policy: Arc<Policy>,
@@ -72,7 +72,7 @@ pub(crate) struct CoreConfig {
     pub(crate) strangers_max: usize,
     /// Counts the connections that were closed with `CloseReason::Refused`, for example after a failed TLS handshake or SASL login.
     pub(crate) unauthenticated: Arc<Counter>,
-    /// Notified once `accepting` has become false.
+    /// Signals the shutdown to the connections. The server sets `accepting` to false first.
     pub(crate) stopping: Arc<Notify>,
     pub(crate) accepting: Arc<AtomicBool>,
     /// How long a shutdown waits for requests in flight.
@@ -89,7 +89,7 @@ pub trait CoreStart: Clone + Send + 'static {
 }
 
 impl CoreHandle {
-    /// Starts the thread.
+    /// Spawns the core's thread, with a single-threaded runtime.
     pub(crate) fn start<F: CoreStart>(config: CoreConfig, start: F) -> io::Result<Self> {
         let (sockets, dealt) = mpsc::channel(QUEUED_SOCKETS_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -176,7 +176,7 @@ async fn serve<F: CoreStart>(
         pass,
     }) = dealt.recv().await
     {
-        // Subscribe before checking the flag, so that a shutdown between the two steps is not missed.
+        // Subscribe to `stopping` before checking `accepting`, so that a shutdown between the two steps is not missed.
         let stopping = config.stopping.clone().notified_owned();
         if !config.accepting.load(Ordering::Acquire) {
             continue;
@@ -190,7 +190,8 @@ async fn serve<F: CoreStart>(
                 let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
                     let displaced = service.displaced();
-                    // Create the future inside `select!`. If it were moved there, the task would reserve memory for both copies.
+                    // Call `run_connection` inside `select!`. If its future were created earlier and moved in, the task would reserve
+                    // memory for two copies of the future.
                     let (end, client_id) = tokio::select! {
                         biased;
                         ended = run_connection((socket, peer, delay), service, (admission, shared), stopping) => ended,

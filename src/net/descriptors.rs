@@ -1,11 +1,12 @@
 //! Keeps a node's segments and connections within its limit of file descriptors.
 //!
-//! [`shares`] computes how many descriptors each use may have. This module applies those limits, and charges clients' connections to
-//! `Holdings`, the ledger of the resources that each client holds.
+//! [`shares`] divides the descriptors among segment files, clients, other nodes, HTTP and the `ottla` CLI. This module applies the
+//! resulting limits, and charges client connections to `Holdings`, the ledger of the resources that each client holds.
 //!
-//! - A connection is charged to its address until its first request identifies the client. The ledger then admits or refuses it.
-//! - Connections that have sent no request cannot use the last part of the clients' share, and wait in the listener's [`Lobby`] instead. A
-//!   full node therefore still reads the first request of every new connection, and recognises other nodes and the command line.
+//! - A connection is charged to its IP address until a login or the first request identifies the client. At the first request, the ledger
+//!   admits or refuses the connection.
+//! - A connection that has sent no request cannot use the last eighth of the clients' descriptors. It uses a small reserve instead, the
+//!   listener's [`Lobby`]. So a full node can still read first requests, and recognise other nodes and the `ottla` CLI.
 //! - A connection whose first request was served is never closed to make room.
 
 mod accounted;
@@ -31,13 +32,13 @@ use self::shares::{CONNECTION_BYTES, Caller, DirectoryUse, Shares};
 
 const CONNECTION: Size = Size::one(CONNECTION_BYTES as u64);
 
-/// The file descriptors of one node.
+/// Divides one node's file descriptors between segment files and connections.
 #[derive(Debug)]
 pub struct Descriptors {
     shares: Shares,
     holdings: Arc<Holdings>,
-    /// The segment files of each data directory. The lock is held while the limits are computed and set, so that older limits never
-    /// overwrite newer ones.
+    /// The open segment files of each data directory. `recompute_limits` holds this lock throughout, so that two concurrent calls cannot
+    /// apply their descriptor limits out of order.
     directories: Mutex<Vec<SegmentFiles>>,
     for_nodes: Arc<Semaphore>,
     for_tools: Arc<Semaphore>,
@@ -57,7 +58,7 @@ impl Descriptors {
         Arc::new(descriptors)
     }
 
-    /// Registers the node's data directories, whose limits on open segment files are managed here from now on.
+    /// Registers the node's data directories. From now on, `Descriptors` sets each directory's limit on open segment files.
     pub fn set_directories(&self, directories: Vec<SegmentFiles>) {
         *self.directories.lock() = directories;
         self.recompute_limits();
@@ -68,7 +69,7 @@ impl Descriptors {
         self.shares.http
     }
 
-    /// Recomputes the limits for client connections and for segment files from their current use.
+    /// Recomputes and applies the limits on client connections and on open segment files, based on how many of each are open now.
     fn recompute_limits(&self) -> ClientCapacity {
         let directories = self.directories.lock();
         let uses = directories.iter().map(|files| DirectoryUse {
@@ -107,8 +108,8 @@ impl ListenerDescriptors {
         Self { descriptors, lobby }
     }
 
-    /// Accounts for a new connection's descriptor. On a nearly full node, this may close another connection that has sent no request yet,
-    /// which is counted in `refused`.
+    /// Accounts for a new connection's descriptor. A nearly full node may make room by closing another connection that has sent no request
+    /// yet. In that case, `refused` is incremented.
     pub(crate) fn enter(&self, address: IpAddr, refused: &Counter) -> DescriptorGuard {
         let descriptors = self.descriptors.clone();
         let room = descriptors.recompute_limits();
@@ -138,7 +139,7 @@ impl ListenerDescriptors {
 pub(crate) struct DescriptorGuard {
     descriptors: Arc<Descriptors>,
     address: IpAddr,
-    /// The share to which the descriptor is charged. `None` once the connection has been refused.
+    /// The pool of descriptors that this connection counts against. `None` once the connection has been refused.
     place: Option<Place>,
     /// Set if the connection began in the lobby, the reserve for new connections on a nearly full node. Resolves when the connection is
     /// displaced from the lobby or leaves it.
@@ -165,21 +166,22 @@ impl DescriptorGuard {
         }
     }
 
-    /// Called at the connection's first request. Charges the descriptor to the client, or to the reserve for nodes or for the command line.
-    /// Fails if the client may have no more connections.
+    /// Called at the connection's first request. Charges the descriptor to the client, or to the descriptors that are reserved for other
+    /// nodes or for the `ottla` CLI. Fails if the client may have no more connections.
     fn charge_to_caller(
         &mut self,
         caller: Caller,
         principal: &str,
         client_id: &str,
     ) -> Result<(), Refusal> {
-        // Release the provisional charge first, so that the connection is not counted twice.
+        // Release the charge that was made when the connection was accepted, so that the connection is not counted twice.
         self.place = None;
         let descriptors = &self.descriptors;
         let room = descriptors.recompute_limits();
         let reserve = match caller {
             Caller::Node => Some(&descriptors.for_nodes),
-            // The command line uses its reserve only on a nearly full node, or long-running commands would exhaust the reserve too early.
+            // A connection from the `ottla` CLI takes a reserved descriptor only if the node is nearly full. Otherwise long-running
+            // commands could use up the reserve before it is needed.
             Caller::Tool if room.free < descriptors.shares.tools => Some(&descriptors.for_tools),
             Caller::Tool | Caller::Client => None,
         };

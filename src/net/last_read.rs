@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::reply::FileSlice;
 
-/// How long a range stays cached. This is long enough to answer hundreds of readers.
+/// How long a file range stays cached. In this time, a core can answer hundreds of fetches that the same append has woken.
 const CACHE_LIFETIME: Duration = Duration::from_millis(10);
 
 struct LastRead {

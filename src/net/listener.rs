@@ -1,4 +1,4 @@
-//! Binds a port, accepts connections, and assigns each one to the data core that has the fewest.
+//! Binds a port, accepts connections, and assigns each connection to the data core (serving thread) with the fewest connections.
 //!
 //! - The socket does not use `SO_REUSEPORT`, so a port that is already in use causes an error at startup.
 //! - A new connection that exceeds `max.connections` or `max.connections.per.ip` is closed at once.
@@ -25,10 +25,10 @@ use super::descriptors::{Descriptors, ListenerDescriptors};
 
 /// The pause after `accept` has failed, for example because no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The separate budget for small requests is the main budget divided by this number.
+/// Small requests get their own memory budget, whose size is `ListenerConfig::in_flight_bytes` divided by this number.
 const SMALL_BUDGET_DIVISOR: usize = 8;
-/// The range to which the limit on unauthenticated connections is clamped. Each such connection may hold a small buffer, so the limit is
-/// computed as the number of small buffers that fit into `in_flight_bytes`.
+/// The lowest and the highest value of a listener's limit on unauthenticated connections. Within this range, the limit is
+/// `in_flight_bytes / SMALL_BUFFER_BYTES`, because each such connection may hold one small buffer.
 const UNAUTHENTICATED_LIMIT_RANGE: (usize, usize) = (256, 4_096);
 
 /// The settings and limits of a listener and its data cores.
@@ -40,7 +40,7 @@ pub struct ListenerConfig {
     pub quota: Arc<ConnectionQuota>,
     /// The encryption and authentication that the listener requires.
     pub policy: Arc<Policy>,
-    /// The maximum total size of the requests in flight on all connections.
+    /// The memory budget, in bytes, for the unanswered requests of all connections. Small requests may have an additional budget.
     pub in_flight_bytes: usize,
     /// The limits of each connection.
     pub connection: ConnectionLimits,
@@ -51,7 +51,7 @@ pub struct ListenerConfig {
 /// Why the server did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Another process has the port, or the address is not this machine's.
+    /// Binding the socket failed, for example because the port is in use or the address does not belong to this machine.
     #[error("cannot listen on {address}: {source}")]
     Bind {
         /// The address that could not be bound.
@@ -92,9 +92,9 @@ impl Default for Guard {
 pub struct SocketOptions {
     /// The maximum number of connections that wait to be accepted. The system's own limit applies if it is lower.
     pub backlog: i32,
-    /// Bytes of a connection's send buffer; `None` lets the system adapt it.
+    /// The size of each connection's send buffer, in bytes. With `None`, the kernel tunes the size.
     pub send_buffer_size: Option<usize>,
-    /// Bytes of a connection's receive buffer; `None` lets the system adapt it.
+    /// The size of each connection's receive buffer, in bytes. With `None`, the kernel tunes the size.
     pub receive_buffer_size: Option<usize>,
 }
 
@@ -123,7 +123,8 @@ impl Listener {
                 Type::STREAM,
                 Some(Protocol::TCP),
             )?;
-            // This only allows binding while connections of an earlier process linger in TIME_WAIT.
+            // `SO_REUSEADDR` allows binding while connections of an earlier process linger in TIME_WAIT. Binding still fails if another
+            // process listens on the address.
             socket.set_reuse_address(true)?;
             if address.is_ipv6() {
                 // Accept IPv4 too, regardless of the machine's default (see bindv6only in ipv6(7)).
@@ -164,7 +165,7 @@ impl Listener {
         self.descriptors = Some(descriptors);
     }
 
-    /// The node's file descriptors, or `None` if the listener is not part of a node.
+    /// The node's accounting of file descriptors, or `None` if `set_descriptors` has not been called.
     pub fn descriptors(&self) -> Option<&Descriptors> {
         self.descriptors.as_deref()
     }
@@ -179,13 +180,13 @@ impl Listener {
         self.socket
     }
 
-    /// The address with the port that was bound.
+    /// The bound address. If port 0 was requested, the address contains the port that the system chose.
     pub fn local_address(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// Whether the machine has no IPv6, or has it switched off.
+/// Whether `error`, from binding `[::]`, means that IPv6 is unavailable or disabled on this machine.
 fn is_without_ipv6(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(errno, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
@@ -197,7 +198,7 @@ pub struct ConnectionCounts {
     /// The listener's name.
     pub listener: String,
     pub accepted: Counter,
-    /// The connections that were closed because of a limit before they were served.
+    /// Counts the connections that were closed without being served, because of a limit on the number or the rate of connections.
     pub refused: Counter,
     /// The connections that were closed because their TLS handshake or SASL login failed, or because their principal was refused or had
     /// been deleted.
@@ -249,7 +250,7 @@ impl Server {
         Self::start_guarded(listener, config, guard, start)
     }
 
-    /// Like `start`, but with the given `guard` instead of the default.
+    /// Like `start`, but `guard` specifies the timeouts for stalled connections and the memory budget for small requests.
     ///
     /// # Errors
     /// Fails in the same cases as `start`.
@@ -329,7 +330,7 @@ impl Server {
 
     /// Stops accepting connections, gives the requests in flight the grace period to finish, and waits for the threads to exit.
     ///
-    /// The service must first wake any requests that are waiting for an event.
+    /// Before calling this, wake any requests that are waiting for an event. Otherwise they delay the shutdown by up to the grace period.
     pub fn stop(self) {
         Self::stop_all(vec![self]);
     }
@@ -367,7 +368,7 @@ impl Drop for Server {
     }
 }
 
-/// The accept loop.
+/// The state of the thread that accepts connections, applies the connection limits, and assigns each connection to a data core.
 struct AcceptLoop {
     counts: Arc<ConnectionCounts>,
     socket: Arc<TcpListener>,
@@ -524,7 +525,7 @@ mod tests {
     fn an_unreachable_listener_can_still_be_stopped() {
         let mut server = server(1, Duration::from_secs(5), &UnresponsiveService::default());
         let real = server.address;
-        // Port 0 can't be connected to.
+        // Simulate the lost address: no connection to port 0 can succeed.
         server.address = "127.0.0.1:0".parse().unwrap();
         let (stop, stopped) = sync_channel(1);
         std::thread::spawn(move || {

@@ -15,9 +15,9 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-/// The longest TLS record with its header (RFC 5246, section 6.2.3).
+/// The maximum size of a TLS record in bytes, including its header (RFC 5246, section 6.2.3).
 const RECORD_MAX: usize = 5 + (16 << 10) + 2048;
-/// The highest mark. It is low enough for the received bytes to still be in the processor's cache when they are read.
+/// The highest `SO_RCVLOWAT` value to set. It is low enough that the received bytes are still in the CPU cache when they are read.
 const MARK_MAX: usize = 256 << 10;
 const MARK_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -26,13 +26,14 @@ const MARK_TIMEOUT: Duration = Duration::from_millis(20);
 pub(super) struct LowWater {
     /// The current mark. 0 stands for the system's default, with which any byte makes the socket readable.
     mark: usize,
-    /// The number of bytes that were missing at the last wait, and the timer after which the mark is removed.
+    /// The number of bytes that the frame lacked at the last call of `wait_for`, and a timer that restarts when this number changes. When
+    /// the timer expires, the low-water mark is reset.
     waiting: Option<(usize, Pin<Box<Sleep>>)>,
 }
 
 impl LowWater {
-    /// Updates the mark. Call this whenever the socket has nothing to read. `missing` is the number of plaintext bytes that the frame
-    /// lacks.
+    /// Adjusts the socket's low-water mark to `missing`, the number of plaintext bytes that the current frame still lacks. Call this
+    /// whenever the socket has nothing to read.
     pub(super) fn wait_for(
         &mut self,
         socket: &TcpStream,
@@ -50,7 +51,7 @@ impl LowWater {
             0
         };
         if mark != self.mark {
-            // Linux signals at once if the new mark is reached already.
+            // No wake-up is lost: if enough bytes for the new mark have already arrived, Linux reports the socket as readable at once.
             ottla_platform::socket::set_low_water(socket.as_fd(), mark)?;
             self.mark = mark;
         }
@@ -78,7 +79,8 @@ mod tests {
 
     use super::*;
 
-    /// Without the timer, the ten bytes would never be read, and the frame would appear stalled.
+    /// The client sends only ten bytes of a long frame, far below the low-water mark. Without `MARK_TIMEOUT`, the server would never read
+    /// these bytes, and the frame would appear stalled.
     #[tokio::test]
     #[cfg_attr(not(target_os = "linux"), ignore = "the fallback sets no mark")]
     async fn bytes_below_the_mark_are_seen_after_a_while() {

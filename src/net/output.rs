@@ -3,8 +3,8 @@
 //! Pieces of several responses share one `writev`, and a file range starts in the same TCP segment as the header before it. With TLS, file
 //! ranges are read into memory one piece at a time.
 //!
-//! Each turn writes a bounded amount, and then yields to the core's other connections. The queue has no limit of its own, so the connection
-//! checks its size before starting further requests.
+//! Each call of `Output::write` writes a bounded amount, so that the core's other connections can run in between. The queue itself is
+//! unbounded, so the connection checks the queue's size before starting further requests.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -20,9 +20,9 @@ use crate::reply::{FileSlice, Holding, Response};
 
 /// The maximum number of buffers in one `writev`.
 const SLICES_MAX: usize = 32;
-/// A turn ends after writing this many bytes.
+/// `Output::write` returns after writing this many bytes, so that other connections can run.
 const TURN_BYTES: u64 = 1 << 20;
-/// A turn also ends after this time, because reading a file range is slow if it has been evicted from the page cache.
+/// `Output::write` returns after this time even if it has written little, because reading files that are not in the page cache is slow.
 const TURN_TIME: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
@@ -35,14 +35,14 @@ enum Item {
     },
 }
 
-/// The reason why a turn of writing has ended.
+/// The reason why `Output::write` has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// All responses have been written.
     Done,
     /// The socket's send buffer is full.
     Blocked,
-    /// The turn has reached its limit of bytes or time.
+    /// The call has reached `TURN_BYTES` or `TURN_TIME`, so the connection should let other connections run.
     Yield,
 }
 
@@ -93,7 +93,7 @@ impl Output {
         self.response_count += 1;
     }
 
-    /// Writes until the socket is full, nothing is left, or the turn is over.
+    /// Writes queued responses until the socket is full, the queue is empty, or the call has reached `TURN_BYTES` or `TURN_TIME`.
     pub(super) fn write(&mut self, stream: &mut Stream) -> io::Result<Progress> {
         let mut turn = TURN_BYTES;
         let end = Instant::now() + TURN_TIME;
@@ -154,8 +154,8 @@ impl Output {
             let Some(item) = self.items.get_mut(index) else {
                 break;
             };
-            // TLS sends one piece at a time. Count the bytes that are already in memory, or a slow client would cause whole files to be
-            // loaded.
+            // With TLS, load only about `PIECE_BYTES` ahead, counting the bytes that are already in memory. Otherwise a slow client would
+            // cause whole files to be loaded.
             if !is_plain && let Item::Bytes(bytes) = item {
                 loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             }

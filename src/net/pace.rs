@@ -4,7 +4,7 @@
 //! lives, and block other clients. Progress is therefore measured in time *windows*, with several checks in each window.
 //!
 //! - Time counts only while the connection is trying to read. A frame that waits for the budget has not stalled.
-//! - In each window, a frame must either complete or grow by the size of a small buffer.
+//! - In each window, a frame must either complete or grow by `SMALL_BUFFER_BYTES`.
 //! - While other connections wait for the budget, the frame must also make some progress between any two checks.
 
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::buffer::SMALL_BUFFER_BYTES;
 
-/// The number of progress checks in each window.
+/// How many times an incomplete frame's progress is checked during one stall timeout (a *window*).
 const CHECKS_PER_WINDOW: u32 = 12;
 
 /// Tracks the progress of one connection's incomplete frame.
@@ -23,12 +23,12 @@ const CHECKS_PER_WINDOW: u32 = 12;
 pub(crate) struct StallDetector {
     within: Duration,
     window: Option<Window>,
-    /// The timer for the next check. It may still be set for an earlier window, and is then reset when it fires. That is cheaper than
-    /// resetting it for every frame.
+    /// The timer for the next progress check. To avoid a timer reset for every frame, it may still hold the deadline for an earlier frame.
+    /// `poll_stalled` corrects the deadline when the timer fires too early.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// The time and the number of received bytes, both at the start of the window and at its last check.
+/// One period over which a frame's progress is measured. Each field holds a time, and the number of bytes received by that time.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     begin: (Instant, usize),
@@ -46,7 +46,7 @@ impl Window {
 }
 
 impl StallDetector {
-    /// `within` is the length of a window.
+    /// Creates a detector for which a frame has stalled if it grows by less than `SMALL_BUFFER_BYTES` during the time `within`.
     pub(crate) fn new(within: Duration) -> Self {
         Self {
             within,
@@ -55,7 +55,7 @@ impl StallDetector {
         }
     }
 
-    /// Ends the current window, because the frame is complete or the connection is not reading.
+    /// Stops measuring progress. Called when the frame is complete, or when the connection is not trying to read.
     pub(crate) fn reset(&mut self) {
         self.window = None;
     }

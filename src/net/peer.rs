@@ -34,8 +34,8 @@ use super::stream::Stream;
 
 /// The length of a correlation id, which is also the minimum length of a response.
 const CORRELATION_BYTES: usize = 4;
-/// How long a receive buffer is reused. Reuse avoids faulting in new pages, which costs more than copying into them. The time limit ensures
-/// that the memory for one large response is not kept for ever.
+/// How long a receive buffer is reused before the next response gets a new buffer. Reuse avoids expensive page faults. Replacing the buffer
+/// frees the memory to which one large response has made it grow.
 const BUFFER_LIFE: Duration = Duration::from_secs(5);
 
 /// The fraction of a SASL session's lifetime during which new requests may start.
@@ -48,7 +48,7 @@ pub struct PeerLimits {
     pub in_flight_count: usize,
     /// The maximum size of a response.
     pub response_bytes: usize,
-    /// How long connecting may take.
+    /// The timeout of each step of connecting: the TCP connection, the TLS handshake and each SASL request.
     pub connect: Duration,
     /// How long sent bytes may stay unacknowledged before the kernel closes the connection. `None` uses the system's default, which is
     /// several minutes.
@@ -97,7 +97,7 @@ pub enum PeerError {
     Encode(#[source] EncodeError),
 }
 
-/// An open connection.
+/// An outgoing connection, on which several requests can be in flight.
 #[derive(Debug)]
 pub struct PeerConnection {
     writer: Mutex<Writer>,
@@ -126,7 +126,7 @@ struct Writer {
     is_torn: bool,
 }
 
-/// A request that is waiting for its response. It occupies one of the connection's slots.
+/// A request that is waiting for its response. It counts against `PeerLimits::in_flight_count` until it is dropped.
 #[derive(Debug)]
 struct Pending {
     correlation_id: i32,
@@ -245,7 +245,7 @@ impl PeerConnection {
         }
     }
 
-    /// The bytes of answers that have arrived, including those of an answer that is not complete yet.
+    /// The total number of response bytes received on this connection, including the bytes of an incomplete response.
     pub fn received_bytes(&self) -> u64 {
         self.received_bytes.load(Ordering::Relaxed)
     }
@@ -260,7 +260,7 @@ impl PeerConnection {
     /// dropped after sending, the response is read and discarded.
     ///
     /// # Errors
-    /// [`PeerError`].
+    /// Returns a [`PeerError`] if encoding or the connection fails, or if no valid response arrives in the time `within`.
     pub async fn call(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
@@ -273,7 +273,7 @@ impl PeerConnection {
     /// Sends a request, and returns a future for its response. The timeout `within` covers only the sending.
     ///
     /// # Errors
-    /// [`PeerError`].
+    /// Returns a [`PeerError`] if the request cannot be encoded, or cannot be sent in time.
     pub async fn begin_call(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
@@ -282,10 +282,10 @@ impl PeerConnection {
         self.with_timeout(within, self.send(encode)).await
     }
 
-    /// Sends a frame that gets no answer.
+    /// Sends a request to which the peer sends no response.
     ///
     /// # Errors
-    /// [`PeerError`].
+    /// Returns a [`PeerError`] if the request cannot be encoded, or cannot be sent in the time `within`.
     pub async fn tell(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
@@ -393,7 +393,7 @@ async fn read_answers(
         if failed {
             is_broken.store(true, Ordering::Release);
         }
-        // The receiver is gone if the call has timed out.
+        // Ignore a failure: the caller has dropped the receiver, for example after a timeout.
         let _ = pending.answer.send(outcome);
         if failed {
             return;
@@ -405,8 +405,8 @@ async fn read_answers(
     }
 }
 
-/// Waits for the next pending request, and marks the connection as broken if it closes in the meantime. Otherwise the next caller would
-/// send on a dead connection, and could not know whether its request had arrived.
+/// Waits for the next pending request. If the peer closes the connection or sends unrequested bytes in the meantime, sets `is_broken`.
+/// Without this check, the next caller would send on a dead connection, and could not know whether its request had arrived.
 async fn next_pending_request(
     reader: &mut BufReader<ReadHalf<Stream>>,
     waiting: &mut mpsc::Receiver<Pending>,
@@ -466,7 +466,8 @@ mod tests {
 
     use super::*;
 
-    /// After a peer restarts, the next request must not use the dead connection, because the caller could not tell whether it had arrived.
+    /// After a peer restarts, the next request must not use the dead connection. The caller could not tell whether the peer had received
+    /// the request.
     #[test]
     fn the_end_of_a_connection_is_noticed_while_nobody_calls() {
         let runtime = tokio::runtime::Builder::new_current_thread()

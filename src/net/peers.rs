@@ -19,13 +19,12 @@ use tokio::task::JoinHandle;
 
 use super::peer::{PeerConnection, PeerError, PeerLimits};
 
-/// The client ids of a node's requests to other nodes. A node that is full of connections recognises its peers by them.
+/// The client id of a broker's requests to other nodes. A node at its connection limit recognises other nodes by this id and the two below.
 pub const BROKER_CLIENT_ID: &str = "ottla-broker";
 pub const CONTROLLER_CLIENT_ID: &str = "ottla-controller";
 pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
 
-/// The timeout of an ordinary call. It exceeds the time for which the other broker waits for a record or a transaction marker to be
-/// committed.
+/// The timeout of `Peers::call`. It is longer than the called broker's own timeout for committing a record or a transaction marker.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 /// The timeout of [`Peers::call_alone`].
 pub const SLOW_ANSWER_WITHIN: Duration = Duration::from_mins(1);
@@ -58,7 +57,7 @@ pub trait Peers: fmt::Debug + Send + Sync {
 type Address = (String, u16);
 type Slot = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;
 
-/// The connections to one broker that carry one request at a time.
+/// The connections for `call_alone` to one address and API. Each of these connections carries one request at a time.
 #[derive(Debug)]
 struct Exclusive {
     places: Arc<Semaphore>,
@@ -143,7 +142,7 @@ async fn answer_of(task: JoinHandle<Result<Bytes, PeerError>>) -> Result<Bytes, 
 
 fn limits(api: ApiKey) -> PeerLimits {
     match api {
-        // The response holds at least one batch, whatever size the topic allows.
+        // Do not limit the response's size: it contains at least one whole batch, and a topic may allow batches of any size.
         ApiKey::ReadLogRange => PeerLimits {
             response_bytes: i32::MAX as usize,
             ..LIMITS
@@ -161,7 +160,8 @@ async fn call(
     within: Duration,
 ) -> Result<Bytes, PeerError> {
     let limits = limits(api);
-    // Limit the wait for the lock. Callers behind a slow connection attempt then time out with it, instead of each trying in turn.
+    // Another caller may hold the lock during a slow connection attempt. Limit the wait, so that the queued callers fail together instead
+    // of making one slow attempt each.
     let after = limits.connect;
     let locked = tokio::time::timeout(after, slot.lock()).await;
     let mut slot = locked.map_err(|_| PeerError::Timeout { after })?;
@@ -195,7 +195,7 @@ mod tests {
         stream.write_all(&frame).await.unwrap();
     }
 
-    /// Regression: a broker forwarded all schema registry calls over one connection, so one slow check delayed all the others.
+    /// Regression: a broker forwarded all schema registry calls over one connection, so one slow call delayed all other calls.
     #[tokio::test]
     async fn a_call_alone_waits_for_no_other_and_its_connection_is_used_again() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,6 +1,7 @@
 //! The interface between a connection and the `Service` that handles its requests.
 //!
-//! The service returns a `Reply` for each request. It tells the connection to send a response, to send nothing, to wait, or to close.
+//! The service returns a `Reply` for each request. The reply tells the connection to send a response, to send nothing, to wait, or to
+//! close.
 //!
 //! - Invariant W2: each request gets exactly one response, or none with `acks=0`. The connection sends the responses in the order of the
 //!   requests, even if they complete in another order.
@@ -22,7 +23,7 @@ use ottla_wire::header::HeaderError;
 use ottla_wire::reader::DecodeError;
 use ottla_wire::writer::{EncodeError, Segments};
 
-/// A request's share of the memory budget, which is returned when the last clone is dropped.
+/// A guard for the memory that a request has reserved in the listener's budget. The memory is released when the last clone is dropped.
 pub type Holding = Arc<dyn fmt::Debug + Send + Sync>;
 
 /// A guard that prevents a file range from being truncated or overwritten while a response refers to it.
@@ -51,9 +52,9 @@ pub struct FileSlice {
 /// An encoded response in its frame.
 #[derive(Clone, Debug, Default)]
 pub struct Response {
-    /// The pieces of the frame, in order. The token of an external piece is an index into `files`.
+    /// The pieces of the frame, in order. A `Piece::External` stands for a file range, and its `token` is an index into `files`.
     pub segments: Segments,
-    /// The file ranges to which the external pieces refer.
+    /// The file ranges to which the `Piece::External` entries of `segments` refer.
     pub files: Vec<FileSlice>,
 }
 
@@ -83,7 +84,7 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// A reply that holds later requests back until `future` is done.
+    /// Creates a reply that keeps the connection's later requests from starting until `future` completes.
     pub fn held(future: impl Future<Output = Self> + 'static) -> Self {
         Self::Held(Box::pin(future))
     }
@@ -151,7 +152,7 @@ pub enum CloseReason {
     /// The client has failed to authenticate, or its principal is refused or has been deleted.
     #[error("authentication failed: {0}")]
     Refused(Refusal),
-    /// The client did not log in again in time.
+    /// The SASL session expired before the client re-authenticated.
     #[error("the SASL session has expired, because the client did not re-authenticate in time")]
     SessionEnded,
     /// A client has sent the quorum's listener a request that only brokers answer.
@@ -200,8 +201,8 @@ pub trait Service: 'static {
     /// Starts the request in `frame`, which excludes the size prefix. The request owns the buffer.
     fn start(&self, frame: BytesMut) -> Reply;
 
-    /// Like `start`, but the frame counts against the memory budget until `holding` is dropped. A handler that keeps bytes of the frame
-    /// beyond the response, or beyond the connection's life, must keep `holding` with them.
+    /// Like `start`, but the frame counts against the memory budget until `holding` is dropped. If a handler keeps bytes of the frame after
+    /// the response is sent or the connection is closed, it must keep `holding` just as long.
     fn start_holding(&self, frame: BytesMut, _holding: Holding) -> Reply {
         self.start(frame)
     }

@@ -18,10 +18,10 @@ use crate::reply::FileSlice;
 
 /// The smallest range for which `sendfile` is cheaper than a read and a write.
 const SENDFILE_MIN: u32 = 64 << 10;
-/// The maximum number of bytes per call, so that a reader with a large backlog does not monopolize the core.
+/// The maximum number of bytes per `sendfile` or file read, so that a consumer with a large backlog does not monopolize the core.
 pub(crate) const CHUNK_MAX: u32 = 1 << 20;
 
-/// Whether the slice is sent by `sendfile`.
+/// Whether `slice` qualifies for `sendfile`: it is long enough, and its file has a descriptor.
 pub(crate) fn is_sendable(slice: &FileSlice) -> bool {
     let fd = slice.file.file().and_then(File::fd);
     slice.len >= SENDFILE_MIN && fd.is_some()
@@ -37,7 +37,8 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
         send_file(socket.as_fd(), fd, slice.position, count)
     });
     let sent = sent.inspect_err(|error| {
-        // EIO comes from the file and not from the socket. Read from the file, so that its data directory notices the error.
+        // EIO means a disk error, but `sendfile` bypasses the storage layer. Repeat the read through `file`, so that the file's data
+        // directory notices the error.
         if error.raw_os_error() == Some(Errno::IO.raw_os_error()) {
             let _ = file.read_at(&mut [0], slice.position);
         }
@@ -60,8 +61,8 @@ pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
 fn read_front(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
     let mut bytes = BytesMut::zeroed(count);
     let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
-    // Reading a file that is no longer at its path can fail with `WouldBlock`. Wrap the error, so that it is not mistaken for a full
-    // socket.
+    // A read can fail with `WouldBlock` if the file is no longer at its path. The caller would take that error kind for a full socket, so
+    // read errors are wrapped as `ErrorKind::Other`.
     let read = file.read_at(&mut bytes, slice.position);
     if read.map_err(io::Error::other)? < count {
         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -69,7 +70,8 @@ fn read_front(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
     Ok(bytes.freeze())
 }
 
-/// Writes the buffers. `more` says that a file range follows, so that the kernel can put both into one TCP segment.
+/// Writes `buffers` to the socket. Set `more` if a file range follows: the kernel can then send the buffers and the start of the range in
+/// one TCP segment.
 pub(crate) fn try_write(
     socket: &TcpStream,
     buffers: &[io::IoSlice<'_>],
@@ -79,7 +81,7 @@ pub(crate) fn try_write(
 }
 
 fn advance(slice: &mut FileSlice, sent: usize) -> io::Result<()> {
-    // Zero bytes mean that the file ends before the range that the log handed out.
+    // If no byte was transferred, the file is shorter than the slice claims, which is an error.
     let sent = u32::try_from(sent).ok().filter(|sent| *sent > 0);
     let sent = sent.ok_or(io::ErrorKind::UnexpectedEof)?;
     slice.position = slice.position.saturating_add(u64::from(sent));

@@ -2,8 +2,9 @@
 //!
 //! The session sees each frame before the service does, and answers the SASL requests itself.
 //!
-//! - Invariant A2: while a login is required or in progress, any other request except `ApiVersions` closes the connection. Between the SASL
-//!   handshake and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and close it too.
+//! - Invariant A2: while a login is required, the only non-SASL request that is served is `ApiVersions`. Any other request closes the
+//!   connection. Between the SASL handshake and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and
+//!   also close the connection.
 //! - A failed login is answered after a delay, and closes the connection.
 //! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
 //!   the connection.
@@ -62,7 +63,7 @@ enum State {
 #[derive(Clone, Copy, Debug)]
 struct Login {
     mechanism: Mechanism,
-    /// `connections.max.reauth.ms`.
+    /// How long the session lasts before the client must re-authenticate (`connections.max.reauth.ms`). `None` means no limit.
     lifetime: Option<Duration>,
     /// Whether SASL messages arrive as bare frames without a request header, as they do after a handshake of version 0.
     is_bare: bool,
@@ -75,7 +76,7 @@ struct Established {
     ends: Option<Instant>,
     /// When the client last began to log in again.
     renewed: Option<Instant>,
-    /// The version of the user list at the last check for the principal's deletion. The check is repeated when the version changes.
+    /// The version of the user list when the session last checked that its user was not deleted. A new version triggers another check.
     users_version: Option<u64>,
 }
 
@@ -103,7 +104,7 @@ impl RequestId {
 }
 
 impl Session {
-    /// `None` if the listener has no logins.
+    /// Creates the session for a connection from the address `client`. Returns `None` if the listener accepts no SASL logins.
     pub(super) fn new(policy: &Arc<Policy>, client: IpAddr) -> Option<Rc<Self>> {
         policy.has_logins().then(|| {
             Rc::new(Self {
@@ -128,8 +129,8 @@ impl Session {
         self.login_result.take()
     }
 
-    /// Returns the reason why the login in progress will fail, if it is already known. It can then be logged even if the client disconnects
-    /// first.
+    /// If the login in progress is already certain to fail, returns the reason. The caller can then log the reason even if the client
+    /// disconnects before the last step of the login.
     pub(super) fn coming_refusal(&self) -> Option<Refusal> {
         match &*self.state.borrow() {
             State::Exchanging(login, exchange) => exchange
@@ -176,8 +177,8 @@ impl Session {
         (Instant::now() >= ends).then_some(CloseReason::SessionEnded)
     }
 
-    /// Whether a SASL handshake may start a login. Re-authentication is rate-limited, and is allowed only for a session that expires.
-    /// Otherwise the service answers the handshake, as on a listener without SASL.
+    /// Whether a SASL handshake may start a login. A first login always may. Re-authentication is rate-limited, and requires a session that
+    /// expires. A handshake that may not start a login is treated like any other request.
     fn may_begin_login(&self) -> bool {
         self.established.borrow().as_ref().is_none_or(|session| {
             session.ends.is_some()
@@ -298,7 +299,7 @@ impl Session {
         })
     }
 
-    /// The reply to a request that comes between a handshake and the end of its login.
+    /// Rejects a request other than `SaslAuthenticate` that arrives between the SASL handshake and the end of the login.
     async fn reject_during_login(&self, asked: RequestId) -> Reply {
         let error_code = ErrorCode::IllegalSaslState;
         let served = asked.api.served();

@@ -13,7 +13,7 @@ pub(super) struct Stopwatch {
     mark: Instant,
 }
 
-/// One run of a request's handler.
+/// The duration of one call or poll of a request's handler, and the request's API key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lap {
     pub(super) time: Duration,

@@ -1,7 +1,8 @@
 //! Limits the number of a core's *strangers*, the connections that have not finished their handshake and login.
 //!
-//! At the limit, a new connection displaces one from the address with the most strangers, so a flood displaces its own connections. Among
-//! that address's connections, the one that has gone longest without progress is closed.
+//! At the limit, each new connection causes one stranger to be closed (*displaced*). The victim is taken from the IP address with the most
+//! strangers, so a connection flood mainly hurts its sender. Within that address, the victim is the connection that has gone longest
+//! without progress.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -18,13 +19,14 @@ pub struct Strangers {
 
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    /// The connections by address, and then by ticket. Dropping a sender closes its connection. The inner maps are never empty.
+    /// The connections by IP address, and then by ticket, a sequence number that is lowest for the connection that has waited longest.
+    /// Dropping a sender tells its connection to close. The inner maps are never empty.
     waiting: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
     count: usize,
     last_ticket: u64,
 }
 
-/// A guard that keeps one connection in the table until it is dropped.
+/// A guard that counts one connection against the limit on unauthenticated connections, until the guard is dropped.
 #[derive(Debug)]
 pub struct Place<'a> {
     table: &'a RefCell<Table>,
@@ -38,7 +40,8 @@ impl Strangers {
         Self { count_max, table }
     }
 
-    /// Adds a connection. Returns its guard, and a receiver that resolves if a later connection displaces it.
+    /// Registers an unauthenticated connection. Returns its guard, and a receiver that resolves when the connection must close to make room
+    /// for a newer connection.
     pub fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
         let mut table = self.table.borrow_mut();
         table.make_room(self.count_max);
@@ -56,7 +59,8 @@ impl Strangers {
 }
 
 impl Table {
-    /// Displaces a connection if there are `count_max` of them, and returns whether it did.
+    /// If the table holds at least `count_max` connections, evicts the longest-waiting connection of the address with the most connections.
+    /// Returns whether a connection was evicted.
     pub(crate) fn make_room(&mut self, count_max: usize) -> bool {
         if self.count < count_max {
             return false;
@@ -96,7 +100,7 @@ impl Table {
 }
 
 impl Place<'_> {
-    /// Records that the connection has made progress, which makes it the last of its address to be displaced.
+    /// Records that the connection has made progress. Of all connections from its address, this connection is now the last to be evicted.
     pub fn advance(&mut self) {
         let mut table = self.table.borrow_mut();
         if let Some(sender) = table.remove(self.address, self.ticket) {
@@ -115,7 +119,8 @@ impl Drop for Place<'_> {
 mod tests {
     use super::*;
 
-    /// Regression: a connection was closed in the middle of its login, because a flood from another address had made it the oldest.
+    /// Regression: a connection flood from one address evicted another client in the middle of its login, because the oldest connection was
+    /// evicted regardless of its address.
     #[test]
     fn a_flood_displaces_its_own_stalled_connections() {
         let strangers = Strangers::new(3);

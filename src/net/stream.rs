@@ -26,7 +26,7 @@ impl Stream {
         }
     }
 
-    /// Returns `Ready` if the stream may be readable. The caller does not need a buffer until then.
+    /// Returns `Ready` if the stream may be readable. This lets the caller wait for data without holding a read buffer.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(socket) => socket.poll_read_ready(cx),
@@ -34,21 +34,22 @@ impl Stream {
         }
     }
 
-    /// Reads into the free part of `buffer`; 0 at the end of the stream.
+    /// Reads into the free part of `buffer`. Returns the number of bytes read, which is 0 at the end of the stream.
     pub(super) fn poll_read_buf(
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut impl BufMut,
     ) -> Poll<io::Result<usize>> {
         match self {
-            // Unlike `try_read_buf`, this takes a short read as proof that the socket is empty, which saves a second call.
+            // If a read does not fill the buffer, `read_buf` assumes that the socket is now empty. `try_read_buf` would need a second
+            // system call to find that out.
             Self::Plain(socket) => pin!(socket.read_buf(buffer)).poll(cx),
             Self::Tls(tls) => tls.poll_read_buf(cx, buffer),
         }
     }
 
-    /// Tells the stream that nothing could be read, and that the current frame lacks `missing` bytes. TLS sets its low-water mark from
-    /// this.
+    /// Call this when nothing could be read and the current frame still lacks `missing` bytes. A TLS stream then adjusts `SO_RCVLOWAT` to
+    /// avoid a wake-up for each packet. A plaintext stream does nothing.
     pub(super) fn wait_for(&mut self, missing: usize, cx: &mut Context<'_>) -> io::Result<()> {
         match self {
             Self::Plain(_) => Ok(()),
@@ -68,7 +69,8 @@ impl Stream {
         }
     }
 
-    /// Writes as many bytes as fit, or fails with `WouldBlock` if none do. `more` says that a file range follows.
+    /// Writes as many bytes as fit, or fails with `WouldBlock` if no byte fits. Set `more` if a file range follows at once, so that the
+    /// kernel can combine both writes in one TCP segment.
     pub(super) fn try_write(&mut self, buffers: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => sendfile::try_write(socket, buffers, more),
@@ -130,8 +132,8 @@ mod tests {
 
     use super::*;
 
-    /// Regression: every request cost a second read, which found nothing. Without that read, the stream must still detect an end of stream
-    /// that arrives together with the last bytes.
+    /// Regression: after each request, the stream read the socket a second time and found nothing. The test also checks that the stream
+    /// still detects a close that arrives together with the last bytes.
     #[tokio::test]
     async fn a_short_read_is_followed_by_another_only_if_more_has_come() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

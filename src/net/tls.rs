@@ -3,7 +3,7 @@
 //! - The socket is read in large pieces, which are kept only until rustls has consumed them. By itself, rustls would read 4 KiB at a time.
 //! - No more data is encrypted until all previously encrypted data has been sent.
 //! - TLS errors have the kind `InvalidData`.
-//! - The peer gets `close_notify` however the connection ends, unless it has stopped reading.
+//! - Once the handshake is complete, dropping the stream sends `close_notify`, if the socket accepts it without blocking.
 //! - Many clients close without `close_notify`, so a closed socket counts as a normal end of the stream. A truncated frame is still
 //!   detected, because frames carry their size.
 
@@ -26,7 +26,7 @@ use super::sendfile;
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
 /// The number of bytes read from a file at once. This is small enough for the bytes to stay in the CPU cache until they are encrypted.
 pub(super) const PIECE_BYTES: u32 = 64 << 10;
-/// The number of bytes encrypted at once, which is enough for one piece of a file and its response's header.
+/// The maximum number of bytes encrypted at once. It has room for `PIECE_BYTES` of file data plus a response header.
 const WRITE_BYTES: usize = PIECE_BYTES as usize + (16 << 10);
 
 #[derive(Debug)]
@@ -119,7 +119,7 @@ impl TlsStream {
         Ok(true)
     }
 
-    /// Ready if there is data, or the stream has ended.
+    /// Returns `Ready` once decrypted data is available or the stream has ended.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.is_readable()? {
             let Poll::Ready(count) = self.poll_receive(cx)? else {
@@ -140,7 +140,7 @@ impl TlsStream {
         pin!(self.socket.read_buf(&mut self.received)).poll(cx)
     }
 
-    /// Reads into the free part of `buffer`; 0 at the end of the stream.
+    /// Reads decrypted data into the free part of `buffer`. Returns the number of bytes read, which is 0 at the end of the stream.
     pub(super) fn poll_read_buf(
         &mut self,
         cx: &mut Context<'_>,
@@ -166,7 +166,7 @@ impl TlsStream {
         Poll::Ready(Ok(total))
     }
 
-    /// See [`LowWater::wait_for`].
+    /// Adjusts the socket's `SO_RCVLOWAT` for a frame that still lacks `missing` bytes. See [`LowWater::wait_for`].
     pub(super) fn wait_for(&mut self, missing: usize, cx: &mut Context<'_>) -> io::Result<()> {
         self.low_water.wait_for(&self.socket, missing, cx)
     }
@@ -258,11 +258,12 @@ fn closed_early() -> io::Error {
 
 /// Stops glibc from returning the memory of TLS records to the kernel after each write.
 ///
-/// rustls allocates each record that it encrypts. One piece of a response and its records take just over 128 KiB, the threshold at which
-/// glibc releases freed memory. Each piece would therefore fault its pages in again, which costs a third of a read's CPU time.
+/// rustls allocates memory for each record that it encrypts. 64 KiB of response data plus the encrypted copy take just over 128 KiB, which
+/// is glibc's default threshold for releasing freed memory. Each write would therefore fault its pages in again, which costs a third of the
+/// CPU time of a fetch.
 ///
-/// Freeing one large block raises the threshold to twice that block's size (see `M_MMAP_THRESHOLD` in mallopt(3)). Setting the threshold
-/// explicitly would stop glibc from adapting it to larger blocks.
+/// This function allocates and frees one large block, which makes glibc raise the threshold to twice the block's size (see
+/// `M_MMAP_THRESHOLD` in mallopt(3)). Calling `mallopt` instead would disable glibc's automatic adjustment.
 fn keep_freed_memory() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

@@ -8,7 +8,7 @@
 //!
 //! - The node serves no clients until its metadata has caught up with the quorum.
 //! - The node waits indefinitely for the other members of its quorum, and logs why it waits. It can be stopped during the wait.
-//! - A broken invariant of one log stops only that replica. Any other broken invariant is logged and stops the node (decision 0021).
+//! - An invariant violation in a partition's log stops only that replica. Any other violation is logged and stops the node (decision 0021).
 
 use std::io;
 use std::net::SocketAddr;
@@ -65,10 +65,10 @@ use directories::Directories;
 use quorum::{QuorumThread, registration};
 use systemd::Systemd;
 
-/// How long a stopping node tries to transfer its leaderships.
+/// How long a stopping node tries to transfer the leadership of its partitions to other brokers.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The file systems that a node uses. Tests can replace the real ones.
+/// The file systems that a node uses. Tests can substitute simulated file systems.
 #[derive(Clone, Debug)]
 pub struct Disks {
     /// The file system for the partitions' logs.
@@ -97,12 +97,12 @@ pub enum StartError {
         /// The value of `metadata.log.dir`.
         dir: PathBuf,
     },
-    /// Another process has the port, or the address is not this machine's.
+    /// A listener could not be bound, for example because its port is in use or its address does not belong to this machine.
     #[error("{setting}: {source}")]
     Bind {
         /// The setting that names the address, with its value.
         setting: String,
-        /// The address, and the system's reason.
+        /// The bind error, which contains the address and the operating system's error.
         source: crate::net::StartError,
     },
     /// The settings contradict what the data directory or the cluster says about this node.
@@ -117,7 +117,7 @@ pub enum StartError {
     /// A data directory could not be opened.
     #[error(transparent)]
     Directory(#[from] ottla_storage::log_dir::StartError),
-    /// One directory was given under two names.
+    /// Two of the configured data directories are the same directory.
     #[error(
         "{} and {} are the same directory: list each directory only once in --data",
         dirs[0].display(), dirs[1].display()
@@ -161,7 +161,7 @@ pub enum StartError {
         /// The directory.
         dir: PathBuf,
     },
-    /// A newly configured object store failed its check.
+    /// A newly configured object store failed the access check that the node runs at startup.
     #[error("{0}")]
     RemoteStore(String),
     /// The metadata quorum failed to start.
@@ -173,14 +173,14 @@ pub enum StartError {
     /// The operating system could not create a thread or a timer.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    /// A thread panicked; the reason is in the log.
+    /// The metadata thread exited during startup, for example after a panic. Earlier log lines give the cause.
     #[error("the metadata thread failed during startup; the earlier log lines give the cause")]
     ThreadEnded,
 }
 
 impl StartError {
-    /// Whether the node's state can no longer be trusted (decision 0021). The node then exits without flushing, marking the shutdown as
-    /// clean, or waiting for threads. The command line treats a fatal error of a running node in the same way.
+    /// Whether the error is fatal, which means that the node's state can no longer be trusted (decision 0021). The node then exits without
+    /// flushing its logs, marking the shutdown as clean, or waiting for threads, just as after a fatal error of a running node.
     fn is_fatal(&self) -> bool {
         matches!(self, Self::Ended(Ending::Fatal(_)))
     }
@@ -214,7 +214,7 @@ impl Ending {
 struct StopRequests {
     waiting: SyncSender<Ending>,
     first: watch::Sender<Option<Ending>>,
-    /// Whether the node has its process to itself. Only then does it catch signals and report to systemd.
+    /// False if the node is embedded in another program. An embedded node neither catches signals nor reports to systemd.
     owns_process: bool,
 }
 
@@ -261,7 +261,7 @@ pub struct Node {
     endings: Receiver<Ending>,
     counters: Arc<Counters>,
     broker: Arc<Broker>,
-    /// `None` on a controller-only node.
+    /// The handle of the task that registers the broker and sends its heartbeats. `None` on a controller-only node.
     lifecycle: Option<Lifecycle>,
     fetchers: Fetchers,
     data_plane: DataPlane,
@@ -508,7 +508,7 @@ impl Node {
         self.address
     }
 
-    /// Lets the console run commands.
+    /// Gives the web console the `runner` with which it executes `ottla` CLI commands.
     pub fn open_console(&self, runner: Runner) {
         self.console.open(runner);
     }
@@ -520,7 +520,7 @@ impl Node {
 
     /// Blocks until the node is asked to stop or cannot continue.
     pub fn wait(&self) -> Ending {
-        // The quorum's thread holds a sender for as long as it runs.
+        // The quorum's thread holds a sender of this channel, so `recv` can fail only after that thread has exited.
         let gone = || Ending::Fatal("the metadata thread exited unexpectedly".to_owned());
         self.endings.recv().unwrap_or_else(|_| gone())
     }
@@ -542,7 +542,7 @@ impl Node {
         self.fetchers.stop();
         self.monitor.end_history();
         self.data_plane.stop();
-        // Stop the quorum first, because it writes to a data directory, which must stay locked until all writes have ended.
+        // Stop the quorum before the directories are unlocked, because the Raft log is written to one of them.
         self.quorum.stop();
         self.directories
             .stop(BrokerEpoch::to_wire(self.broker.epoch()));
@@ -572,7 +572,7 @@ impl Node {
     }
 }
 
-/// Undoes a startup that has failed before any log was opened, and returns `error`.
+/// Cleans up after a startup that failed before any log was opened, and returns `error`. After a fatal error, nothing is cleaned up.
 fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError) -> StartError {
     if error.is_fatal() {
         std::mem::forget((quorum, directories));
@@ -626,8 +626,10 @@ fn start_controller_clients(
     ))
 }
 
-/// Warns about settings that have no effect: an authorizer while the feature level is too low for it, and a cluster id or
-/// `min.insync.replicas` that differs from the existing cluster's.
+/// Logs the configured settings that have no effect:
+///
+/// - an authorizer, while the cluster's feature level is too low to enforce it;
+/// - a cluster id or `min.insync.replicas` that differs from the value that the cluster already has.
 fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(
@@ -659,7 +661,7 @@ fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, clust
     }
 }
 
-/// Waits until this node's image contains its own registration, and therefore all earlier metadata too.
+/// Waits until the local metadata image contains this broker's current registration. The image then has all earlier metadata too.
 async fn wait_until_registered(broker: Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     let mut registration = broker.registration.subscribe();

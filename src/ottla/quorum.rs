@@ -64,14 +64,15 @@ pub(crate) use transport::host_port;
 
 /// The interval at which a starting node polls its peers.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long an empty node waits before it creates a cluster. The members of an existing cluster call it at least twice in this time.
+/// How long a node with an empty disk waits before it creates a new cluster. If the node's cluster already exists, its members call the
+/// node at least twice in this time, which prevents the creation of a second cluster.
 const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(600);
-/// How often a waiting node repeats its warning.
+/// How often a node that is waiting for its quorum repeats the warning about that wait.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// How long calls may take to finish once the node stops.
+/// How long a shutdown waits for the calls in flight on the quorum listener.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
-/// The maximum size of a call. It fits a forwarded client request of the default maximum size, plus its envelope. Appends and pieces of
-/// snapshots are smaller.
+/// The maximum frame size on the quorum listener. It fits a forwarded client request of the default maximum size (100 MiB), plus the
+/// forwarding header. Raft's appends and snapshot chunks are smaller.
 const FRAME_BYTES: u32 = (100 << 20) + (1 << 20);
 /// The first bytes of a TLS handshake, read as a frame size. The listener must reject this size instead of waiting for that many bytes.
 const TLS_HELLO: u32 = 0x1603_0000;
@@ -87,13 +88,13 @@ const GUARD: Guard = Guard {
 
 /// Durable storage for a node's cluster id and its identity in the quorum.
 pub trait ClusterIdentity: Send + Sync {
-    /// The cluster, if the disk belongs to one.
+    /// The cluster id that is stored on the disk, or `None` if the disk belongs to no cluster yet.
     fn cluster(&self) -> Option<Uuid>;
 
     /// Chooses the id for a new cluster.
     fn new_cluster(&self) -> Uuid;
 
-    /// Durably binds the disk to a cluster. Binding it to the same cluster again is allowed.
+    /// Durably stores the cluster id on the disk. Storing the same id again is allowed.
     ///
     /// # Errors
     /// The disk belongs to another cluster, or the write failed.
@@ -108,12 +109,12 @@ pub trait ClusterIdentity: Send + Sync {
     /// The write failed.
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-    /// The id that replaces the directory id in the quorum, if [`ClusterIdentity::replace_voter`] has created one.
+    /// The voter id that [`ClusterIdentity::replace_voter`] has stored. With `None`, the quorum identifies the node by its directory id.
     fn voter(&self) -> Option<Uuid> {
         None
     }
 
-    /// Creates and durably stores a new voter id, for a node that has lost the log that belonged to its old id.
+    /// Creates and durably stores a new voter id. A node that has lost its Raft log must not vote under its old id.
     ///
     /// # Errors
     /// The write failed.
@@ -121,7 +122,7 @@ pub trait ClusterIdentity: Send + Sync {
         Err("the quorum's log is damaged, and this disk cannot store a new voter id".into())
     }
 
-    /// The cluster's incarnation, or `None` if the cluster was never recovered, restored or imported.
+    /// The id that the cluster got at its last recovery, restore or import (its *incarnation*). `None` if none of these has happened.
     fn incarnation(&self) -> Option<Uuid> {
         None
     }
@@ -134,7 +135,7 @@ pub trait ClusterIdentity: Send + Sync {
         Err("the cluster was recovered, and this disk cannot store its incarnation".into())
     }
 
-    /// Stores this node's address for a later start without `--peers`. Pass `None` if the node is the only member.
+    /// Stores this node's quorum address for a later start without `--peers`. Pass `None` if the node is the quorum's only member.
     ///
     /// # Errors
     /// The write failed.
@@ -146,7 +147,7 @@ pub trait ClusterIdentity: Send + Sync {
 /// The location of a node's copy of the quorum's log, according to its data directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumLog {
-    /// The node has never had a log.
+    /// The data directories show no sign that this node has ever had a copy of the quorum's log.
     None,
     /// The metadata directory should hold the log. If the log is missing, the node has lost votes and commits.
     Here,
@@ -176,7 +177,7 @@ pub struct QuorumConfig {
     pub dialling: ClientSecurity,
 }
 
-/// Names the nodes that are to leave the quorum.
+/// A function that returns the nodes that must give up their vote or leave the quorum.
 pub type WhoLeaves = Box<dyn Fn() -> Leaving + Send + Sync>;
 
 /// The reason why a node could not join or create a quorum.
@@ -185,14 +186,14 @@ pub enum QuorumError {
     /// The quorum listener failed to start.
     #[error("cannot start the quorum listener: {0}")]
     Listen(#[from] crate::net::StartError),
-    /// The disk belongs to another cluster, or can't be written.
+    /// The node's identity could not be stored: the disk belongs to another cluster, or a write failed.
     #[error("{0}")]
     Bind(#[source] Box<dyn Error + Send + Sync>),
     /// The Raft node failed to start.
     #[error("cannot start the metadata quorum: {0}")]
     Start(#[from] ottla_raft::StartError),
-    /// The log is missing, but the disk still has its identity as a voter. With an empty log, the node could contradict its earlier votes
-    /// and acknowledgements.
+    /// The quorum's log is missing, but the disk still identifies this node as a voter. If the node started with an empty log, it could
+    /// contradict its earlier votes and acknowledgements.
     #[error(
         "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: run \
          `ottla quorum recover` with this node's flags, after restoring a backup of it if you have one. A node copies it from \
@@ -211,10 +212,10 @@ pub enum QuorumError {
     LogDamaged {
         /// The quorum's directory.
         dir: PathBuf,
-        /// The file and its problem.
+        /// The error that says which file is damaged, and how.
         damage: ottla_raft::StartError,
     },
-    /// Damaged files can't be rebuilt or set aside.
+    /// The quorum's files are damaged, and rebuilding them or moving them aside has failed.
     #[error("cannot repair the quorum's log in {dir}: {source}")]
     Repair {
         /// The quorum's directory.
@@ -222,7 +223,7 @@ pub enum QuorumError {
         /// The file system's error.
         source: std::io::Error,
     },
-    /// A node without peers has a quorum log, but does not know its cluster.
+    /// A node without peers has a quorum log, but its `meta.properties` has no cluster id.
     #[error(
         "{dir} holds the log of a cluster whose id is lost, because meta.properties beside it is missing or incomplete and has \
          no copy: restore meta.properties from a backup"
@@ -259,7 +260,7 @@ pub enum QuorumError {
     /// The quorum could not be initialized, for example because another node had already done so.
     #[error("cannot initialize the metadata quorum: {0}")]
     Initialize(#[from] InitializeError),
-    /// The quorum stopped while the node started.
+    /// Raft had a fatal error during the node's startup.
     #[error("the metadata quorum stopped: {0}")]
     Fatal(#[from] ottla_raft::Fatal),
 }
@@ -381,7 +382,7 @@ impl QuorumMember {
         })
     }
 
-    /// Stops this member and its listener. Its log is durable when this returns.
+    /// Stops this node's Raft member and the quorum listener. The Raft log is durable when this returns.
     pub async fn stop(self) {
         self.tasks.iter().for_each(JoinHandle::abort);
         self.raft.shutdown().await;
@@ -396,7 +397,7 @@ impl QuorumMember {
     }
 }
 
-/// The nodes of `--peers`, and the connections for exchanging `Hello` with them.
+/// Polls the nodes of `--peers` by exchanging `Hello` messages, in which each node reports its id, its disk and its cluster.
 struct PeerPoller {
     peers: Vec<Peer>,
     connections: Peers,
@@ -485,8 +486,8 @@ impl QuorumStartup {
                     said.warn(waiting.to_string());
                     tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
-                // The cluster was recovered, restored or imported. Ask a leader for its current incarnation id, because a peer that
-                // answered may still have an older one.
+                // A peer reports an incarnation id, so the cluster was recovered, restored or imported. That peer's id may be outdated, so
+                // get the current id from the quorum's leader.
                 Step::Join { .. }
                     if asked
                         .iter()
@@ -512,7 +513,7 @@ impl QuorumStartup {
         }
     }
 
-    /// Asks all peers, and decides what a node without a quorum does next.
+    /// Requests a `Hello` from all peers, and decides from the responses whether this node waits, joins a cluster or creates a cluster.
     async fn next_step(&self) -> (Vec<PeerResponse>, Step) {
         let asked = self.asking.ask_all().await;
         if let Some(peers) = bootstrap::found(&asked) {
@@ -532,7 +533,7 @@ impl QuorumStartup {
         (asked, self.unless_ambiguous(step).await)
     }
 
-    /// Whether the settings name no other node.
+    /// Whether this node is configured to run alone: it has no `--join`, and `--peers` has at most one entry.
     fn is_alone(&self) -> bool {
         self.seeds.is_empty() && self.asking.peers.len() < 2
     }
@@ -545,7 +546,7 @@ impl QuorumStartup {
             .await;
     }
 
-    /// Waits until a leader is found through `seeds`, then binds the disk to that leader's cluster and opens the log.
+    /// Waits until the quorum's leader is found through `seeds`. Then stores that leader's cluster id on disk and starts the Raft node.
     async fn join(
         &mut self,
         seeds: &[Peer],
@@ -568,7 +569,8 @@ impl QuorumStartup {
         self.open((found.cluster, found.incarnation), machine).await
     }
 
-    /// Postpones the creation of a cluster while a peer's name resolves to several machines, because any of them might answer.
+    /// Returns `step`, but turns `Initialize` into `Wait` if a peer without a configured id has a host name with several addresses. A
+    /// different machine could answer each call to such a peer.
     async fn unless_ambiguous(&self, step: Step) -> Step {
         if matches!(step, Step::Initialize { .. }) {
             for peer in self.asking.peers.iter().filter(|peer| peer.id.is_none()) {
@@ -580,7 +582,7 @@ impl QuorumStartup {
         step
     }
 
-    /// Binds the disk to the cluster and starts the Raft node, unless it is already running.
+    /// Stores the cluster id on disk and starts the Raft node. If the Raft node is already running, only returns its handle.
     async fn open(
         &mut self,
         (cluster, incarnation): (Uuid, Option<Uuid>),
@@ -619,8 +621,8 @@ impl QuorumStartup {
             .map_err(QuorumError::Bind)?;
         self.doors.set_cluster(cluster, incarnation);
         if self.config.identity.voter().is_some() {
-            // This node has given up a damaged or lost log. Report that a quorum exists, so that the nodes do not create the cluster again
-            // even if all of them have lost their logs.
+            // A replacement voter id means that this node has lost an earlier log. Tell the peers that the quorum already exists, so that
+            // the cluster is not created a second time even if all nodes have lost their logs.
             self.doors.set_initialized();
         }
         self.asking.connections.roster().follow(&raft.metrics());

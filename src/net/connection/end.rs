@@ -9,7 +9,7 @@ use ottla_wire::reader::Reader;
 
 use crate::reply::CloseReason;
 
-/// The API, its version and the correlation id precede the client id in every request.
+/// The byte position of the client id in a request header. The API key, the API version and the correlation id come first.
 const CLIENT_ID_POSITION: usize = 8;
 const CLIENT_ID_CHARS_MAX: usize = 128;
 
@@ -40,7 +40,7 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// Whether the reason deserves a warning, as a client's protocol error does.
+    /// Whether this reason for closing is logged as a warning, like a client's protocol error, instead of at debug level.
     fn deserves_warning(&self) -> bool {
         match self {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Displaced | Self::Frame(_) => true,
@@ -51,13 +51,13 @@ impl End {
                     | CloseReason::SessionEnded
                     | CloseReason::NoRoom(_)
             ),
-            // TLS errors have this kind.
+            // TLS errors are reported as `InvalidData`.
             Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,
             Self::Left | Self::Stopping | Self::Idle => false,
         }
     }
 
-    /// Describes the reason, together with the mistake that usually causes it.
+    /// Describes why the connection ended. Adds a hint if the reason points to a common mistake, such as TLS on a plaintext listener.
     fn describe_with_hint(&self) -> String {
         match self {
             // The first bytes of another protocol may have been read as a frame size.
@@ -91,7 +91,7 @@ impl End {
     }
 }
 
-/// Reads the client id of a request, even if the node does not know its API or its version.
+/// Reads the client id from a request header. This works even for an unknown API key or version.
 pub(crate) fn client_id(frame: &[u8]) -> Option<String> {
     let id = Reader::new(frame.get(CLIENT_ID_POSITION..)?)
         .classic_nullable_str()

@@ -107,7 +107,7 @@ impl Service for Echo {
                 let file = script.file.lock().clone();
                 Reply::Ready(file_response(&file.unwrap()))
             }
-            // Blocks the core, which no real request should do. It waits for `gate`, and then spins for longer than a turn.
+            // Blocks the core's thread, which no real request should do: waits for `gate`, and then spins for twice `TURN_TIME`.
             Some(b'c') => {
                 drop(script.gate.lock());
                 let begin = ottla_telemetry::clock::uptime();
@@ -267,7 +267,8 @@ fn answers_come_in_the_order_of_the_requests() {
     assert_eq!(answers, ["w1", "a2", "a3"]);
 }
 
-/// A batch can remain in its partition's queue after its request has been answered or its connection has closed.
+/// A request's bytes count against the memory budget for as long as the service keeps them. For example, a produced batch can remain in
+/// its partition's queue after the request has been answered.
 #[test]
 fn retained_request_bytes_count_after_the_response() {
     let node = Node::start(limits());
@@ -461,10 +462,10 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     });
     let gate = node.script.gate.lock();
     let mut busy = node.connect();
-    // Connections alternate between the two cores, so this extra one puts `polite` on the same core as `busy`.
+    // Connections alternate between the two cores, so this extra connection puts `polite` on the same core as `busy`.
     let _elsewhere = node.connect();
     let mut polite = node.connect();
-    // The answer shows that the core has this connection before the busy client starts.
+    // Once `polite` has a response, the core is known to serve `polite` before `busy` sends its requests.
     polite.write_all(&frame(b"a")).unwrap();
     assert_eq!(read_text(&mut polite), "a");
     busy.write_all(&frames(&["c"; 100])).unwrap();
@@ -568,7 +569,8 @@ fn an_idle_connection_is_closed() {
     assert_eq!(read_to_end(&mut client), frame(b"a1"));
 }
 
-/// Regression: one client announced a large frame and never sent it. It held the whole budget, so the node answered no requests.
+/// Regression: one client announced a large frame and never sent the body. The frame reserved the whole memory budget, so the node
+/// answered no requests.
 #[test]
 fn a_stalled_frame_releases_its_memory() {
     let guard = Guard {
@@ -586,7 +588,7 @@ fn a_stalled_frame_releases_its_memory() {
     assert_eq!(read_to_end(&mut stalled), b"");
 }
 
-/// Votes and heartbeats are small frames. They must get through even if snapshots and forwarded requests fill the budget.
+/// Raft votes and heartbeats are small frames. Small frames must get through even if snapshots and forwarded requests fill the main budget.
 #[test]
 fn small_frames_have_a_separate_memory_budget() {
     let guard = Guard {
@@ -738,7 +740,8 @@ fn a_closing_connection_whose_client_never_reads_ends_when_idle() {
 fn a_stalled_small_frame_gives_way_to_one_that_waits() {
     let guard = Guard {
         small_in_flight_bytes: Some(100),
-        // This exceeds the client's read timeout, so the test passes only if the stalled connection is closed early for the waiting one.
+        // This timeout is longer than the client's read timeout. So the test passes only if the server closes `stalled` early, because
+        // `client` is waiting for memory.
         frame_within: Duration::from_secs(24),
         ..Guard::default()
     };

@@ -1,5 +1,5 @@
-//! Times a connection's *turn*, the period for which it runs before yielding to its core's other connections. Telemetry records each turn
-//! as one step.
+//! Times a connection's *turn*, the period for which the connection runs before yielding to the other connections of its core. The
+//! duration of each turn is reported to telemetry with `steps::record`.
 
 use std::cell::Cell;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::stopwatch::Lap;
 
 pub(super) struct Turn {
     began: Instant,
-    /// The longest run of a handler in this turn.
+    /// The longest single call of a request handler in this turn. If that call took at least half of the turn, telemetry names its API.
     longest: Cell<Option<Lap>>,
 }
 

@@ -36,7 +36,8 @@ impl<S: Service> AccountedService<S> {
         }
     }
 
-    /// Resolves if a later connection displaces this one before its first request.
+    /// Resolves if this connection must close to free its file descriptor for a newer connection. This can happen only before this
+    /// connection's first request.
     pub(crate) fn displaced(&self) -> impl Future<Output = ()> + use<S> {
         let pass = self.pass.clone();
         async move {
@@ -66,7 +67,7 @@ impl<S: Service> AccountedService<S> {
 }
 
 impl<S: Service> Service for AccountedService<S> {
-    /// This method is called only for requests that arrive before the login. All others use `start_holding`.
+    /// Starts a request that arrives before the login, and remembers its client id. Later requests go through `start_holding`.
     fn start(&self, frame: BytesMut) -> Reply {
         self.early_client_id.set(client_id(&frame));
         self.service.start(frame)

@@ -1,7 +1,7 @@
-//! The *lobby*, a small reserve of file descriptors for one listener's new connections. While the clients' share is nearly full, they wait
-//! here until their first request arrives.
+//! The *lobby*, a small reserve of file descriptors for one listener's new connections. While the descriptors for clients are nearly used
+//! up, each new connection counts against the lobby until its first request arrives.
 //!
-//! When the lobby is full, a new connection displaces a waiting one, which is chosen as in [`crate::strangers`].
+//! When the lobby is full, a waiting connection is closed (*displaced*) to make room. [`crate::strangers`] describes how it is chosen.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 
 use crate::strangers::Table;
 
-/// How long the listener waits for a core to close a displaced connection. A core that hangs must not stop the listener.
+/// How long the listener waits for a core to close a connection that was evicted from the full lobby. The wait is limited, so that a
+/// hanging core cannot stop the listener.
 const CLOSED_WITHIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub(super) struct Lobby {
 #[derive(Debug, Default)]
 struct State {
     waiting: Table,
-    /// The number of open sockets, including displaced connections that their cores have not closed yet.
+    /// The number of the lobby's open sockets. This includes connections that were evicted from `waiting`, but are not closed yet.
     sockets: usize,
 }
 
@@ -55,7 +56,8 @@ impl Lobby {
         refused: &Counter,
     ) -> (Ticket, oneshot::Receiver<()>) {
         let mut state = self.state.lock();
-        // A quarter of the descriptors is left for displaced connections, so that the listener rarely has to wait until they are closed.
+        // An evicted connection keeps its descriptor until its core closes it. Leave a quarter of the descriptors for such connections,
+        // so that the listener rarely has to wait.
         let waiting_max = self.sockets_max - self.sockets_max / 4;
         refused.add(state.waiting.make_room(waiting_max).into());
         let (sender, displaced) = oneshot::channel();

@@ -1,7 +1,7 @@
-//! Divides a node's file descriptors among its logs, its peers, its probes and its clients. Pure.
+//! Divides a node's file descriptors among segment files and the different kinds of connections. Pure.
 //!
-//! Small fixed shares are reserved for the node's own files, other nodes, HTTP and the command line. Segments and clients share the
-//! rest. Each may use what the other leaves, so a node with few partitions can give most of its descriptors to clients.
+//! Small fixed shares are reserved for the node's own files, and for connections from other nodes, HTTP clients and the `ottla` CLI.
+//! Segment files and Kafka clients compete for the rest, so a node with few partitions can give most of its descriptors to clients.
 
 use ottla_security::principal;
 use ottla_wire::header::OWN_CLIENT_ID;
@@ -10,15 +10,15 @@ use crate::peers::{BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID};
 
 /// The memory of an idle connection, including the kernel's socket.
 pub(super) const CONNECTION_BYTES: usize = 8 << 10;
-/// A core's runtime has three descriptors, and the core reads its disk counters through a fourth.
+/// The file descriptors that each data core needs: three for its Tokio runtime, and one to read the thread's disk I/O counters.
 const DESCRIPTORS_PER_CORE: usize = 4;
-/// The minimum reserve for the node's own use: its other threads, the journals, the quorum's log, briefly opened files, and outgoing
-/// connections.
+/// The minimum number of descriptors that are reserved for the node itself: for threads other than the data cores, partition journals, the
+/// Raft log, briefly opened files, and outgoing connections.
 const OWN_DESCRIPTORS_MIN: usize = 96;
 /// The number of client connections that a node allows even under a very low limit of open files.
 const CLIENTS_MIN: usize = 32;
 
-/// The properties of the process from which the shares are computed.
+/// The limits and the size of the node's process, which determine how its file descriptors are divided.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     /// `RLIMIT_NOFILE`.
@@ -40,28 +40,28 @@ pub(super) struct DirectoryUse {
 }
 
 impl DirectoryUse {
-    /// The number of descriptors that the directory should get. Logs in use need spare descriptors, because a written file must be flushed
-    /// before it can be closed. Other files can be closed at any time.
+    /// The number of descriptors that the directory should get: one per open file, plus one spare for every two logs in use. The spares
+    /// are needed because a written file must be flushed before it can be closed to free its descriptor.
     fn wanted(self) -> usize {
         self.open_files + self.open_files.min(self.logs) / 2
     }
 }
 
-/// The number of file descriptors for each use.
+/// How a node's file descriptors are divided among segment files and the different kinds of connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shares {
-    /// The share of each HTTP listener.
+    /// The maximum number of connections of each HTTP listener.
     pub(super) http: usize,
-    /// The reserve of each Kafka listener for new connections, used while the clients' share is nearly full.
+    /// The descriptors that each listener reserves for connections that have sent no request yet. Used only when the node is nearly full.
     pub(super) lobby: usize,
-    /// The reserve for connections from other nodes.
+    /// The descriptors reserved for connections from other nodes.
     pub(super) nodes: usize,
-    /// The reserve for the command line, used while the clients' share is nearly full.
+    /// The descriptors reserved for connections from the `ottla` CLI. Used only when the node is nearly full.
     pub(super) tools: usize,
-    /// The descriptors that segments and clients share.
+    /// The unreserved descriptors, for which segment files and client connections compete.
     common: usize,
     total: usize,
-    /// The number of idle connections that would fill half of the memory.
+    /// A cap on client connections that protects memory: this many idle connections would fill half of the process's memory.
     clients_max: usize,
 }
 
@@ -74,7 +74,7 @@ impl Shares {
         let tools = (total / 256).clamp(8, 256);
         let own = OWN_DESCRIPTORS_MIN + total / 64;
         let of_listeners = process.http_listeners * http + process.listeners * lobby;
-        // The reserves get at most a third of the descriptors. Under a very low limit, full reserves would leave none for real work.
+        // Reserve at most a third of the descriptors. Otherwise a very low `ulimit -n` would leave nothing for segments and clients.
         let reserved = (own + of_listeners + nodes + tools).min(total / 3);
         Self {
             http,
@@ -92,13 +92,13 @@ impl Shares {
         self.total / 16
     }
 
-    /// How many connections clients may have, given the use of each data directory.
+    /// The total number of client connections to allow, given the open files and logs of each data directory.
     pub(super) fn client_limit(
         &self,
         directories: impl Iterator<Item = DirectoryUse> + Clone,
     ) -> usize {
         let open: usize = directories.clone().map(|it| it.open_files).sum();
-        // All directories get the same limit, so that limit must suit the busiest directory.
+        // All directories get the same limit on open files, so size that limit for the directory that needs the most.
         let busiest = directories.clone().map(DirectoryUse::wanted).max();
         let wanted = busiest.map_or(0, |most| most * directories.count());
         // Leave a quarter of all descriptors for clients, however many partitions are in use.
@@ -125,7 +125,8 @@ pub(super) fn accepts_unidentified(limit: usize, free: usize) -> bool {
     free > limit / 8
 }
 
-/// The kind of program that has opened a connection. Client ids can be forged, so the reserves for nodes and tools are bounded too.
+/// The kind of program that has opened a connection. A client can pose as a node or as the `ottla` CLI by forging its client id, so only a
+/// limited number of descriptors is reserved for `Node` and `Tool`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     Node,
@@ -189,7 +190,7 @@ mod tests {
         assert_eq!(shares.segment_limit(0), 15_000);
     }
 
-    /// Regression: connections had no limit of their own, so a client that leaked them left no descriptor for the next segment.
+    /// Regression: the number of connections was unlimited, so a client that leaked connections left no descriptor for a new segment file.
     #[test]
     fn the_shares_never_exceed_the_limit_together() {
         for total in [1_024, 4_096, 20_000, 1 << 20] {

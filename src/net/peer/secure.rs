@@ -21,7 +21,8 @@ use super::{PeerConnection, PeerError};
 use crate::stream::Stream;
 use crate::tls::TlsStream;
 
-/// The version of `SaslHandshake` and `SaslAuthenticate`. Every broker since Kafka 2.2 supports it, and it reports the session's lifetime.
+/// The version of the `SaslHandshake` and `SaslAuthenticate` requests. Brokers support this version since Kafka 2.2, and its
+/// `SaslAuthenticate` response contains the session's lifetime.
 const SASL_API_VERSION: i16 = 1;
 
 pub(super) async fn encrypt(

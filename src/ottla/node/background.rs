@@ -14,13 +14,13 @@ use crate::mirror::Mirrors;
 use crate::net::peers::PeerPool;
 use crate::tiering;
 
-/// The lowest CPU priority. Linux derives the thread's I/O priority from it too.
+/// The nice value of the thread that verifies logs in the background. 19 is the lowest CPU priority, and on Linux also lowers I/O priority.
 const SCRUBBER_NICENESS: i32 = 19;
 
 #[derive(Debug)]
 pub(super) struct Background {
     awaited: Runner,
-    /// These jobs may be in the middle of a slow call to a disk or a store, so a stop does not wait for them.
+    /// The jobs that `stop` does not wait for, because they may be in the middle of a slow call to a disk or an object store.
     unawaited: Runner,
 }
 
@@ -33,7 +33,7 @@ impl Background {
         let problems = broker.problem_list();
         let (mut awaited, mut unawaited) = (Runner::new(problems), Runner::new(problems));
 
-        // This thread also holds the connections to other brokers.
+        // The thread that sends transaction markers also runs the pool of connections to other brokers.
         let own = broker.clone();
         let runtime = awaited.start("markers", Needs::Sockets, || {
             transactions::send_markers(own)

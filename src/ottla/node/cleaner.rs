@@ -11,7 +11,7 @@ use crate::broker::Broker;
 use crate::clock;
 use crate::config::LiveConfig;
 
-/// The cleaner's key map may use at most the usable memory divided by this number, unless the operator has set its size.
+/// Unless the operator has set the size of the cleaner's key map, the map is capped at the usable memory divided by this number.
 const MEMORY_DIVISOR: u64 = 8;
 
 #[derive(Debug)]
@@ -44,8 +44,8 @@ impl Cleaner {
         Ok(Arc::new(cleaner))
     }
 
-    /// Aborts the rounds in progress and restarts the cleaner with new settings. This blocks until each round has finished its current
-    /// step, so do not call it on a data core.
+    /// Aborts any compaction in progress, and restarts the cleaner with the settings in `live`, unless the cleaner is disabled or shut
+    /// down. This blocks until the old cleaner threads have stopped, so do not call it on a thread that serves requests.
     pub(super) fn restart(&self, live: &LiveConfig) -> io::Result<()> {
         let mut state = self.state.lock();
         if let Some(running) = state.running.take() {

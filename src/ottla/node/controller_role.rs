@@ -1,4 +1,5 @@
-//! Gives a controller-only node its substitutes for a broker's registration, heartbeats and inter-broker connections.
+//! Support for controller-only nodes. Such a node has no broker registration, heartbeats or inter-broker connections, so it uses its
+//! membership in the quorum and the quorum's connections instead.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::wire::relay::RelayCall;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Waits until the leader has admitted this node, and the local metadata has reached the version that the leader had at that time.
+/// Waits until the quorum's leader has accepted this node as a member, and the local metadata has reached the version that the leader
+/// reported in its answer.
 pub(super) async fn wait_until_admitted(
     metadata: Publisher,
     mut admission: watch::Receiver<Admission>,
@@ -35,8 +37,9 @@ pub(super) async fn wait_until_admitted(
     }
 }
 
-/// Stops the node if the leader reports it as decommissioned or as a duplicate. A controller-only node sends no broker heartbeats, so each
-/// request for membership that the leader grants also counts as the node's contact with the controller.
+/// Follows the answers of the quorum's leader to this node's membership requests. Stops the node if an answer says that the node is
+/// decommissioned or a duplicate. A controller-only node sends no broker heartbeats, so it records each granted request as contact with the
+/// controller.
 pub(super) async fn follow_admission(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,
@@ -55,8 +58,8 @@ pub(super) async fn follow_admission(
     }
 }
 
-/// Sends the controller's requests to brokers through their quorum listeners. As in Kafka, a controller's settings then need no
-/// credentials for the inter-broker listener.
+/// Sends a controller-only node's requests to the quorum listener of the target broker. So, as in Kafka, a controller needs no credentials
+/// for the inter-broker listener.
 #[derive(Clone, Debug)]
 pub(super) struct RelayedPeers {
     pub(super) raft: Raft,

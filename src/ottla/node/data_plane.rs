@@ -1,4 +1,4 @@
-//! The data plane of a node: replicas that follow the metadata, and the cores that serve clients.
+//! The data plane of a node: the partition replicas, and the threads (*data cores*) that serve clients.
 //!
 //! - A dedicated thread applies metadata changes to the replicas in order, so they block neither a data core nor the quorum. The same
 //!   thread applies dynamic settings.
@@ -38,10 +38,10 @@ use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
-/// The maximum number of requests in flight on one connection. librdkafka sends a request for each partition, so this also limits how
-/// many of its batches can share one sync.
+/// The maximum number of requests in flight on one connection. librdkafka sends a separate produce request for each partition, so this
+/// number also limits how many batches of one such producer can share an fsync.
 const IN_FLIGHT_COUNT_MAX: usize = 512;
-/// By default, requests in flight may use the usable memory divided by this number.
+/// The default memory budget for requests in flight is the usable memory divided by this number.
 const MEMORY_DIVISOR: u64 = 8;
 
 /// The running data plane.
@@ -133,16 +133,17 @@ impl DataPlane {
 
     pub(super) fn stop(self) {
         self.broker.purgatory.close();
-        // Stop the coordinators first, because requests of group members can wait for minutes. The members then find the next coordinator.
+        // Stop the coordinators before the listeners, because a group member's request can wait in a coordinator for minutes. Stopping the
+        // coordinator ends such requests, and the members look for their new coordinator.
         self.broker.coordinators.stop();
         self.broker.transactions.stop();
         self.broker.stop_registry();
         self.background.stop();
         Server::stop_all(self.servers);
-        // Stop the cleaner, because a round in progress would interfere with closing the logs.
+        // Stop the cleaner, because a compaction in progress would interfere with closing the logs.
         self.cleaner.stop();
         self.applying.stop();
-        // The thread that moves replicas may hold a log, and must release it before the logs are closed.
+        // The thread that moves replicas between data directories may be using a log, so stop that thread before closing the logs.
         self.broker.replicas.directory_moves().stop();
         if self.moving.join().is_err() {
             tracing::error!("the thread that moves replicas to other directories panicked");
@@ -151,7 +152,7 @@ impl DataPlane {
     }
 }
 
-/// Puts the cleaner's settings into effect when they change.
+/// Restarts the log cleaner whenever its dynamic settings change.
 async fn follow_settings(
     (mut settings, mut now): (watch::Receiver<LiveConfig>, LiveConfig),
     cleaner: Arc<Cleaner>,
@@ -173,7 +174,7 @@ async fn follow_settings(
     }
 }
 
-/// Makes the dispatcher of each connection, on its core.
+/// The factory with which each data core creates a `Dispatcher` for every new connection.
 #[derive(Clone, Debug)]
 struct CoreServices {
     broker: Arc<Broker>,
@@ -226,8 +227,8 @@ pub(super) fn core_count(network: &NetworkConfig) -> usize {
     network.cores.map_or_else(cpu_count, |count| count as usize)
 }
 
-/// Returns the memory budget for requests in flight, as a fraction of the usable memory. A minimum keeps large requests from waiting for
-/// each other, but that minimum is lower in a small container.
+/// Returns the default memory budget for requests in flight: an eighth of the `usable` memory, and at most 1 GiB. So that large requests
+/// need not wait for each other, the budget is at least 64 MiB, or a quarter of `usable` if that is less.
 fn in_flight_bytes(usable: u64) -> u64 {
     let least = (usable / 4).min(64 << 20);
     (usable / MEMORY_DIVISOR).clamp(least, 1 << 30)

@@ -1,6 +1,8 @@
-//! Connects the quorum listener to the broker's handlers. Most of these calls come from brokers that use this node as their controller.
+//! Passes calls that arrive on the quorum listener to the controller and to the broker's handlers. Most callers are brokers that use this
+//! node as their controller.
 //!
-//! - When a connection that carried a registered broker's own calls closes, the controller probes whether that broker is still running.
+//! - When a connection that carried a registered broker's controller calls, such as heartbeats, closes, the controller probes whether that
+//!   broker is still running.
 //! - A forwarded request goes to the same handler as a request from this node's own clients, and is never forwarded again.
 
 use std::cell::Cell;
@@ -22,19 +24,20 @@ use crate::wire::envelope::{Answer, ForwardCall};
 use crate::wire::header::RequestHeader;
 use crate::wire::reader::Reader;
 
-/// Serves the calls of brokers.
+/// Serves the calls that other brokers send to this node's quorum listener.
 pub(super) struct BrokerCallService {
     service: ControllerService,
     checkups: Option<Arc<Checkups>>,
     broker: Arc<Broker>,
 }
 
-/// One connection of another broker.
+/// The state of one connection from another broker to this node's quorum listener.
 struct Caller {
     service: ControllerService,
     broker: Arc<Broker>,
     core: Rc<Core>,
-    /// The registered broker that last made a call of its own on this connection. The controller probes it when the connection closes.
+    /// The registered broker that last sent a controller call, such as a heartbeat, on this connection. When the connection closes, the
+    /// controller probes whether that broker is still running.
     registered: Rc<Cell<Option<(BrokerId, BrokerEpoch)>>>,
 }
 
@@ -137,8 +140,8 @@ impl Drop for Caller {
     }
 }
 
-/// Handles a forwarded request, and returns the response without its size prefix. Returns `None` if the request must not be forwarded, or
-/// if it would have closed a direct client's connection.
+/// Handles a client request that another broker has forwarded, and returns the response without its size prefix. Returns `None` if there
+/// is no response, for example because the request is malformed, or because its API is not one that brokers forward to the controller.
 async fn respond(broker: Arc<Broker>, core: Rc<Core>, call: &ForwardCall<'_>) -> Option<Bytes> {
     let header = RequestHeader::decode(&mut Reader::new(call.frame)).ok()?;
     if !is_for_controller(header.api) || !header.is_served() {
@@ -267,8 +270,8 @@ mod tests {
         BytesMut::from(&call.encode().unwrap()[..])
     }
 
-    /// Regression: such a request got an empty response, which means that the node is not ready yet. The forwarding broker retried 300
-    /// times in half a minute before its client saw the failure.
+    /// Regression: an invalid forwarded request got an empty response, which means "this node is not ready yet". The forwarding broker
+    /// retried 300 times in half a minute before its client saw the failure.
     #[test]
     fn an_invalid_forwarded_request_is_reported_as_unanswerable() {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -1,8 +1,8 @@
 //! Opens and closes this node's data directories, and stores the cluster's identity in them.
 //!
 //! - All directories belong to one cluster, whose id is on disk before the node serves anything.
-//! - The metadata directory, by default the first one, also holds the quorum's log. Its id identifies the node as a voter, and its
-//!   `meta.properties` records that the log exists.
+//! - One data directory, by default the first, is the *metadata directory*, which also holds the quorum's log. That directory's id normally
+//!   identifies the node as a voter, and its `meta.properties` records that the quorum's log exists.
 
 use std::error::Error;
 use std::hash::Hasher as _;
@@ -26,18 +26,18 @@ use crate::replica::replicas::ReplicaMap;
 
 /// The `meta.properties` key that marks the directory holding the quorum's log.
 pub(crate) const QUORUM_LOG: &str = "ottla.quorum.log";
-/// The `meta.properties` key for the id under which this node votes, if that differs from the directory's id.
+/// The `meta.properties` key for the UUID that identifies this node as a Raft voter. Without this key, the directory's id is used.
 pub(crate) const QUORUM_VOTER: &str = "ottla.quorum.voter";
 /// The `meta.properties` key for the cluster's incarnation, an id that changes with each recovery, restore or import.
 pub(crate) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 
-/// A mark in `meta.properties` that an offline operation sets with its first write and clears with its last. No node starts on a
-/// marked directory, so a crash in between cannot leave a node that serves half of the result.
+/// A flag in `meta.properties` that says that an offline operation is in progress. The operation sets the flag first and clears it last. A
+/// node refuses to start on a flagged directory, so it never serves the partial result of an interrupted operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Unfinished {
-    /// An import or a restore is filling the directory. The next attempt may empty it.
+    /// An import or a restore is filling the directory. If the command is run again, it may delete the directory's contents.
     Import,
-    /// A recovery of the quorum is changing the node. The directory holds records that the next attempt must keep.
+    /// `ottla quorum recover` is changing the node's files. If the command is run again, it must keep the records in the directory.
     Recovery,
 }
 
@@ -63,7 +63,7 @@ impl Unfinished {
     }
 }
 
-/// The started directories, in the order of the configuration.
+/// The node's open data directories, in the order in which they are configured.
 #[derive(Debug)]
 pub(super) struct Directories {
     dirs: Vec<Arc<LogDir>>,
@@ -154,14 +154,16 @@ impl Directories {
         })
     }
 
-    /// Determines where the quorum's log is. This must be called before a new directory is bound to the cluster.
+    /// Determines where the quorum's log is. Call this before the cluster id is written to a new directory, because a missing id is how a
+    /// replaced metadata directory is recognised.
     fn quorum_log(&self) -> QuorumLog {
         let holds = |dir: &LogDir| dir.note(QUORUM_LOG).is_some();
         let is_bound = |dir: &LogDir| dir.cluster_id().is_some();
         if holds(&self.metadata) {
             QuorumLog::Here
         } else if self.dirs.iter().any(|dir| holds(dir))
-            // The metadata directory is always bound first. If only other directories are bound, it must have been replaced.
+            // The cluster id is always written to the metadata directory first. If only other directories have the id, the metadata
+            // directory must have been replaced.
             || (!is_bound(&self.metadata) && self.dirs.iter().any(|dir| is_bound(dir)))
         {
             QuorumLog::Elsewhere
@@ -199,7 +201,7 @@ impl Directories {
     }
 }
 
-/// Which of the data directories holds the quorum's log.
+/// Returns the index in `config.storage.dirs` of the directory that holds the quorum's log.
 pub(crate) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError> {
     let position = config
         .storage
@@ -211,7 +213,7 @@ pub(crate) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError
     })
 }
 
-/// Checks that this node may use all its directories, without changing any of them. Returns their cluster id, if they have one.
+/// Checks that this node may use all its data directories, without changing them. Returns the cluster id stored in the directories, if any.
 pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
@@ -253,7 +255,7 @@ fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> St
     }
 }
 
-/// Restores the clean-shutdown marker of a directory that was opened but not used, if it had one.
+/// Rewrites the clean-shutdown marker of a directory that was opened but not used. Does nothing if the last shutdown was not clean.
 fn restore_clean_marker(dir: &LogDir) {
     if let Some(epoch) = dir.clean_broker_epoch() {
         stop(dir, epoch);
@@ -267,7 +269,7 @@ fn stop(dir: &LogDir, broker_epoch: i64) {
     }
 }
 
-/// The cluster identity that is stored in the data directories. After `bind`, all of them have the same cluster id.
+/// The cluster identity that is stored in the data directories. `bind` writes the cluster id to every directory.
 #[derive(Debug)]
 pub(super) struct DiskIdentity {
     quorum_log: QuorumLog,
@@ -275,7 +277,8 @@ pub(super) struct DiskIdentity {
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
     wanted: Option<Uuid>,
-    /// The quorum's listen address and the inter-broker address. In `meta.properties`, they follow the advertised quorum address.
+    /// The quorum's listen address and the inter-broker address, separated by a comma. `note_address` stores this text in
+    /// `meta.properties`, after the advertised quorum address.
     pub(super) other_addresses: String,
 }
 
@@ -327,7 +330,7 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn incarnation(&self) -> Option<Uuid> {
-        // Every directory stores the incarnation, because the metadata directory may be replaced.
+        // Look in every directory, because the metadata directory may be on a new disk that does not store the incarnation id yet.
         let mut dirs = std::iter::once(&self.metadata).chain(&self.dirs);
         let id: LogId = dirs
             .find_map(|dir| dir.note(QUORUM_INCARNATION))?
@@ -398,8 +401,8 @@ fn new_cluster() -> Uuid {
 mod tests {
     use super::*;
 
-    /// Most Compose files for Confluent's image use the id that ends in `Qk`. It is invalid, because its last character has surplus bits
-    /// set.
+    /// Most Compose files for Confluent's image use the cluster id `MkU3OEVBNTcwNTJENDM2Qk`. That id must work, although it is not
+    /// canonical base64: its last character has surplus bits set.
     #[test]
     fn any_text_names_a_cluster() {
         let given = "vPeOCWypqUOSepEvx0cbog";

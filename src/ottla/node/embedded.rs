@@ -1,4 +1,4 @@
-//! A node that shares its process with a test. A thread of its own starts and stops it, so the caller may be inside a runtime.
+//! Runs a node inside a test's process. The node starts and stops on a dedicated thread, so the caller may be inside a Tokio runtime.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -83,7 +83,8 @@ fn run(
     };
     shared.broker.get_or_init(|| Arc::downgrade(&node.broker));
     if let fatal @ Ending::Fatal(_) = node.wait() {
-        // Nothing may be flushed or marked clean (decision 0021), and the destructors could wait for threads that hang.
+        // Leak the node. After a fatal error, no log may be flushed and no shutdown marked as clean (decision 0021), and the node's
+        // destructors could wait for threads that hang.
         std::mem::forget(node);
         return Err(StartError::Ended(fatal));
     }

@@ -27,13 +27,13 @@ use crate::wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
 
-/// The interval at which the metadata is polled.
+/// How often to check whether the cluster's feature level allows creating users yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long startup waits for the users to be created.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Users that the cluster is to create.
+/// A group of initial users that has not been created yet, and the request that creates the group.
 struct PendingUsers {
     /// The principal that sends the request. It tells the controller whether the request is for the administrator or for Bitnami's users.
     principal: &'static str,
@@ -41,8 +41,8 @@ struct PendingUsers {
     is_settled: Box<dyn Fn(&MetadataImage) -> bool + Send>,
 }
 
-/// Creates the first users, and waits a limited time for that. If the feature level does not support users yet, this returns at once, and a
-/// background thread creates them after the upgrade.
+/// Creates the cluster's initial users on a background thread, and waits up to `CREATION_TIMEOUT` for the result. If the feature level does
+/// not support users yet, this returns at once, and the thread creates the users after the cluster's upgrade.
 pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), StartError> {
     let image = broker.metadata.image();
     let wanted = pending_users(&broker.config.security, &image)?;

@@ -22,15 +22,15 @@ pub(super) enum Http {
     Serving(HttpServer),
     /// The server for `schema.registry.listener`.
     Registry(HttpServer),
-    /// The server listens on a free port instead of the default one.
+    /// The default port could not be bound, so the server listens on a port that the system chose.
     Displaced(HttpServer),
-    /// No port of the default host could be bound.
+    /// No server is running, because neither the default port nor a port chosen by the system could be bound.
     Unbound(crate::net::StartError),
 }
 
 impl Http {
-    /// Logs the listener's status. This is called only after the data directories are accepted, so that a rejected start prints only its
-    /// error.
+    /// Logs the HTTP listener's address, or why there is no listener. The node calls this after it has checked its data directories, so
+    /// that a startup that fails those checks prints only the error.
     pub(super) fn announce(&self) {
         if let Self::Displaced(server) = self {
             tracing::warn!(

@@ -1,7 +1,8 @@
 //! Determines a node's id and the address of its quorum listener when the configuration does not specify them.
 //!
-//! A former member that has neither `--peers` nor `--join` listens at its old address only if that address is on this machine and
-//! its client address is unchanged. Otherwise it could be a restored copy, which must not reach the original.
+//! A node that has been in a cluster may restart without `--peers` and `--join`. It reuses its stored quorum address only if that address
+//! belongs to this machine and the node's inter-broker address is unchanged. Otherwise the data directory could be a restored copy, which
+//! must not contact the original cluster.
 
 use std::net::{TcpListener, ToSocketAddrs};
 
@@ -22,7 +23,7 @@ pub(super) const ADDRESSES: &str = "ottla.quorum.addresses";
 /// The listen backlog of the quorum listener. It is large, because all brokers connect to a new leader at once.
 const BACKLOG: i32 = 1024;
 
-/// The quorum's listener.
+/// The bound listener for quorum traffic, with the addresses that the node advertises and stores.
 pub(super) struct QuorumListener {
     pub(super) listener: Listener,
     /// The address that is advertised to other nodes, unless `--peers` gives a different one.
@@ -31,7 +32,8 @@ pub(super) struct QuorumListener {
     pub(super) other_addresses: String,
 }
 
-/// Fills in a missing node id from the data directories or the cluster, or a missing quorum address from the data directories.
+/// Fills in what the configuration leaves open. A missing node id is read from the data directories, or else requested from the cluster.
+/// If the id is known, a missing quorum address may be restored from the metadata directory.
 pub(super) fn complete_config(
     config: NodeConfig,
     fs: &dyn Fs,
@@ -63,7 +65,7 @@ pub(super) fn complete_config(
     }
 }
 
-/// Whether this node's disk is new although a running cluster has the node as a member.
+/// Whether this node's disk has been replaced: its metadata directory has no cluster id, but a running cluster lists the node as a member.
 pub(super) fn has_replaced_disk(
     config: &NodeConfig,
     directories: &Directories,
@@ -75,7 +77,7 @@ pub(super) fn has_replaced_disk(
             .unwrap_or(false)
 }
 
-/// The node id in the data directories.
+/// Returns the node id from the first data directory whose `meta.properties` contains one.
 pub(crate) fn stored_id(config: &NodeConfig, fs: &dyn Fs) -> Option<BrokerId> {
     let mut dirs = config.storage.dirs.iter();
     BrokerId::from_wire(dirs.find_map(|dir| LogDir::peek(fs, dir)?.node_id)?)
@@ -106,7 +108,7 @@ fn address(host: &str, port: u16) -> String {
     format!("{}:{port}", Bracketed(host))
 }
 
-/// Whether a name or address is this machine's.
+/// Whether `host` refers to this machine, which is tested by binding a socket to it.
 fn is_local(host: &str) -> bool {
     TcpListener::bind((host, 0)).is_ok()
 }
@@ -142,7 +144,8 @@ pub(super) fn bind_quorum(
     let bind = |port| Listener::bind(name.to_owned(), (local.ip(), port).into(), options);
     let stored = stored_addresses(config, fs).map(|[_, listen, _]| host_port(&listen).1);
     let listener = match (port, stored) {
-        // A controller must keep its port. Only a leader can store a new address, and electing that leader may need this node's vote.
+        // A node with the controller role must reuse its stored port. Only the quorum's leader can record a new address, and electing a
+        // leader may need this node's vote.
         (0, Some(stored)) if config.roles.is_controller => bind(stored),
         (0, _) => bind(stored.or_else(|| usual_port(config)).unwrap_or(0)).or_else(|_| bind(0)),
         _ => bind(port),
@@ -167,7 +170,8 @@ pub(super) fn bind_quorum(
     }))
 }
 
-/// Returns this machine's host name, or a loopback address if the first node of `--join` or `--peers` resolves to one.
+/// Returns the host to advertise for this node, which is normally the machine's host name. If the first node of `--join` or `--peers`
+/// resolves to a loopback address, returns that address instead.
 fn own_name(config: &NodeConfig) -> String {
     let seeds = config.membership.join.iter().chain(&config.peers);
     let mut found = seeds
@@ -178,8 +182,8 @@ fn own_name(config: &NodeConfig) -> String {
         .map_or_else(hostname, |it| it.ip().to_string())
 }
 
-/// Returns the port of the first `--join` address, as the default for this node. Returns `None` if a `--join` node is on this machine,
-/// because this node could otherwise take its port while it is down.
+/// Returns the default for this node's quorum port, which is the port of the first `--join` address. There is no default if a `--join` node
+/// is on this machine, because this node could take that node's port while that node is down.
 fn usual_port(config: &NodeConfig) -> Option<u16> {
     let seeds = &config.membership.join;
     let is_shared = seeds.iter().any(|seed| is_local(&seed.host));

@@ -24,7 +24,7 @@ use crate::wire::reader::{DecodeError, Reader};
 
 const API: ApiKey = ApiKey::DescribeLogDirs;
 const MEASURE_EVERY: Duration = Duration::from_secs(30);
-/// How often the node checks whether it needs to measure the sizes.
+/// While the node is not measuring log sizes, it checks at this interval whether it has become a controller that balances replicas.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,8 @@ enum MeasureError {
     Thread(#[from] JoinError),
 }
 
-/// Keeps `sizes` up to date.
+/// Periodically publishes the partitions' log sizes in `sizes`. Publishes `None` if a measurement fails, or if this node is not a
+/// controller that balances replicas.
 pub(super) async fn run(
     (raft, metadata): (Raft, Publisher),
     (settings, peers): (Settings, Box<dyn Peers>),
@@ -82,7 +83,7 @@ async fn measure(
             .await
             .map_err(MeasureError::Peer)?;
         let image = image.clone();
-        // Decode on another thread, because the response lists every log of a broker, and this thread sends the quorum's heartbeats.
+        // Decode on a blocking thread. The response lists all logs of a broker, so decoding it here could delay the quorum's heartbeats.
         sizes = spawn_blocking(move || add_reported_sizes(sizes, &image, &frame)).await??;
     }
     Ok(sizes)

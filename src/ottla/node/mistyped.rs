@@ -1,4 +1,4 @@
-//! Refuses to create a data directory whose path looks like a typing mistake. The node would come up healthy and without its records.
+//! Refuses to create a data directory whose path looks like a typing mistake. Otherwise the node would start empty, but appear healthy.
 //!
 //! A directory that exists is always accepted, so `mkdir` overrules this check.
 
@@ -70,7 +70,8 @@ fn suspicious_characters(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Finds a data directory of this node whose path differs from `dir` only by a typo in the last component of `first_missing`.
+/// Looks for the data directory that the operator probably meant by `dir`. `first_missing` is the shortest prefix of `dir` that does not
+/// exist. The result holds this node's data, and differs from `dir` only by a typo in the last component of that prefix.
 fn find_similar_data_dir(
     config: &NodeConfig,
     fs: &dyn Fs,
@@ -90,7 +91,7 @@ fn find_similar_data_dir(
         })
 }
 
-/// Whether two names differ only in case, in a dash, or by one wrong, missing or swapped letter in a word.
+/// Whether two names differ at most in case, in their separators (`-`, `_`, `.`), and by one wrong, missing or swapped letter.
 fn is_typo(one: &str, other: &str) -> bool {
     let words = |name: &str| -> Vec<Vec<u8>> {
         name.to_ascii_lowercase()
@@ -115,7 +116,7 @@ fn is_misspelt(one: &[u8], other: &[u8]) -> bool {
         .into_iter()
         .chain(b.first())
         .all(u8::is_ascii_alphabetic);
-    // A last letter can number directories, as in `diska` and `diskd`, or in `diskx` and `disky`.
+    // A different last letter is not a typo if it looks like an enumeration, as in `diska` and `diskd`, or in `diskx` and `disky`.
     let is_numbered = matches!((a, b), ([a], [b]) if *a.max(b) <= b'h' || a.abs_diff(*b) == 1);
     let is_wrong = !is_numbered && a.get(1..) == b.get(1..);
     let is_missing = a.get(1..) == Some(b) || b.get(1..) == Some(a);

@@ -17,9 +17,9 @@ use tokio::time::{sleep, timeout};
 use super::quorum::stop_on_signal;
 use super::{StartError, StopRequests};
 
-/// Nothing is logged if a name resolves within this time.
+/// How long a host name may remain unresolved before the first warning is logged.
 const WARN_AFTER: Duration = Duration::from_secs(1);
-/// The interval at which the warning is repeated.
+/// The interval between warnings about a host name that still does not resolve.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay between DNS lookups.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Resolves `host`, retrying until that succeeds. `setting` names the source of the host for log messages.
 ///
 /// # Errors
-/// The node was asked to stop while it waited.
+/// Fails if the node is asked to stop during the wait, or if a runtime or thread cannot be created.
 pub(super) fn resolve(
     (host, port): (&str, u16),
     setting: &str,
@@ -47,10 +47,10 @@ pub(super) fn resolve(
     address
 }
 
-/// Runs `work` on a temporary runtime, for the steps of startup that come before the node has its own.
+/// Runs `work` on a temporary Tokio runtime. This is for early steps of startup, when the node has no runtime yet.
 ///
 /// # Errors
-/// The node was asked to stop before `work` finished.
+/// Fails if the node is asked to stop before `work` finishes, or if a runtime or thread cannot be created.
 pub(super) fn run_unless_stopped<T>(
     endings: &StopRequests,
     work: impl Future<Output = T>,
@@ -122,7 +122,7 @@ fn listen_for_signals(endings: StopRequests) -> Result<(), StartError> {
     let thread = std::thread::Builder::new().name("signals".to_owned());
     let thread = thread.spawn(move || runtime.block_on(listen));
     thread.map_err(StartError::Thread)?;
-    // This fails if the thread has already finished, for example because it has reported a signal.
+    // Wait until the signal handlers are installed. An error only means that the thread has already exited, for example after a signal.
     let _ = listens.recv();
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::quorum::{MovedMembers, node_id};
 /// How long the controller may take to fence a broker whose session has expired.
 const FENCE_WITHIN: Duration = Duration::from_secs(2);
 
-/// The registrations that were on this node's disk when it started.
+/// The broker registrations that were on this node's disk at startup. If the disk is a copy, they may point to the original cluster.
 #[derive(Clone, Debug)]
 pub(super) struct OldBrokers {
     epochs: BTreeMap<BrokerId, BrokerEpoch>,
@@ -32,8 +32,8 @@ impl OldBrokers {
         }
     }
 
-    /// Waits until no registration that may belong to the original cluster is active. A registration that outlasts the session timeout is
-    /// trusted, because only heartbeats to this cluster's controller can have kept it active.
+    /// Waits until each stored registration that may point to the original cluster has been replaced or fenced. Gives up shortly after the
+    /// broker session timeout `session`: a registration that is still active then must be sending heartbeats to this cluster.
     pub(super) async fn wait_until_replaced(mut self, metadata: Publisher, session: Duration) {
         let nodes = self.left_behind.nodes().await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));

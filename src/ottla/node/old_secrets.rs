@@ -1,7 +1,7 @@
 //! Erases mirror credentials from the quorum's files once no mirror uses them.
 //!
-//! The node searches the files at startup and whenever a mirror is stored. It keeps no list of pending erasures. The result is therefore
-//! the same if the node was down or killed in the meantime, or if an older release replaced the credentials.
+//! The node searches the files at startup and whenever a mirror's definition is written, instead of keeping a list of pending erasures. So
+//! it also finds credentials that were replaced while the node was down, just before a crash, or under an older release.
 
 use std::io;
 use std::ops::Range;
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use crate::metadata::{MetadataImage, Publisher};
 
-/// The minimum interval between searches.
+/// The minimum interval between two searches of the quorum's files for obsolete credentials.
 const SEARCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
@@ -60,7 +60,7 @@ impl OldSecrets {
         }
     }
 
-    /// Returns whether a file that is in use holds replaced credentials.
+    /// Searches all of the quorum's files with `search_file`. Returns whether a file that Raft still uses holds obsolete credentials.
     fn search(&self) -> io::Result<bool> {
         let mut is_found = false;
         for path in Raft::files(&*self.disk, &self.dir)? {
@@ -76,8 +76,10 @@ impl OldSecrets {
         Ok(is_found)
     }
 
-    /// Returns whether the file is in use and holds obsolete credentials. In an `.aside` file, which a repair or recovery has left, this
-    /// zeroes them in place. Such a file is not deleted, because it may be the last trace of lost metadata.
+    /// Returns whether the file holds obsolete credentials that Raft must erase.
+    ///
+    /// Raft no longer uses an `.aside` file, which a repair or recovery has left behind. In such a file, this function zeroes the
+    /// credentials itself and returns false. The file is not deleted, because it may be the last trace of lost metadata.
     fn search_file(&self, path: &Path) -> io::Result<bool> {
         let file = self.disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];

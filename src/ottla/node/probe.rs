@@ -3,7 +3,8 @@
 //! - The process counts as dead only after two refused connections in a row, because a listen backlog can be full for a moment.
 //! - A dying process closes its sockets one by one, so the probe may still find the listener open. A connection that is closed right after
 //!   it was accepted proves nothing, and the probe continues.
-//! - After a timeout, a failed DNS lookup or a lasting connection, the decision is left to the broker's session timeout.
+//! - If the probe times out, the DNS lookup fails or the connection stays open, the process does not count as dead. The controller then
+//!   relies on the broker's session timeout.
 
 use std::io;
 use std::time::Duration;
@@ -111,8 +112,8 @@ mod tests {
         assert!(is_gone(port, async {}));
     }
 
-    /// Regression: a killed process closed its connection to the controller before it closed its listener. It then counted as alive until
-    /// its session expired.
+    /// Regression: a killed process closed its connection to the controller before it closed its listener. The probe could still connect,
+    /// so the broker counted as alive until its session expired.
     #[test]
     fn a_process_that_exits_during_the_probe_is_gone() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,7 +1,7 @@
 //! Runs the quorum and the controller on a dedicated thread.
 //!
 //! - The thread shares only the published image and bounded queues with the data plane, so client traffic cannot cause an election.
-//! - A fatal error of the quorum, or an entry that cannot be applied, stops the node. If it continued, its metadata would diverge.
+//! - The node stops after a fatal Raft error, or if a log entry cannot be applied. Otherwise its metadata would diverge from other nodes'.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -53,7 +53,7 @@ use crate::telemetry::steps;
 /// The subdirectory of the metadata directory that holds the quorum's files.
 pub(crate) const DIRECTORY: &str = "raft";
 
-/// The polling interval while waiting for a snapshot, or for the removal of a write-ahead log.
+/// After a downgrade of the feature level, how often to check whether the write-ahead logs are removed and the Raft log is purged.
 const DOWNGRADE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The handles through which the rest of the node uses the quorum and the controller.
@@ -70,7 +70,7 @@ struct Handles {
     old_brokers: OldBrokers,
 }
 
-/// The running thread.
+/// The handle of the thread that runs the Raft quorum and the controller.
 #[derive(Debug)]
 pub(super) struct QuorumThread {
     handles: Handles,
@@ -90,7 +90,7 @@ struct Setup {
     roster: Roster,
     joining: Joining,
     replace_after: Duration,
-    /// `None` on a node that is not a broker.
+    /// The TLS and SASL settings for connections to the brokers' inter-broker listeners. `None` on a controller-only node.
     to_brokers: Option<ClientSecurity>,
     publisher: Publisher,
     counters: Arc<Counters>,
@@ -98,7 +98,7 @@ struct Setup {
 }
 
 impl QuorumThread {
-    /// Starts the thread; returns when this node belongs to a quorum, which may not have a leader yet.
+    /// Starts the quorum's thread, and blocks until this node belongs to a quorum. That quorum may not have a leader yet.
     pub(super) fn start(
         config: &NodeConfig,
         disks: &Disks,
@@ -168,7 +168,7 @@ impl QuorumThread {
         })
     }
 
-    /// The id that changes with every recovery and restore of the cluster.
+    /// Returns the cluster's incarnation id in base64. This id changes with each recovery, restore or import of the cluster.
     pub(super) fn incarnation(&self) -> String {
         cluster_id(self.handles.incarnation)
     }
@@ -195,7 +195,7 @@ impl QuorumThread {
         ControllerSide { service, admin }
     }
 
-    /// Starts the periodic checks between this node and the other nodes. They stop this node if they find a fatal problem.
+    /// Starts the *checkups*, the periodic health checks between this node and the other nodes. A fatal finding stops this node.
     pub(super) fn start_checkups(
         &self,
         broker: Arc<crate::broker::Broker>,
@@ -225,7 +225,7 @@ impl QuorumThread {
         self.handles.door.serve(Arc::new(service));
     }
 
-    /// Watches the leader's latest response to this node's application for membership.
+    /// Returns a receiver for the latest answer of the quorum's leader to this node's request for membership.
     pub(super) fn admission(&self) -> watch::Receiver<Admission> {
         self.handles.admission.clone()
     }
@@ -294,7 +294,8 @@ pub(super) struct ControllerSide {
     pub(super) admin: Admin,
 }
 
-/// Returns the nodes that are being decommissioned. A node stays an observer while its broker is registered, because it needs the metadata.
+/// Returns the nodes that are being decommissioned. While such a node's broker is registered, the node only loses its vote (`votes`),
+/// because the broker still needs the metadata. After that, the node leaves the quorum (`members`).
 fn leaving_nodes(image: &MetadataImage) -> Leaving {
     let mut leaving = Leaving::default();
     for broker in image.leaving() {
@@ -490,7 +491,7 @@ async fn log_counters_on_signal(counters: Arc<Counters>) {
     }
 }
 
-/// Takes a snapshot at each interval in which entries were applied.
+/// Triggers a Raft snapshot every `interval`, unless no entry has been applied since the last snapshot.
 async fn take_snapshots(raft: Raft, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
@@ -522,7 +523,8 @@ async fn purge_after_downgrade(
         if let Some(at) = at {
             wait_for_wal_removal(&publisher, &dirs).await;
             while raft.metrics().purged < Some(at) {
-                // Keep asking, because a snapshot that was already in progress does not cover the downgrade, and blocks a new snapshot.
+                // Repeat the request until it has worked. A snapshot that began before the downgrade does not include the downgrade entry,
+                // and no new snapshot can start while that snapshot is in progress.
                 let asked = if raft.metrics().snapshot < Some(at) {
                     raft.trigger_snapshot().await
                 } else {
@@ -543,7 +545,8 @@ async fn purge_after_downgrade(
     }
 }
 
-/// Waits until the directories have removed their write-ahead logs, if the feature level does not support them.
+/// If the feature level is too low for write-ahead logs, waits until each data directory has removed its write-ahead log. An offline
+/// directory is skipped with a warning.
 async fn wait_for_wal_removal(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
     for dir in dirs {
         while dir.uses_write_ahead_log() && !publisher.load().supports(Feature::WriteAheadLog) {

@@ -12,8 +12,8 @@ use crate::monitor::Monitor;
 const SOCKET: &str = "NOTIFY_SOCKET";
 pub(super) const READY: &str = "READY=1";
 pub(super) const STOPPING: &str = "STOPPING=1";
-/// After this time the node reports itself as started, even if it is still waiting. Otherwise a script that starts the nodes one by one
-/// would deadlock, because the first node waits for the others.
+/// After this time, the node sends `READY=1` to systemd even if its startup is not complete. Otherwise a script that starts the nodes one
+/// by one would deadlock, because the first node waits for the other nodes.
 const START_WITHIN: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 

@@ -12,12 +12,13 @@ use crate::clock;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(2);
-/// Measuring and trimming lock the allocator, so the next pause is this many times as long as they took.
+/// The pause before the next check is this multiple of the last check's duration, between `CHECK_INTERVAL` and `PAUSE_MAX`. A check locks
+/// the allocator, so slow checks must be rare.
 const PAUSE_FACTOR: u32 = 1000;
 /// A node counts as busy if its CPU time exceeds the elapsed time divided by this number.
 const BUSY_CPU_DIVISOR: u32 = 4;
 
-/// Runs until the node stops.
+/// Periodically returns the allocator's free memory to the operating system, if there is enough of it. Runs until the node stops.
 pub(super) async fn run() {
     let mut trimming = Trimming::default();
     let mut pause = CHECK_INTERVAL;

@@ -1,4 +1,5 @@
-//! Encodes the *application*, with which a node asks the leader to admit it, and the response. docs/formats/hello.md describes the layout.
+//! Encodes and decodes an *application*, a node's request to join the quorum, and the response to it. docs/formats/hello.md describes the
+//! layout.
 
 use uuid::Uuid;
 
@@ -13,9 +14,9 @@ use crate::wire::writer::Writer;
 pub(super) enum Application {
     /// Asks for the id of the leader's cluster.
     Cluster,
-    /// Asks the leader to reserve an id for a node with this record.
+    /// Asks the leader to reserve a node id for a new node. The record holds the node's roles, rack and feature levels.
     Id(NodeRecord),
-    /// Asks to become a member.
+    /// Asks the leader to accept the sender as a member of the quorum.
     Membership(Applicant),
 }
 
@@ -44,15 +45,16 @@ pub(super) struct ApplicationResponse {
 pub(super) enum Outcome {
     /// The leader grants the request, after a majority has confirmed its leadership. The value is the version of the leader's metadata.
     Granted(ImageVersion),
-    /// The id that was reserved.
+    /// The node id that the leader has reserved for the sender.
     Id(BrokerId),
     /// The responding node is not the leader. The value is the leader's address, or empty if that is unknown.
     Elsewhere(String),
     /// The applicant must retry later. The value explains the reason to the operator.
     Wait(String),
-    /// The node was decommissioned.
+    /// The leader refuses the applicant, because the applicant was decommissioned.
     Decommissioned,
-    /// Another process runs with this id. Earlier releases read this as a reason to wait.
+    /// Another process is running with the applicant's node id. The value is a message for the operator. Older releases decode this as
+    /// `Wait`.
     Duplicate(String),
 }
 
@@ -116,7 +118,7 @@ fn read_record(reader: &mut Reader<'_>) -> Option<NodeRecord> {
 }
 
 impl ApplicationResponse {
-    /// The responding node's incarnation id, or its cluster id if it has no incarnation.
+    /// The id of the responding node's quorum: the id from the last recovery, restore or import, or else the cluster id.
     pub(super) fn quorum(&self) -> Uuid {
         self.incarnation.unwrap_or(self.cluster)
     }

@@ -2,7 +2,8 @@
 //!
 //! - A second cluster is never created. A node creates a cluster only if *every* peer has answered, has the same `--peers`, and knows of no
 //!   quorum. Only the node with the lowest id does so.
-//! - A committed entry is therefore never forgotten. A majority stores it, and any of those nodes would report its quorum.
+//! - So a new, empty quorum never replaces committed entries: a majority stores each entry, and any node of that majority would report that
+//!   a quorum exists.
 //! - Peers that are listed without ids report their own ids. All nodes must then have found the same ids at the same addresses, because a
 //!   name can resolve differently on another machine.
 //! - On any mismatch, the node logs the problem and waits, so that an operator can fix it.
@@ -29,13 +30,13 @@ pub(super) struct PeerResponse {
 pub(super) enum Step {
     /// Wait, and then ask the peers again.
     Wait(Waiting),
-    /// A quorum exists. Bind the disk to its cluster and wait for the leader to call.
+    /// A quorum exists. Store its cluster id on disk, start Raft, and wait for the leader to contact this node.
     Join { cluster: Uuid },
     /// Create a quorum with these members.
     Initialize {
         /// The cluster id, if an earlier attempt has already chosen one.
         cluster: Option<Uuid>,
-        /// Every peer, this node among them.
+        /// The initial voters: all peers, including this node.
         members: BTreeMap<BrokerId, Founder>,
     },
 }
@@ -44,16 +45,16 @@ pub(super) enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Founder {
     pub(super) directory: Uuid,
-    /// Empty for a standalone node.
+    /// The address of the voter's quorum listener. Empty for a standalone node.
     pub(super) address: String,
 }
 
-/// The reason why a node is waiting.
+/// The reason why a starting node can neither join nor create a quorum yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Waiting {
     /// Peers that have not answered yet.
     Silent(Vec<Peer>),
-    /// Peers that were started with other `--peers`.
+    /// Peers whose `--peers` list differs from this node's list.
     OtherPeers(Vec<BrokerId>),
     /// Peers that do not stem from the same import or restore as this node.
     OtherImport(Vec<BrokerId>),
@@ -65,21 +66,21 @@ pub(super) enum Waiting {
         theirs: Uuid,
         ours: Uuid,
     },
-    /// One id answers at two addresses.
+    /// Two addresses of the peer list answer with the same node id.
     DuplicateId { node: BrokerId, peers: [Peer; 2] },
     /// None of the peers' addresses leads to this node.
     Unnamed(Vec<Peer>),
-    /// A peer's name resolves to several machines, so a different one may answer each time.
+    /// A peer's host name resolves to several machines, so a different machine may answer each call.
     Ambiguous(Peer),
     /// Peers that have not yet learned the ids of all other peers.
     Finding(Vec<BrokerId>),
     /// This peer has the lowest id, so it will create the cluster.
     Lowest(BrokerId),
-    /// A member of an existing cluster calls this node from this address.
+    /// A member of an existing cluster is contacting this node, so no new cluster may be created. The values are that member's id and IP.
     Called(BrokerId, core::net::IpAddr),
 }
 
-/// Returns the peers with their ids filled in, or `None` while an id is still unknown.
+/// Returns the peer list with each missing node id filled in from that peer's response. Returns `None` while any id is still unknown.
 pub(super) fn found(asked: &[PeerResponse]) -> Option<Vec<Peer>> {
     let named = |asked: &PeerResponse| {
         let said = || asked.hello.map(|hello| hello.node);
@@ -306,7 +307,7 @@ mod tests {
         }
     }
 
-    /// Builds the response of `node`. `is_named` says whether `--peers` includes its id.
+    /// Builds the response of `node`. `is_named` says whether the node's entry in `--peers` includes the node id.
     fn asked(node: i32, is_named: bool, hello: Option<Hello>) -> PeerResponse {
         let mut peer = peer(node);
         peer.id = peer.id.filter(|_| is_named);
@@ -349,7 +350,8 @@ mod tests {
         }
     }
 
-    /// Two of three disks were wiped, and the third node is down. That node may hold committed entries.
+    /// Two of three disks were wiped, and the third node is down. The two empty nodes must wait, because the third may hold committed
+    /// entries.
     #[test]
     fn a_majority_of_empty_nodes_does_not_begin_a_second_cluster() {
         let wait = Step::Wait(Waiting::Silent(vec![peer(3)]));
@@ -434,7 +436,7 @@ mod tests {
         assert_eq!(decide(&empty(1), &[]), begin);
     }
 
-    /// Returns the step of node `me` when the peers are listed without ids, and all nodes have received the same answers.
+    /// Returns the decision of node `me` if the peers are listed without ids, and every node has received the responses in `answers`.
     fn step_without_ids(me: i32, answers: &[(i32, Option<Hello>)]) -> Step {
         let mut asked: Vec<PeerResponse> = answers
             .iter()

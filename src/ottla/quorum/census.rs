@@ -15,11 +15,11 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// The result of contacting one address.
 #[derive(Debug)]
 pub(crate) enum Presence {
-    /// Nothing accepts a connection.
+    /// The connection attempt failed or timed out.
     Nobody,
     /// A process accepts connections but returned no valid `Hello`. The value is the error.
     Unknown(String),
-    /// A node, with the fields of its `Hello`.
+    /// An ottla node answered. The fields come from its `Hello` message.
     Node {
         node: BrokerId,
         directory: Uuid,
@@ -29,7 +29,7 @@ pub(crate) enum Presence {
     },
 }
 
-/// Queries all addresses concurrently. The query changes nothing on the nodes.
+/// Asks all quorum addresses concurrently which node is listening there. The query changes nothing on the nodes.
 pub(crate) async fn census(
     addresses: Vec<String>,
     security: &ClientSecurity,

@@ -1,20 +1,21 @@
 //! Repairs or replaces a node's copy of the quorum's log at startup, if that copy is damaged or missing.
 //!
-//! - The quorum's only member rebuilds its files if no entry is lost.
-//! - Any other node may have forgotten votes and acknowledgements. It takes a new identity as a voter, sets its files aside and
-//!   joins like a node with a new disk. Its data directory keeps its id, so the node keeps its partitions.
-//! - It takes this step only once enough other nodes answer to admit it again. Until then its files and its identity stay as
-//!   they are, so that an operator can still restore them.
+//! - A node that is the quorum's only member rebuilds its files from their intact parts, if that loses no entry.
+//! - Any other node may have forgotten votes and acknowledgements. Such a node takes a new voter id, moves its Raft files aside and joins
+//!   like a node with a new disk. The data directory keeps its id, so the node keeps its partitions.
+//! - The node discards its log only once enough other nodes are reachable to readmit it. Until then, the files and the voter id are
+//!   unchanged, so that an operator can still restore the log.
 
 use ottla_raft::{Raft, StartError, inspect};
 
 use super::{PEER_POLL_INTERVAL, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
 
-/// The smallest number of other nodes that can be a majority without this one.
+/// A node can copy a lost log only if at least this many other nodes exist. Fewer nodes cannot form a majority without the damaged node.
 const OTHERS_MIN: usize = 2;
 
 impl QuorumStartup {
-    /// Repairs a damaged or missing quorum log, or discards it so that the node copies the metadata from others. This may wait for them.
+    /// Repairs a damaged or missing quorum log, or discards the log so that the node copies the metadata from other nodes. Before
+    /// discarding the log, waits until those nodes are reachable.
     pub(super) async fn repair_log(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
         let repair_failed = |source| QuorumError::Repair {

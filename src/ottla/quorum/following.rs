@@ -1,4 +1,5 @@
-//! Updates the addresses that a node knows and stores whenever the membership changes.
+//! Background tasks that react to the quorum's membership. They keep the node's addresses of other members up to date, store its own
+//! address, and guard against the accidental creation of a second cluster.
 
 use std::sync::Arc;
 
@@ -7,7 +8,9 @@ use ottla_raft::Raft;
 use super::keeper::MembershipManager;
 use super::{ClusterIdentity, WARNING_INTERVAL};
 
-/// Follows the membership until the node stops. `would_found` is true if the node's settings would create a cluster on an empty disk.
+/// After each change of the membership, updates the known addresses, closes unneeded connections and stores this node's own address.
+/// `would_found` is true if the node's settings would create a new cluster on an empty disk, which causes a warning once there are several
+/// voters.
 pub(super) async fn run(
     keeper: Arc<MembershipManager>,
     identity: Arc<dyn ClusterIdentity>,
@@ -36,8 +39,8 @@ pub(super) async fn run(
     }
 }
 
-/// Keeps calling an address of `--join` or `--peers` while no member is there. Empty nodes that start there then know that the
-/// cluster exists, and do not create a second one.
+/// Keeps sending `Hello` to `address`, an entry of `--join` or `--peers`, while no member of the quorum has that address. A node that
+/// starts at the address with an empty disk thus learns that the cluster exists, and does not create a second cluster.
 pub(super) async fn greet_if_absent(keeper: Arc<MembershipManager>, address: String) {
     loop {
         let metrics = keeper.raft.metrics();
@@ -58,7 +61,7 @@ pub(super) async fn greet_if_absent(keeper: Arc<MembershipManager>, address: Str
     }
 }
 
-/// For a node without a quorum listener, warns periodically if its membership lists other nodes.
+/// Runs on a node without a quorum listener. Warns periodically if the stored membership lists other nodes, which this node cannot reach.
 pub(super) async fn warn_if_cut_off(raft: Raft) {
     let metrics = raft.metrics();
     let members = metrics.voters.iter().chain(&metrics.observers);

@@ -14,14 +14,14 @@ use crate::wire::reader::{DecodeError, Reader};
 use crate::wire::writer::{Segments, Writer};
 
 const MAGIC: i32 = i32::from_be_bytes(*b"OTHE");
-/// New fields are appended at the end, so an older node can still read the fields that it knows.
+/// The format version of `Hello`. Decoders ignore it: new fields are appended, so an older node can still read the fields that it knows.
 const VERSION: i16 = 1;
 
 /// A node's identity and its state in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) node: BrokerId,
-    /// The id of the directory that holds the node's quorum log. A wiped disk gets a new id.
+    /// The id of the directory that holds the node's quorum log, or the voter id that has replaced it. A wiped disk gets a new id.
     pub(super) directory: Uuid,
     /// The cluster that the node's disk belongs to.
     pub(super) cluster: Option<Uuid>,
@@ -29,14 +29,15 @@ pub(super) struct Hello {
     pub(super) is_initialized: bool,
     /// The digest of the node's `--peers`. Nodes create a cluster only if their digests are equal.
     pub(super) peers: PeersDigest,
-    /// The cluster's incarnation, or `None` if the cluster was never recovered, restored or imported. Only responses carry it.
+    /// The id that the cluster got at its last recovery, restore or import, if any. This field is sent in responses, but not in requests.
     pub(super) incarnation: Option<Uuid>,
 }
 
-/// Node ids with their possible quorum addresses.
+/// Pairs of a node id and a quorum address at which that node may be reachable.
 pub(super) type Addresses = Vec<(BrokerId, String)>;
 
-/// The addresses at which the responding node expects the other nodes. Older releases do not send these lists.
+/// The part of a `Hello` response that lists the addresses which the responding node has for the cluster's nodes. A list is `None` if the
+/// response comes from an older release that does not send it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Expected {
     /// The responding node's `--peers`.
@@ -103,7 +104,7 @@ impl Hello {
         self.encode_with(&Expected::default())
     }
 
-    /// Encodes this `Hello` as a response.
+    /// Encodes this `Hello` as a response, followed by the address lists in `expected`.
     pub(super) fn encode_with(&self, expected: &Expected) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
@@ -127,7 +128,7 @@ impl Hello {
         bytes_of(writer)
     }
 
-    /// The id that all members of one quorum share. It is the incarnation if there is one, and otherwise the cluster id.
+    /// The id that all members of one quorum share: the id from the last recovery, restore or import, or else the cluster id.
     pub(super) fn quorum(&self) -> Option<Uuid> {
         self.incarnation.or(self.cluster)
     }
@@ -202,7 +203,7 @@ mod tests {
             assert_eq!(Hello::decode(&bytes), Ok(hello));
             bytes.push(1);
             assert_eq!(Hello::decode(&bytes), Ok(hello));
-            // The answers of earlier releases end after 47 or 51 bytes.
+            // A truncated message is rejected, except at 47 and 51 bytes, which are the lengths of older releases' responses.
             for cut in (0..bytes.len() - 1).filter(|cut| ![47, 51].contains(cut)) {
                 assert!(Hello::decode(&bytes[..cut]).is_err());
             }

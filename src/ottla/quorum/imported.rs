@@ -14,7 +14,7 @@ use super::{PEER_POLL_INTERVAL, QuorumError, QuorumStartup, ThrottledWarning, me
 use crate::controller::MetadataMachine;
 use crate::metadata::{Publisher, snapshot};
 
-/// The snapshot that an import leaves beside the quorum's directory.
+/// The name of the metadata snapshot file that an import or restore writes next to the quorum's directory.
 pub(crate) const IMPORTED_METADATA: &str = "imported-metadata";
 
 impl QuorumStartup {
@@ -42,8 +42,8 @@ impl QuorumStartup {
             .map_err(failed)
     }
 
-    /// Waits until this node must create the quorum, and returns its own directory id and address. Returns `None` if another node has
-    /// created the quorum.
+    /// Waits until it is clear which node creates the quorum. If this node must create it, returns this node's directory id and address.
+    /// Returns `None` if another node has created the quorum.
     async fn wait_for_founder(&self) -> Option<Founder> {
         if !self.seeds.is_empty() {
             self.await_leader_at_seeds().await;
@@ -72,7 +72,8 @@ impl QuorumStartup {
         }
     }
 
-    /// Writes a quorum whose only voter is this node. As its leader, the node then adds the other peers.
+    /// Writes the Raft files of a new quorum, with the metadata snapshot in `file` and with this node as the only voter. The node adds the
+    /// other peers later, once it is the leader.
     fn create_quorum(&self, file: &dyn ottla_raft::fs::File, founder: Founder) -> io::Result<()> {
         let (disk, dir, node) = (&*self.config.disk, &self.config.log_dir, self.config.node);
         let mut state = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];

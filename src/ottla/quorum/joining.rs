@@ -1,10 +1,10 @@
-//! The applicant's side of joining a cluster. A node finds the leader and sends it an application whenever the cluster's record of the node
-//! is missing or outdated.
+//! The joining node's side of joining a cluster. The node finds the quorum's leader and sends it an *application*, a request for
+//! membership, whenever the cluster's record of the node is missing or outdated.
 //!
-//! - A node applies only to addresses that the operator gave, and to stored members that the roster accepts. A restored copy therefore does
-//!   not reach the original cluster.
-//! - A broker sends nothing while the leader calls it and its record is correct. A controller-only node has no broker heartbeats, so it
-//!   repeats its application instead.
+//! - A node starts its search only at addresses that the operator gave, and at stored addresses that `Roster` trusts. A restored copy
+//!   therefore does not reach the original cluster.
+//! - A broker sends no application while it receives Raft calls from the leader and the cluster's record is correct. A controller-only node
+//!   repeats its application periodically, as a substitute for broker heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,26 +28,27 @@ use crate::metadata::{BrokerId, ImageVersion};
 use crate::security::ClientSecurity;
 use crate::task;
 
-/// The initial delay between applications of a node that is not admitted yet. The delay grows up to `CHECK_INTERVAL`.
+/// The initial delay before a node repeats its request to join the quorum. The delay grows up to `CHECK_INTERVAL`.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A member searches for the leader after this long without a call from it. Failures are logged only once they have lasted this long.
+/// A member searches for the leader after this long without a Raft call from the leader. This is also how long requests to join must have
+/// been failing before a warning is logged.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
-/// How many observers are asked for the leader in one attempt, when no voter answers.
+/// How many randomly chosen observers a node asks for the leader's address, if the voters have not led it to the leader.
 const OBSERVERS_ASKED: usize = 3;
 
 /// The leader's latest decision on this node's request for membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Pending,
-    /// The leader granted the application. The values are the time when it was sent and the version of the leader's metadata.
+    /// The leader granted the request. The values are the time when this node sent the request, and the version of the leader's metadata.
     Granted(MonoMillis, ImageVersion),
     Decommissioned,
-    /// Another process runs with this node id. This process must exit, or it would take over the id when the other one restarts.
+    /// Another process is running with this node id. This process must exit, or it would take over the id when the other process restarts.
     Duplicate(String),
 }
 
-/// A node's description of itself, and the addresses to which it sends its application.
+/// What a node needs to request membership in the quorum: its own roles and address, and the addresses to which it sends the request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joining {
     pub(super) record: NodeRecord,
@@ -95,7 +96,7 @@ impl Joining {
         }
     }
 
-    /// Whether a running cluster already has this node's id as a member. The question changes nothing in that cluster.
+    /// Whether a reachable node of `--peers` or `--join` reports this node's id as a member. Asking changes nothing in that cluster.
     pub(crate) async fn is_member(config: &NodeConfig, security: &ClientSecurity) -> bool {
         let (connections, node) = (Peers::new(None, &[], security), config.node_id);
         let peers = config.peers.iter().chain(&config.membership.join);
@@ -165,12 +166,13 @@ impl Joining {
                         ..
                     }) => {
                         admission.send_replace(Admission::Duplicate(reason));
-                        // The node is about to exit. Keep the sender alive, because a closed channel would end the wait for admission.
+                        // The node is about to exit. Never return, because dropping `admission` would end `wait_until_admitted` and let
+                        // the startup continue.
                         return std::future::pending().await;
                     }
                     Ok(_) => {
-                        // The node was decommissioned. With an empty disk it waits instead of exiting, because it may be about to be
-                        // recommissioned.
+                        // This node was decommissioned. Exit only if the local membership still lists this node. A node with an empty disk
+                        // keeps retrying, because the operator may be about to recommission it.
                         if own_member(&metrics).is_some() {
                             admission.send_replace(Admission::Decommissioned);
                         }
@@ -182,7 +184,7 @@ impl Joining {
                     Err(reason) => failure = Some(reason),
                 }
             }
-            // A node that is listed in --peers already logs which voters are missing, so it only needs to log refusals here.
+            // For a broker that is listed in --peers, log only refusals. Another task already warns about unreachable voters.
             let failure =
                 failure.map(|it| (matches!(it, Failure::Refused(_)) || !is_listed).then_some(it));
             if is_known && failure.is_none() {
@@ -194,7 +196,7 @@ impl Joining {
         }
     }
 
-    /// Describes this node for an application. Returns `None` if it has no quorum listener.
+    /// Describes this node for a membership request. Returns `None` if the node's quorum address or cluster id is unknown.
     async fn applicant(&self, keeper: &MembershipManager, metrics: &Metrics) -> Option<Applicant> {
         let (me, roster) = (
             keeper.asking.doors.hello(),
@@ -202,7 +204,7 @@ impl Joining {
         );
         let is_unlisted = roster.address().is_none_or(|own| !roster.is_in_peers(&own));
         if roster.address().is_none() || (is_unlisted && own_member(metrics).is_none()) {
-            // Peers may be listed without ids. Asking them reveals whether one of them is this node.
+            // Entries of --peers may lack node ids. Ask each address, to find out whether one of the entries is this node.
             keeper.asking.ask_all().await;
         }
         if roster.address().is_none() {
@@ -231,7 +233,7 @@ impl Joining {
         })
     }
 
-    /// Lists the nodes to which an application can be sent, starting with the most likely leader.
+    /// Lists the nodes to which this node can send its membership request, starting with the most likely leader.
     fn targets(&self, keeper: &MembershipManager, metrics: &Metrics) -> Vec<Target> {
         let mut voters: Vec<_> = metrics.voters.iter().collect();
         voters.sort_by_key(|(id, _)| Some(**id) != metrics.leader);
@@ -269,26 +271,26 @@ fn own_member(metrics: &Metrics) -> Option<&ottla_raft::Member> {
         .or_else(|| metrics.observers.get(&metrics.node))
 }
 
-/// Whether this node's copies of the membership and the metadata describe it correctly.
+/// Whether the local Raft membership and the local metadata already match `applicant`, which is this node's description of itself.
 fn is_known(keeper: &MembershipManager, metrics: &Metrics, applicant: &Applicant) -> bool {
     let wanted = member(applicant.directory, applicant.address.clone());
-    // The leader's --peers may have another name for a listed node's address.
+    // For a node that is listed in --peers, the address need not match, because the leader's --peers may use another host name for it.
     let is_member = own_member(metrics).is_some_and(|own| {
         *own == wanted || (own.directory == wanted.directory && !applicant.record.has_joined)
     });
     is_member && keeper.has_record_of(applicant)
 }
 
-/// Why an application was not granted.
+/// The reason why a request to join the quorum has not succeeded.
 #[derive(Debug)]
 enum Failure {
-    /// No leader was reached.
+    /// No leader was reached, or the leader sends no metadata to this node. The text explains which.
     Unanswered(String),
     /// A node refused the request, or belongs to another quorum. The text explains that to the operator.
     Refused(String),
 }
 
-/// Pauses between attempts, and logs the reason once they have failed for a while.
+/// The backoff between attempts to join the quorum. It logs the cause once the attempts have been failing for `LEADER_SILENCE_MAX`.
 #[derive(Default)]
 struct Retry {
     since: Option<Instant>,
@@ -309,8 +311,8 @@ impl Retry {
     }
 }
 
-/// Repeats an application to `seeds` until a leader grants it. If `me` is given, the leader must belong to the same cluster and
-/// incarnation.
+/// Sends `application` to `seeds` repeatedly, until a leader decides on it. If `me` is given, only responses from the quorum that `me`
+/// belongs to are accepted.
 pub(super) async fn apply_until_granted(
     connections: &Peers,
     seeds: &[Peer],
@@ -415,7 +417,7 @@ async fn send_application(
     }
 }
 
-/// Formats the message that the node at `address` belongs to a different incarnation of this cluster.
+/// Formats the error message for a node at `address` that has this cluster's id, but stems from a different recovery, restore or import.
 pub(super) fn other_incarnation(address: &str) -> String {
     format!(
         "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \

@@ -1,7 +1,8 @@
-//! The task that maintains the quorum's membership. On the leader, it adapts the membership to the running nodes and the operator's orders.
-//! While there is no leader, it logs the reason.
+//! The task that maintains the quorum's membership. On the leader, the task adapts the membership to the running nodes and to operators'
+//! requests. While there is no leader, the task logs which voters are missing.
 //!
-//! Only this task changes the membership. The handlers of applications and orders record the desired change and wake the task.
+//! Only this task changes the membership. The handlers of join requests and operators' requests record the desired change and wake the
+//! task.
 
 mod admission;
 mod orders;
@@ -30,13 +31,13 @@ use crate::task;
 pub(crate) use orders::QuorumHandle;
 pub(crate) use registry::Registry;
 
-/// How often the task checks the leader and the membership.
+/// How often the membership task checks whether the quorum has a leader, and whether the membership needs a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// After this many checks without a leader, the node logs the reason. A normal election takes far less time.
+/// After this many consecutive checks without a leader, the node logs which voters are missing. A normal election takes far less time.
 const LEADERLESS_CHECKS_BEFORE_WARNING: u32 = 6;
-/// The warning is repeated after this many further checks.
+/// While the quorum has no leader, the warning about missing voters is repeated once in this many checks.
 const CHECKS_PER_WARNING: u32 = 20;
-/// How long the leader remembers an application. A node that has not been admitted yet applies again within this time.
+/// How long the leader remembers a node's request to join. A node that has not been admitted yet repeats its request within this time.
 const APPLICATION_COUNTS_FOR: Duration = Duration::from_secs(3);
 
 /// The state that the membership task shares with the handlers of nodes' requests to join and operators' requests to change the voters.
@@ -44,31 +45,33 @@ pub(super) struct MembershipManager {
     pub(super) raft: Raft,
     pub(super) asking: PeerPoller,
     leaving: WhoLeaves,
-    /// `None` if the quorum runs without a controller. Only the nodes of `--peers` can then be members.
+    /// Access to the node records in the metadata. `None` if the quorum runs without a controller, in which case only the nodes of
+    /// `--peers` can be members.
     registry: Option<Registry>,
     runtime: Handle,
     wake: Notify,
-    /// Held while an operator's request to change the voters is checked and stored, and during a leadership transfer that one asked for.
+    /// Serializes operators' requests. The lock is held while a change of the voters is checked and stored, and throughout a leadership
+    /// transfer that an operator has requested.
     ordering: tokio::sync::Mutex<()>,
     noted: Mutex<AdmissionState>,
 }
 
 #[derive(Default)]
 struct AdmissionState {
-    /// The nodes that have asked to join, each with the time at which the leader last reached it.
+    /// The nodes that are waiting to be added to the quorum, each with the time of its last accepted request.
     applicants: BTreeMap<NodeId, (Member, Instant)>,
     /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
     founders: BTreeMap<BrokerId, u16>,
-    /// Rate-limits the warnings about peers of another cluster or incarnation.
+    /// Rate-limits the warnings about peers that belong to another cluster, or to another recovery or restore of this cluster.
     strangers: ThrottledWarning,
 }
 
-/// The task's state for one term as the leader.
+/// The membership task's state for one Raft term in which this node is the leader.
 #[derive(Default)]
 struct LeaderState {
     /// The term in which `Raft::barrier` has confirmed that this node leads and has applied all earlier commits.
     term: Option<Term>,
-    /// When this leader first knew of each node. A node's silence counts only from then, because this node was not calling it before.
+    /// For each node, the time from which this leader counts the node's silence. Before that time, this leader was not calling the node.
     known_since: BTreeMap<NodeId, Instant>,
 }
 
@@ -95,7 +98,7 @@ impl MembershipManager {
         self.noted.lock()
     }
 
-    /// Runs for as long as the node does.
+    /// The main loop of the membership task. It runs until the node stops.
     pub(super) async fn run(self: Arc<Self>) {
         let (mut leaderless, mut reign) = (0_u32, LeaderState::default());
         let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
@@ -141,7 +144,7 @@ impl MembershipManager {
         if let Some(registry) = &self.registry {
             seating.dead = reign.dead_nodes(&metrics, &seen, registry);
             if let Some(node) = registry.dismiss_absent(&metrics, &mut seating) {
-                // If this fails, the next check retries it.
+                // Ignore a failure to remove the node's record, because the next check tries again.
                 drop(self.alter_nodes(AlterNodes::Forget(node)).await);
                 return;
             }
@@ -205,7 +208,8 @@ impl MembershipManager {
         }
     }
 
-    /// Returns this node, the recent applicants, and the peers of this cluster that answer, each with its current directory id and address.
+    /// Returns the nodes that are known to be running, each with its current directory id and address: this node, the nodes that recently
+    /// asked to join, and the nodes of `--peers` that answer and belong to this quorum.
     async fn reachable_nodes(&self) -> Vec<Seen> {
         let (asked, me) = (self.asking.ask_all().await, self.asking.doors.hello());
         let mut noted = self.admission_state();
@@ -267,7 +271,7 @@ impl MembershipManager {
             self.asking.doors.hello(),
         );
         if metrics.voters.is_empty() && self.asking.peers.is_empty() {
-            // A joining node already logs why its application has failed.
+            // This node is still joining, and `Joining::run` already logs why it has not been admitted.
             return;
         }
         let roster = self.asking.connections.roster();
@@ -298,7 +302,8 @@ impl MembershipManager {
 }
 
 impl LeaderState {
-    /// Returns the nodes that have been silent for too long. This includes nodes that have a metadata record but are not members.
+    /// Returns the nodes that have not answered the leader for `registry.replace_after`. Besides the quorum's members, this considers
+    /// nodes that only have a record in the metadata.
     fn dead_nodes(
         &mut self,
         metrics: &Metrics,
@@ -310,7 +315,8 @@ impl LeaderState {
         self.known_since = nodes
             .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
             .collect_tree();
-        // Restart the clock for nodes that are being added, because the leader has not called them yet.
+        // A running node that is not a voter with its current directory and address may not have been called by the leader yet. Count
+        // its silence from now.
         let arriving = seen
             .iter()
             .filter(|seen| metrics.voters.get(&seen.node) != Some(&seen.member));

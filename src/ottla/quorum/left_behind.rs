@@ -1,7 +1,7 @@
 //! In a cluster that may be a restored copy, finds the broker registrations that may still point to the original cluster.
 //!
-//! The metadata of a restored backup lists the original's brokers as active, with the addresses at which they still serve. A
-//! node that starts at a new address therefore distrusts the registration of every other node whose address has changed too.
+//! The metadata of a restored backup lists the original cluster's brokers as active, and those brokers may still be serving. A node that
+//! starts at a new quorum address therefore distrusts the broker registration of every other node whose quorum address has changed too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::hello::Hello;
 use super::transport::Peers;
 use super::{PeerPoller, node_id};
 
-/// The members whose stored addresses are not in `--peers`.
+/// The other members whose stored quorum addresses are not in `--peers`. Empty unless this node's own address has changed.
 #[derive(Clone, Debug)]
 pub(crate) struct MovedMembers {
     stored: BTreeMap<NodeId, String>,
@@ -48,7 +48,8 @@ impl MovedMembers {
         }
     }
 
-    /// Returns the ids of the moved members, except those whose old and new addresses lead to the same process.
+    /// Returns the ids of the members whose addresses have changed. A member is left out if its old and new addresses return the same
+    /// `Hello`, because then only its host name has changed.
     pub(crate) async fn nodes(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {

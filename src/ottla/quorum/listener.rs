@@ -3,9 +3,9 @@
 //! - Only a principal that counts as a node may make a private call. Kafka requests go to the broker's handlers, which apply the ACLs.
 //! - Until this node has found its cluster, it answers only `Hello`. A Raft call gets an empty response, which no caller mistakes for a
 //!   vote or an acknowledgement.
-//! - The node reports that it has no quorum only when it is certain. If its disk belongs to a cluster, it returns no `Hello` until its log
-//!   is open. After Raft has stopped, it still reports a quorum. Otherwise a wiped peer could mistake restarting nodes for empty ones, and
-//!   create a second history.
+//! - The node reports "no quorum" only when that is certain. If its disk belongs to a cluster, the node withholds its `Hello` until the
+//!   Raft log is open. After Raft has stopped, the node still reports a quorum. Otherwise a peer with a wiped disk could mistake restarting
+//!   nodes for empty nodes, and create the cluster a second time.
 //! - The Raft layer checks the identities in a call before the call has any effect.
 //! - Calls from brokers go to a service that the node installs later in its startup. Each connection has its own handler, which is dropped
 //!   when the connection closes.
@@ -37,7 +37,8 @@ use crate::wire::api::ApiKey;
 use crate::wire::header::HeaderError;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
-/// How long a call from a cluster member is remembered. A running member calls again well within this time.
+/// After a call from a member of an existing cluster, a node with an empty disk creates no new cluster for this long. A running member
+/// calls again well within this time.
 const CALLER_COUNTS_FOR: Duration = Duration::from_secs(5);
 
 /// A future that resolves to the body of a response. It runs on the listener's thread.
@@ -70,7 +71,7 @@ pub trait BrokerConnection {
     /// Answers a query for the lag of consumer groups.
     fn backlog(&self, body: BytesMut) -> CallAnswer;
 
-    /// Answers a request that another node relays to this broker, for example for a user of its console.
+    /// Answers a request that another node relays to this broker, for example on behalf of a user of that node's web console.
     fn relay(&self, body: BytesMut) -> CallAnswer;
 }
 
@@ -89,12 +90,12 @@ impl std::fmt::Debug for BrokerDoor {
 }
 
 impl BrokerDoor {
-    /// Installs the service, unless one is already installed.
+    /// Installs the service that answers calls from brokers. Does nothing if a service is already installed.
     pub fn serve(&self, brokers: Arc<dyn ServeBrokers>) {
         self.0.brokers().get_or_insert(brokers);
     }
 
-    /// Drops the service. It refers back to the quorum, so a stopped node would otherwise keep its memory and threads.
+    /// Drops the installed service at shutdown. The service and the quorum form a reference cycle, which would leak memory and threads.
     pub(super) fn close(&self) {
         self.0.brokers().take();
     }
@@ -105,9 +106,10 @@ struct Inner {
     roster: Roster,
     keeper: OnceLock<Weak<MembershipManager>>,
     raft: OnceLock<Raft>,
-    /// Set once `raft` has said that it is initialized.
+    /// Caches a positive result of `Raft::is_initialized`. It is also set if that call fails because Raft has stopped.
     has_quorum: AtomicBool,
-    /// Set if the disk has a cluster, but is known never to have taken part in its quorum.
+    /// Set at the first start after an import or restore. The disk then has a cluster id, but has never taken part in that cluster's
+    /// quorum.
     is_newly_imported: AtomicBool,
     last_member: Mutex<Option<(BrokerId, IpAddr, Instant)>>,
     brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
@@ -137,7 +139,8 @@ impl ListenerState {
         self.0.last_member.lock()
     }
 
-    /// Returns the member of an existing cluster that has called recently, but only while this node has no cluster.
+    /// Returns the id and IP address of a member of an existing cluster that has called this node recently. Returns `None` if there was no
+    /// such call, or if this node already belongs to a cluster.
     pub(super) fn calling_member(&self) -> Option<(BrokerId, IpAddr)> {
         let (node, address, at) = (*self.last_member())?;
         (self.hello().cluster.is_none() && at.elapsed() < CALLER_COUNTS_FOR)
@@ -166,12 +169,12 @@ impl ListenerState {
         hello.is_initialized = true;
     }
 
-    /// Lets the node answer `Hello` before it has opened a log.
+    /// Marks the node as newly imported or restored. Such a node answers `Hello` with "no quorum" even before its Raft log is open.
     pub(super) fn set_newly_imported(&self) {
         self.0.is_newly_imported.store(true, Ordering::Relaxed);
     }
 
-    /// Updates the digest of the peers after this node has learned their ids.
+    /// Sets the checksum of `--peers` that this node reports in its `Hello`. The checksum changes when the node learns missing peer ids.
     pub(super) fn set_peers(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock();
         hello.peers = peers;
@@ -303,7 +306,8 @@ impl Service for QuorumConnection {
                 } else if greeting.is_some_and(|it| it.cluster.is_none())
                     && doors.calling_member().is_some()
                 {
-                    // A cluster already exists. Withhold the `Hello`, so that the empty caller cannot create a second cluster.
+                    // The caller has an empty disk, but a member of an existing cluster has recently called this node. Withhold the
+                    // `Hello`, so that the caller cannot create a second cluster.
                     return answer(correlation_id, b"");
                 }
                 let expected = doors.0.roster.expected(asker);

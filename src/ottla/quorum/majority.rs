@@ -1,4 +1,4 @@
-//! Logs when this node leads the quorum without a majority, and when the majority is back.
+//! Logs when this node, as the quorum's leader, loses contact with a majority of the voters, and when it regains that contact.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use ottla_raft::{Raft, majority};
 use crate::task;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The warning is repeated after this many checks.
+/// While the leader has no majority, its warning is repeated once in this many checks.
 const CHECKS_PER_WARNING: u32 = 20;
 
-/// Runs for as long as the node does.
+/// Warns while this node is the leader but cannot reach a majority of the voters. Runs until the node stops.
 pub(super) async fn watch(raft: Raft) {
     let mut looks = 0_u32;
     let mut leadership = raft.leadership();
     loop {
         leadership.mark_unchanged();
         let before = raft.metrics();
-        // Only a leader has a majority to lose, so the other nodes need not wake.
+        // Only a leader can lose its majority. On other nodes, sleep until the leadership changes instead of polling.
         if looks == 0 && before.leader != Some(before.node) && leadership.changed().await.is_err() {
             return;
         }

@@ -1,8 +1,8 @@
 //! Distinguishes the nodes of this cluster from those of a restored copy. Pure.
 //!
 //! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's addresses.
-//! Only the nodes' own addresses and `--peers` differ. Before a connection carries any call, the caller therefore checks at which address
-//! the other node expects it.
+//! Only the nodes' own addresses and `--peers` differ. Before using a connection, the caller therefore asks which address the called node
+//! has on record for the caller. Below, the called node is said to *expect* the caller at that address.
 //!
 //! - An address that appears only in the membership is used only if the node there expects the caller at the caller's actual address.
 //! - An address in `--peers` is used unless the node there expects the caller at another address, at which a process with the caller's id
@@ -21,7 +21,8 @@ use super::hello::{Addresses, Expected, Hello, PeersDigest};
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 
-/// The addresses at which this node expects the nodes of its cluster. Clones share the learned addresses.
+/// The quorum addresses that this node knows for its cluster's nodes, from `--peers` and from the membership. They are used to tell this
+/// cluster's nodes from the nodes of a restored copy. Clones share the addresses that are learned at run time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     /// This node's id, if it is known.
@@ -41,13 +42,14 @@ struct Learned {
     reported_voters: Addresses,
 }
 
-/// Whether a node that has the right identity may be called.
+/// Whether another node, whose ids are as expected, belongs to this cluster or to another copy of the cluster, such as a restored backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Ours,
     /// The other node belongs to a different copy of this cluster.
     Foreign,
-    /// The other node expects this node at the given address. Either this node has moved, or it is a copy whose original still runs there.
+    /// The other node has a different address on record for this node, which is the value. Either this node has moved, or this node is a
+    /// restored copy whose original (its *twin*) still runs at that address.
     OursUnlessTwinAt(String),
 }
 
@@ -66,7 +68,7 @@ impl Roster {
         self.learned.lock()
     }
 
-    /// The address at which other nodes reach this one, once it is known.
+    /// The address at which other nodes reach this node's quorum listener, or `None` if it is not known yet.
     pub(super) fn address(&self) -> Option<String> {
         self.learned().address.clone()
     }
@@ -133,8 +135,8 @@ impl Roster {
         self.peers.iter().any(|peer| peer.address() == address)
     }
 
-    /// Judges a node by comparing both sides' `--peers`. `theirs` is `None` if the other node runs an early release that does not send
-    /// them.
+    /// Decides whether the node at `address` belongs to this copy of the cluster, by comparing its `--peers` (`theirs`) with this node's.
+    /// `theirs` is `None` if the other node runs an older release that does not send its list.
     fn judge_by_peers(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
         let expected = theirs.and_then(|theirs| self.own_address_in(theirs));
         let own = self.own_address_in(&self.peers);
@@ -173,7 +175,7 @@ mod tests {
 
     use super::*;
 
-    /// Nodes 1, 2 and so on, at these hosts.
+    /// Builds a `--peers` list with one node for each host. The node ids start at 1.
     fn peers(hosts: &[&str]) -> Vec<Peer> {
         let peer = |(id, host): (i32, &&str)| Peer {
             id: BrokerId::from_wire(id),

@@ -28,7 +28,7 @@ use link::{Identity, Link, OpenError};
 
 pub(crate) use link::host_port;
 
-/// The limits of a connection to a peer. The timeouts allow for several trips around the world, so a slower peer counts as down.
+/// The limits of a connection to another node. The timeouts cover several intercontinental round trips, so a slower node counts as down.
 const LIMITS: PeerLimits = PeerLimits {
     in_flight_count: 16,
     // Only the requests are large. Most responses are short acknowledgements.
@@ -50,9 +50,10 @@ const ADMIT_WITHIN: Duration = Duration::from_secs(6);
 /// The recipient of a request to join the cluster.
 #[derive(Clone, Debug)]
 pub(super) enum Target {
-    /// A node of the stored membership. It is called only if the [`Roster`] finds that it is not part of another copy of the cluster.
+    /// A node of the stored membership. Before the call, the [`Roster`] checks that the node belongs to this cluster, and not to another
+    /// copy of the cluster such as a restored backup.
     Member(Peer),
-    /// Any node that listens at this address, which came from the operator or from an accepted node.
+    /// Whichever node listens at this address. The address comes from `--join` or `--peers`, or from a redirect to the leader.
     Address(String),
 }
 
@@ -65,7 +66,7 @@ impl Target {
     }
 }
 
-/// Connections to the nodes that were called so far.
+/// The pool of connections to other nodes' quorum listeners. Connections are opened on demand.
 #[derive(Clone, Debug)]
 pub(super) struct Peers(Arc<PeersState>);
 
@@ -84,7 +85,7 @@ type Links = HashMap<(Destination, PrivateApi), Arc<Link>>;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Destination {
     addresses: Vec<String>,
-    /// The node and directory that must answer. With `None`, any node is accepted.
+    /// The node id and directory id that the called node must have. With `None`, any node is accepted.
     addressee: Option<Identity>,
 }
 
@@ -108,7 +109,7 @@ pub(super) enum CallError {
     Unknown(#[from] PeerError),
 }
 
-/// The reason why a `Hello` call or an application failed.
+/// The reason why a `Hello` call or a request to join has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AskError {
     #[error(transparent)]
@@ -144,7 +145,8 @@ impl Peers {
         &self.0.roster
     }
 
-    /// Closes the connections to nodes that are no longer members, and to plain addresses that are not in `--peers`.
+    /// Closes the connections to nodes that are no longer members. A connection that was opened by address alone, without an expected node
+    /// id, is closed unless its address is in `--peers`.
     pub(super) fn close_unneeded_links(&self, metrics: &Metrics) {
         let mut links = self.0.links.lock();
         links.retain(|(whom, _), _| match whom.addressee {
@@ -180,7 +182,7 @@ impl Peers {
         ))
     }
 
-    /// Notes which node answers at an address that was given without an id.
+    /// Records that `node` answers at `address`, an entry of `--peers` that has no node id.
     pub(super) fn found(&self, node: NodeId, address: &str) {
         let mut named = self.0.named.lock();
         named.insert(node, address.to_owned());
@@ -274,7 +276,8 @@ impl Peers {
             );
             Hello::decode_answer(&answer.await.ok()?).ok()
         };
-        // Send an empty request first, because a request with an id would keep an empty node from creating a cluster.
+        // Send the node id only to a recipient that has a quorum. A recipient with an empty disk would take the id as a call from an
+        // existing cluster, and would postpone creating a new cluster.
         ask(&[])
             .await
             .is_some_and(|(hello, _)| hello.is_initialized)
@@ -322,7 +325,7 @@ impl Carriers {
         Self::of_node(Peers::new(None, named, security).roster().clone(), security)
     }
 
-    /// Like `new`, but with the node's roster, so that each connection can check at which address the peer expects this node.
+    /// Like `new`, but shares the node's `roster` of addresses, which each connection uses to avoid calling another copy of the cluster.
     pub(crate) fn of_node(roster: Roster, security: &ClientSecurity) -> Self {
         Self {
             peers: Peers::of(roster.clone(), security),
@@ -330,7 +333,8 @@ impl Carriers {
         }
     }
 
-    /// Sends a checkup to a member. It travels as a `Hello`, which every release answers.
+    /// Sends a checkup (the periodic health check between two nodes) to `peer`, as the body of a `Hello` call, which every release answers.
+    /// Returns the response, or `None` if the call fails.
     pub(crate) async fn send_checkup(
         &self,
         peer: &Peer,
@@ -343,7 +347,7 @@ impl Carriers {
             .ok()
     }
 
-    /// Returns the node's roster, which all its connections must share.
+    /// Returns the node's shared `Roster` of quorum addresses, for creating further connection pools.
     pub(crate) fn roster(&self) -> Roster {
         self.peers.roster().clone()
     }
@@ -410,8 +414,8 @@ mod tests {
         }
     }
 
-    /// Starts a fake node 1 with this directory id and these peers, and returns its address. It answers other calls than `Hello` with
-    /// `directory`.
+    /// Starts a fake node 1 with the given directory id and `--peers`, and returns its address. The fake answers every call except `Hello`
+    /// with the bytes of `directory`.
     async fn node(directory: u128, peers: &[config::Peer]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();

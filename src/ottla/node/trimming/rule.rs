@@ -1,11 +1,12 @@
-//! Decides when the allocator has enough free memory to be worth a trim. Pure.
+//! Decides when to *trim* the heap, which returns the allocator's free memory to the operating system. Pure.
 //!
-//! A busy node soon uses its free memory again, so it is measured seldom, and trimmed only if two measurements in a row agree.
+//! A busy node soon reuses its free memory. Its heap is therefore measured less often, and trimmed only if two consecutive measurements
+//! both find enough free memory.
 
 const SURPLUS_MIN: u64 = 8 << 20;
 /// A trim is worthwhile only if the memory that it could return is at least the resident memory divided by this number.
 const SURPLUS_DIVISOR: u64 = 8;
-/// A busy node is measured only once in this many checks.
+/// On a busy node, only one in this many periodic checks measures the heap.
 const BUSY_CHECKS_PER_MEASUREMENT: u32 = 12;
 
 /// A measurement of the heap, in bytes.
@@ -24,15 +25,16 @@ impl Heap {
 
 #[derive(Debug, Default)]
 pub(super) struct Trimming {
-    /// The lowest amount of unused memory since the last trim. It estimates the part that cannot be returned, such as stacks and partly
-    /// used pages.
+    /// The lowest value of `Heap::unused` since the last trim. It estimates the unused memory that a trim cannot return to the system,
+    /// such as stacks and partly used pages.
     floor: i128,
     skipped_looks: u32,
     had_surplus: bool,
 }
 
 impl Trimming {
-    /// Whether to ask the allocator how much is allocated.
+    /// Decides whether this periodic check should measure the allocated bytes. A busy node skips most checks, and a small heap is not
+    /// measured.
     pub(super) fn should_measure(&mut self, resident: u64, is_busy: bool) -> bool {
         self.skipped_looks = self.skipped_looks.saturating_add(1);
         let is_due = !is_busy || self.skipped_looks >= BUSY_CHECKS_PER_MEASUREMENT;

@@ -1,7 +1,8 @@
-//! The leader's side of joining: it checks an application, stores the node's roles, and has the node added.
+//! The leader's side of joining. The leader checks a node's request to join (its *application*), stores the node's roles, and wakes the
+//! membership task, which adds the node.
 //!
 //! - A node's record is committed before the node becomes a member, so that no leader promotes it without knowing its roles.
-//! - A member is not replaced or moved while its process answers.
+//! - A member's directory id or address is not changed while another process with the member's id answers at the old address.
 
 use std::sync::Arc;
 
@@ -20,7 +21,8 @@ impl From<AlterError> for Outcome {
 }
 
 impl MembershipManager {
-    /// Answers an application that came over the network. The work runs on the quorum's runtime, which owns the connections.
+    /// Decodes a node's request to join, and returns the encoded response, or no bytes after a failure. The request is handled on the
+    /// quorum's runtime, which owns the connections to other nodes.
     pub(in crate::quorum) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
         let Some(application) = Application::decode(application) else {
             return Vec::new();
@@ -105,12 +107,13 @@ impl MembershipManager {
                 .check_applicant_address(&applicant, others.collect())
                 .await
             {
-                // The applicant is the real member, and a copy of it applied while it was down. Tell it to wait instead of exiting.
+                // The applicant is the stored member, and the other process is a copy that asked to join while the member was down.
+                // `Duplicate` would make the real member exit, so answer `Wait`.
                 Err(Outcome::Duplicate(reason)) if is_member => return Err(Outcome::Wait(reason)),
                 checked => checked?,
             }
         }
-        // The leader admits the nodes of its own --peers at any feature level.
+        // A node in the leader's own --peers skips `AlterNodes::Describe` if its record is correct, so it can join at any feature level.
         let is_listed = self
             .asking
             .connections
@@ -143,7 +146,8 @@ impl MembershipManager {
         Ok(())
     }
 
-    /// Checks that the applicant answers at its address, and that no other process with its id answers at one of `others`.
+    /// Checks that the applicant answers at the address that it gave, and that no second process with the same node id answers at any of
+    /// the addresses in `others`.
     async fn check_applicant_address(
         &self,
         applicant: &Applicant,
@@ -175,7 +179,7 @@ impl MembershipManager {
             )));
         }
         for other in others.iter().filter(|other| *other != address) {
-            // The old address may be an alias of the applicant. In that case the response lists the applicant's new address.
+            // `other` may be a second name for the applicant itself, which is no duplicate. The response then lists `address` for this id.
             if let Ok((hello, members)) = ask(other).await
                 && (hello.node, hello.quorum()) == (id, me.quorum())
                 && !members.contains(&(id, address.clone()))

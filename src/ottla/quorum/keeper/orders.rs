@@ -1,5 +1,6 @@
-//! Carries out an operator's orders. To add or remove a voter, it stores the request in the node's metadata record (its *seat*), and waits
-//! until this leader or the next has changed the membership.
+//! Carries out an operator's requests (*orders*) to add a voter, remove a voter or transfer the leadership. A change of the voters is
+//! stored in the `seat` field of the node's metadata record. The request then waits until this leader or a later leader has changed the
+//! membership.
 
 use std::fmt;
 use std::pin::Pin;
@@ -21,7 +22,7 @@ use crate::quorum::broker_id;
 /// The polling interval while an operator's request to change the voters or the leader is in progress.
 pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
 const ORDER_WITHIN: Duration = Duration::from_secs(15);
-/// A new leader has heard from every running member after this long.
+/// How long an operator's request is retried if a member seems to be behind. In this time, a new leader hears from every running member.
 const HEARD_WITHIN: Duration = Duration::from_millis(600);
 
 /// The handle through which the rest of the node reads the quorum's status and requests changes of the voters or the leader.

@@ -15,7 +15,7 @@ use crate::metadata::{BrokerId, Publisher};
 use crate::quorum::application::Applicant;
 use crate::quorum::node_id;
 
-/// The records of the nodes, and the controller that changes them.
+/// Access to the node records: they are read from `metadata`, and changed through `controller`.
 pub(crate) struct Registry {
     pub(crate) metadata: Publisher,
     pub(crate) controller: ControllerHandle,
@@ -68,8 +68,8 @@ impl Registry {
         }
     }
 
-    /// Marks the dead observers that are not brokers as leaving. Returns a node that has already left but still has a record, if there is
-    /// one.
+    /// Adds dead nodes to `seating.leaving.members`, except for registered brokers, voters, and nodes that are due to become voters.
+    /// Returns one leaving node that is no longer in the quorum, if there is any, so that the caller can remove the node's record.
     pub(super) fn dismiss_absent(
         &self,
         metrics: &Metrics,
@@ -93,7 +93,7 @@ impl Registry {
 }
 
 impl MembershipManager {
-    /// The record of a node in this node's copy of the metadata.
+    /// Returns the record of `node` from the local metadata, or the default record if none is stored.
     pub(in crate::quorum) fn record(&self, node: BrokerId) -> NodeRecord {
         let registry = self.registry.as_ref();
         registry

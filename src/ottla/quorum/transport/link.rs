@@ -4,10 +4,10 @@
 //!   when the caller times out, and the next call finds the connection open.
 //! - Only one attempt runs at a time, and all callers wait for it.
 //! - The link keeps an address for as long as it works, and moves on to the node's next address after a failed attempt.
-//! - Before the first call, the expected node must identify itself with `Hello`. An outdated `--peers` may point to another node, and if
-//!   its refusals counted as responses, the right address would never be tried. A peer that accepts the connection and closes it counts as
-//!   unreachable.
-//! - A copy of the cluster has the same identities, so the [`Roster`] must accept the node as well.
+//! - Before the first call, the expected node must identify itself with `Hello`. An outdated `--peers` may point to a different node.
+//!   Without this check, the link would stay connected to that wrong node and never try the right address. A peer that accepts the
+//!   connection and then closes it counts as unreachable.
+//! - The nodes of a restored copy of the cluster have the same ids as the original nodes, so the [`Roster`] must accept the node as well.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -26,7 +26,7 @@ use crate::security::ClientSecurity;
 use crate::task;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
-/// How long a node may take to identify itself.
+/// The timeout of the `Hello` call that identifies the node on a new connection.
 const HELLO_WITHIN: Duration = Duration::from_secs(1);
 
 /// The result of a connection attempt, which all waiting callers share.
@@ -34,7 +34,7 @@ type Opened = Result<Arc<PeerConnection>, Arc<OpenError>>;
 /// A connection attempt. The value is `None` while the attempt is in progress.
 type ConnectAttempt = watch::Receiver<Option<Opened>>;
 
-/// A node id and its directory id. A node with a wiped disk has a new identity, and refuses calls that are addressed to the old one.
+/// A node id and its directory id. A node with a wiped disk gets a new directory id, and refuses calls that carry the old directory id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::quorum) struct Identity {
     pub(super) node: NodeId,
@@ -46,14 +46,14 @@ pub(in crate::quorum) struct Identity {
 pub(super) struct Link {
     /// The addresses at which the node may be listening.
     addresses: Vec<String>,
-    /// The node and directory that must answer. With `None`, any node is accepted.
+    /// The node id and directory id that the called node must have. With `None`, any node is accepted.
     addressee: Option<Identity>,
     limits: PeerLimits,
     security: ClientSecurity,
     roster: Arc<Roster>,
     /// Whether this link has already logged that it found a node of another copy of the cluster.
     has_warned: AtomicBool,
-    /// Which of the addresses is tried next.
+    /// The index in `addresses`, modulo its length, of the address for the next connection attempt.
     next: AtomicUsize,
     /// The latest connection attempt, which may still be in progress.
     last: Mutex<Option<ConnectAttempt>>,
@@ -74,14 +74,16 @@ pub(in crate::quorum) enum OpenError {
     /// The peer has an unexpected node id or directory id.
     #[error("{address} is node {} with directory {}", found.node, found.directory)]
     Other { address: String, found: Identity },
-    /// The address is known only from the membership, and the node there does not expect this one.
+    /// The node at `address` may belong to another copy of the cluster: `address` is not in `--peers`, and that node does not have this
+    /// node's current address on record.
     #[error(
         "the node at {address}, an address stored in the metadata, was started with other --peers than this node and is not \
          called. This is expected in a copy of a running cluster. Otherwise give all nodes the same --peers, or give this \
          node --join"
     )]
     Foreign { address: String },
-    /// Another process with this node's id runs at `twin`, in the peer's cluster. This node is a copy, or its old process was not stopped.
+    /// The called node's cluster already has a running process with this node's id, at the address `twin`. Either this node is a restored
+    /// copy, or this node has moved and its old process was not stopped.
     #[error(
         "the node at {address} is not called, because its cluster has a running node with this node's id at {twin}. If this \
          node is a copy, remove the original's addresses from --peers. If it has moved, stop the old process"
@@ -155,7 +157,7 @@ impl Link {
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
             let is_of_a_copy = match error {
-                // A node without --peers needs no warning here, because the leader's response to its application explains the cause.
+                // A node without --peers needs no warning here, because it logs the cause when its request to join fails.
                 OpenError::Foreign { .. } => !self.roster.peers.is_empty(),
                 other => matches!(other, OpenError::Twin { .. }),
             };
@@ -209,7 +211,7 @@ impl Link {
     }
 }
 
-/// Requests the peer's `Hello`, and the addresses at which it expects the other nodes.
+/// Requests the peer's `Hello`, together with the addresses that the peer has on record for the cluster's nodes.
 async fn request_hello(
     connection: &PeerConnection,
     address: &str,
@@ -251,7 +253,7 @@ fn is_pending_or_open(opening: &ConnectAttempt) -> bool {
     match &*opening.borrow() {
         Some(Ok(connection)) => !connection.is_broken(),
         Some(Err(_)) => false,
-        // The attempt's task may have been dropped together with an earlier runtime.
+        // No result yet. The attempt is in progress only if its task still exists, which is not so after its runtime has shut down.
         None => opening.has_changed().is_ok(),
     }
 }
