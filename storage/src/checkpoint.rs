@@ -15,13 +15,13 @@ use crate::ids::{LeaderEpoch, Offset};
 
 /// The file in a partition's directory that lists its leader epochs.
 pub const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
-/// The file in a data directory that lists the recovery point of each log.
+/// The file in a data directory that lists each log's recovery point, the offset below which the log has been synced.
 pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
-/// The file in a data directory that lists the start offset of each log that starts above its first segment's base offset.
+/// The file in a data directory that lists log start offsets. A log needs an entry only if it starts above its first segment's base offset.
 pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 /// The file in a data directory that lists the high watermark of each log.
 pub const REPLICATION_FILE: &str = "replication-offset-checkpoint";
-/// The file in a data directory that lists the first dirty offset of each compacted log.
+/// The file in a data directory that lists, for each compacted log, the first offset that the cleaner has not compacted yet.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
 const VERSION: u32 = 0;
@@ -32,13 +32,13 @@ pub enum CheckpointError {
     /// The file is not valid UTF-8.
     #[error("checkpoint is not UTF-8")]
     Encoding,
-    /// The last line has no newline, so its last number may have been truncated to a different value.
+    /// The last line has no newline. The file may have been cut off in the middle of a number, so that number cannot be trusted.
     #[error("checkpoint ends within a line")]
     Unterminated,
-    /// The first line is not a version that this code reads.
+    /// The first line is missing or is not `0`, the only supported format version.
     #[error("checkpoint has no version line of {VERSION}")]
     Version,
-    /// The second line is not a number.
+    /// The second line, which holds the number of entries, is missing or is not a number.
     #[error("checkpoint has no count line")]
     Count,
     /// There are more or fewer entries than the second line says.
@@ -66,7 +66,7 @@ pub struct LogName {
     pub partition: u32,
 }
 
-/// The bytes of a leader epoch checkpoint.
+/// Encodes `cache` as the text of a `leader-epoch-checkpoint` file.
 pub fn encode_epochs(cache: &EpochCache) -> String {
     let entries = cache.entries();
     let mut out = header_lines(entries.len());
@@ -76,7 +76,7 @@ pub fn encode_epochs(cache: &EpochCache) -> String {
     out
 }
 
-/// Decodes a leader epoch checkpoint. An entry that conflicts with a later entry is dropped, as in `EpochCache::assign`.
+/// Decodes a leader epoch checkpoint. If two entries are out of order, the later entry replaces the earlier, as in `EpochCache::assign`.
 ///
 /// # Errors
 /// See [`CheckpointError`]. The caller must then rebuild the epochs from the batches.
@@ -92,7 +92,7 @@ pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
     Ok(EpochCache::from_entries(decode_entries(bytes, entry)?))
 }
 
-/// Encodes an offset checkpoint, such as that of recovery points, log start offsets or high watermarks.
+/// Encodes a checkpoint file that has one offset for each log, for example the recovery point or the high watermark.
 pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
     let mut out = header_lines(offsets.len());
     for (LogName { topic, partition }, offset) in offsets {
@@ -101,7 +101,7 @@ pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
     out
 }
 
-/// Reads an offset checkpoint.
+/// Decodes a checkpoint file that has one offset for each log.
 ///
 /// # Errors
 /// See [`CheckpointError`].
@@ -168,7 +168,7 @@ mod tests {
         }
     }
 
-    /// Written by Kafka 4.4.0's `LeaderEpochCheckpointFile` and `OffsetCheckpointFile`.
+    /// The sample texts in this test were written by Kafka 4.4.0's `LeaderEpochCheckpointFile` and `OffsetCheckpointFile`.
     #[test]
     fn the_encoding_matches_kafka() {
         let kafka = "0\n2\n0 0\n3 120\n";

@@ -2,10 +2,10 @@
 //!
 //! - All guarded files can be rebuilt from the log (invariant S8). A file that does not match its entry is rebuilt instead of used.
 //! - A file without an entry is trusted, because earlier releases write no entries. A damaged `checksums` file counts as empty.
-//! - A crash between writing a file and writing its entry leaves a mismatch. So does an earlier release that changes the file without
-//!   updating the entry. In both cases, the only cost is that the file is rebuilt.
-//! - Changes to a large `checksums` file are appended as additional lines. Earlier releases treat such a file as damaged, so it is
-//!   rewritten as one table when its log is closed.
+//! - A file can also differ from its entry without being damaged. A crash may come between the two writes, or an earlier release may change
+//!   the file without updating the entry. In both cases, the only cost is that the file is rebuilt.
+//! - Changes to a large `checksums` file may be appended as additional lines. Earlier releases treat a file with such lines as damaged, so
+//!   the file is rewritten without them when the log is closed.
 //!
 //! The format is described in docs/formats/log-directory.md.
 
@@ -25,10 +25,10 @@ use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 pub(crate) const FILE: &str = "checksums";
 /// The size limit of a `checksums` file. It leaves room for the entries of a million segments, and for as many outdated lines.
 const FILE_BYTES_MAX: u64 = 512 << 20;
-/// A file with at most this many entries fits in one disk block, so appending to it is no cheaper than rewriting it.
+/// A `checksums` file with at most this many entries fits in one disk block, so an append is no cheaper than a rewrite.
 const SMALL_FILE_ENTRIES_MAX: usize = 64;
 
-/// The checksums of one directory, read on first use. Only one thread at a time writes a directory's files.
+/// The CRCs in one directory's `checksums` file, which is read on first use. Callers must not write from two threads at the same time.
 #[derive(Debug)]
 pub(crate) struct Checksums {
     fs: Arc<dyn Fs>,
@@ -40,13 +40,14 @@ pub(crate) struct Checksums {
 #[derive(Debug, Default)]
 struct State {
     contents: Contents,
-    /// The file names whose entries were removed from memory, but are still in the `checksums` file. The next write removes them there too.
+    /// The file names whose entries have been removed from memory but are still on disk. The next write of the `checksums` file removes
+    /// these entries from the disk.
     dropped: Vec<String>,
 }
 
 impl State {
-    /// Whether `count` more lines may be appended. The file is rewritten once half of its lines are outdated, which keeps the amortized
-    /// cost of a change constant.
+    /// Whether the `checksums` file would still have at most two lines per live entry after `count` more lines. If not, the caller rewrites
+    /// the file instead of appending. This limit keeps the amortized cost of a change constant.
     fn may_append_lines(&self, count: usize) -> bool {
         self.contents.extent.lines + count <= 2 * self.contents.entries.len()
     }
@@ -62,8 +63,8 @@ impl Checksums {
         }
     }
 
-    /// Lets later changes be appended to the `checksums` file instead of rewriting it, whenever the switch `cheap_rolls` allows that. Call
-    /// [`Self::consolidate`] when you are done with the directory.
+    /// Allows later changes to be appended to the `checksums` file, which is cheaper than a rewrite. `cheap_rolls` is asked for permission
+    /// before each append. Call [`Self::consolidate`] before closing the log, because earlier releases cannot read appended lines.
     pub(crate) fn enable_appends(&self, cheap_rolls: &Arc<CheapRolls>) {
         self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
     }
@@ -93,12 +94,12 @@ impl Checksums {
         }))
     }
 
-    /// The CRC-32 that the file `name` must have, if it has an entry.
+    /// The recorded CRC-32 of the file `name`, or `None` if no checksum is recorded for that file.
     pub(crate) fn expected_crc(&self, name: &str) -> io::Result<Option<u32>> {
         self.with_state(|state| state.contents.entries.get(name).copied())
     }
 
-    /// The names of all files that have an entry, in ascending order.
+    /// The names of all files that have a recorded checksum, in ascending order.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
         self.with_state(|state| state.contents.entries.keys().cloned().collect())
     }
@@ -120,7 +121,7 @@ impl Checksums {
         self.record_written(files)
     }
 
-    /// Records the checksums of files that have already been written with these contents.
+    /// Records the checksums of files that the caller has already written. Each pair is a file's name and its contents.
     pub(crate) fn record_written(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
         let changes = files.iter().map(|(name, bytes)| Change {
             name: (*name).to_owned(),
@@ -134,7 +135,7 @@ impl Checksums {
         self.persist_changes(vec![Change::removal(name)])
     }
 
-    /// Drops the entries of deleted files from memory. The next write removes them from the `checksums` file.
+    /// Drops the checksums of the deleted files `names` from memory. The entries stay in the `checksums` file until its next write.
     pub(crate) fn forget(&self, names: impl IntoIterator<Item = String>) -> io::Result<()> {
         self.with_state(|state| {
             for name in names {
@@ -185,7 +186,7 @@ impl Checksums {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             opened => opened.map_err(Fault::of_call)?,
         };
-        // A different length means that a crash or a failed write has left a partial line, so the caller must rewrite the file.
+        // A crash or a failed write may have left a partial line. If the file's length is unexpected, make the caller rewrite the file.
         if file.stat().map_err(Fault::of_call)?.len != extent.bytes {
             return Ok(false);
         }

@@ -1,7 +1,7 @@
 //! The marker file `.kafka_cleanshutdown`, whose presence shows that a data directory was shut down cleanly.
 //!
 //! The node reads and *deletes* the marker at startup, before it serves anything. Otherwise the next crash would look like a clean
-//! shutdown. The broker epoch in the marker proves to the controller that the previous incarnation lost no data.
+//! shutdown. The broker reports the marker's broker epoch to the controller, as proof that the broker's previous run lost no data.
 
 use std::io;
 use std::path::Path;
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use crate::fs::{Fs, read_all};
 
-/// The file's name in the data directory.
+/// The name of the clean shutdown marker file in a data directory.
 pub const FILE: &str = ".kafka_cleanshutdown";
 
-/// Encodes a marker in Kafka's format.
+/// Encodes the contents of a clean shutdown marker file in Kafka's JSON format.
 pub fn encode(broker_epoch: i64) -> String {
     json!({ "version": 0, "brokerEpoch": broker_epoch }).to_string()
 }
@@ -22,7 +22,7 @@ pub fn encode(broker_epoch: i64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanStop {
     pub(crate) broker_epoch: Option<i64>,
-    /// The size of the partition journal at shutdown. It is `None` in the markers of earlier releases.
+    /// The size at shutdown of the partition journal, the file that records each partition's state. Earlier releases do not write the size.
     pub(crate) journal_bytes: Option<u64>,
 }
 
@@ -48,8 +48,8 @@ impl CleanStop {
     }
 }
 
-/// Returns the broker epoch in a marker. Returns `None` if the marker is malformed or has no epoch, like the empty markers of older
-/// brokers. Without an epoch, the controller cannot treat the shutdown as clean.
+/// Returns the broker epoch in a clean shutdown marker. Returns `None` if the marker is malformed, has an unknown version or has no valid
+/// epoch. For example, older brokers write empty markers. Without an epoch, the controller cannot treat the shutdown as clean.
 pub fn decode(bytes: &[u8]) -> Option<i64> {
     let value: Value = serde_json::from_slice(bytes).ok()?;
     let is_known = value.get("version").and_then(Value::as_i64) == Some(0);
@@ -63,7 +63,7 @@ pub fn decode(bytes: &[u8]) -> Option<i64> {
 mod tests {
     use super::*;
 
-    /// Written by Kafka 4.4.0's `CleanShutdownFileHandler`.
+    /// The sample text in this test was written by Kafka 4.4.0's `CleanShutdownFileHandler`.
     #[test]
     fn the_encoding_matches_kafka() {
         let kafka = r#"{"version":0,"brokerEpoch":42}"#;

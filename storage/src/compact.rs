@@ -1,16 +1,16 @@
 //! Log compaction. The *cleaner* removes all records of a key except the latest.
 //!
-//! A *round* cleans one log. First it reads the *dirty* part, which no earlier round has processed, and builds a map from each key to its
-//! latest offset. Then it copies the segments up to the end of that part, leaving out the superseded records. Each *group* of adjacent
-//! segments becomes one copy, and the log's writer replaces the originals with that copy.
+//! A *round* cleans one log. First the round reads the *dirty* part, which no earlier round has processed, and builds a map from each key
+//! to its latest offset. Then the round copies the segments up to the end of the dirty part, leaving out the superseded records. Each
+//! *group* of adjacent segments becomes one new segment, the *copy*. The log's writer replaces the original segments with the copy.
 //!
 //! - Only sealed segments are cleaned, and only below the high watermark, the last stable offset and the recovery point in the journal. No
 //!   later truncation, transaction abort or recovery scan is expected to reach those segments.
-//! - Offsets, epochs, sequences and the order of records never change. A copy ends at the offset at which its originals
-//!   end, so that a gap between two segments still means that something is lost.
+//! - Offsets, epochs, sequences and the order of records never change. A copy has the same end offset as the last segment that it replaces.
+//!   A gap between two segments therefore indicates lost records, even in a compacted log.
 //! - Every leader epoch keeps its first batch, even if that batch becomes empty, so the epoch's start can be rebuilt from the batches.
-//! - Readers can always read the latest value of each key. A copy replaces its originals atomically in the log's view. On disk this takes
-//!   several steps, and a crash after any of them leaves either the originals or the copy (see `swap`).
+//! - Readers can always read the latest value of each key, because they see a copy replace the original segments atomically. On disk the
+//!   replacement takes several steps. A crash after any step leaves either the originals or the copy (see `swap`).
 //! - If a round is needed only to remove expired tombstones or transaction markers, it skips the dirty part (see `deletes`).
 //! - If a log cannot be cleaned, the cleaner logs the reason and continues with the other logs.
 //!

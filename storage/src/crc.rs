@@ -1,4 +1,4 @@
-//! The CRC-32C of bytes that arrive in pieces.
+//! Computes a CRC-32C incrementally, over several byte slices.
 
 use crc_fast::{CrcAlgorithm, Digest};
 

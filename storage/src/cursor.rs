@@ -2,7 +2,7 @@
 //!
 //! A read beyond the end of the input returns `None`. No read panics or allocates. Integers are big-endian, as in every Kafka format.
 
-/// The unread rest of a buffer.
+/// Reads values from the front of a byte slice, and advances past each value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor<'a> {
     rest: &'a [u8],

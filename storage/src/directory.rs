@@ -1,11 +1,11 @@
-//! The state that all logs of a data directory share: the journal, the queue of the I/O thread, and the directory's health.
+//! The state that all logs of a data directory share, such as the partition journal, the I/O thread's job queue and the offline flag.
 //!
 //! This module also decides how the directory reacts to a failed file system call:
 //!
 //! - A *shortage* is a lack of disk space, file descriptors or memory. It is temporary, so the failed job is retried later. While the disk
 //!   is full, the directory refuses appends but still serves reads.
-//! - Invariant S7: a failed sync, or any other fault that is not a shortage, takes the directory offline until a restart. Nothing is
-//!   retried.
+//! - Invariant S7: a failed sync takes the directory offline until the node restarts. So does any other fault that is not a shortage. The
+//!   failed call is not retried.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -60,7 +60,7 @@ pub(crate) enum Fault {
     /// A sync failed, so the contents of the disk are unknown (invariant S7).
     #[error("fsync failed")]
     Sync(#[source] io::Error),
-    /// A call other than a sync failed, and the cause is not a shortage.
+    /// A call other than a sync failed, and not for lack of disk space, file descriptors or memory.
     #[error("a file system call failed")]
     Call(#[source] io::Error),
 }
@@ -77,7 +77,7 @@ impl Fault {
         }
     }
 
-    /// Classifies the error of [`Fs::sync_dir`]. That call opens the directory first, so it can also fail for lack of descriptors.
+    /// Classifies an error of [`Fs::sync_dir`]. `sync_dir` opens the directory first, so it can also fail for lack of file descriptors.
     pub(crate) fn of_sync_dir(error: io::Error) -> Self {
         if is_out_of_resources(&error) {
             Self::OutOfResources(error)
@@ -107,7 +107,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Whether the error is temporary. This is the same test as [`Fault::is_passing`], but does not consume the error.
+/// Whether the error reports a lack of disk space, file descriptors or memory. A retry may succeed after such an error.
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
     is_full(error) || is_out_of_resources(error)
 }
@@ -136,13 +136,13 @@ pub(crate) struct Directory {
     pub(crate) cleaned: CleanedOffsets,
     pub(crate) holdups: Holdups,
     pub(crate) doubts: Arc<doubts::Doubts>,
-    /// The logs that were taken out of use but kept on disk, with the names of their `-stray` subdirectories.
+    /// The logs that the node no longer uses but keeps on disk. Each entry has the log's key and the name of its `-stray` subdirectory.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
     pub(crate) checksums: Checksums,
     pub(crate) cheap_rolls: Arc<cheap_rolls::CheapRolls>,
     pub(crate) open_files: Arc<OpenFiles>,
     crowded_from: usize,
-    /// The open logs that are compacted.
+    /// The open logs that have compaction enabled. The cleaner picks its work from these logs.
     compacted: Mutex<BTreeMap<LogKey, Weak<LogShared>>>,
     health: Arc<Health>,
     is_full: AtomicBool,
@@ -211,12 +211,12 @@ impl Directory {
         self.health.fail(source);
     }
 
-    /// Why the directory is offline, if it is.
+    /// The failure that took the directory offline, or `None` if the directory is online.
     pub(crate) fn failure(&self) -> Option<Arc<DirectoryFailure>> {
         self.health.failure().cloned()
     }
 
-    /// Whether the directory has so many logs that it writes no index and snapshot files for the small ones.
+    /// Whether the directory has at least `crowded_from` logs. Such a directory skips the index and snapshot files of small logs.
     pub(crate) fn is_crowded(&self) -> bool {
         self.journal.len() >= self.crowded_from
     }
@@ -262,7 +262,8 @@ impl Directory {
         }
     }
 
-    /// Reacts to a fault. A full disk suspends appends, a resource limit is only logged, and any other fault takes the directory offline.
+    /// Reacts to a failed file operation. A full disk suspends appends. A lack of file descriptors or memory is only logged. Any other
+    /// fault takes the directory offline.
     pub(crate) fn handle(&self, fault: Fault) {
         match fault {
             Fault::Full => self.mark_full(),
@@ -276,13 +277,13 @@ impl Directory {
         self.compacted.lock().insert(log.key, Arc::downgrade(log));
     }
 
-    /// Unregisters a log from the cleaner, because the log was closed or is not compacted.
+    /// Unregisters a log from the cleaner. Call it when the log is closed or compaction is disabled for the log.
     pub(crate) fn remove_compacted(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
         self.holdups.forget(key, &Kind::OF_CLEANER);
     }
 
-    /// The open logs that are compacted.
+    /// Returns the open logs that have compaction enabled.
     pub(crate) fn compacted(&self) -> Vec<Arc<LogShared>> {
         let mut compacted = self.compacted.lock();
         compacted.retain(|_, log| log.upgrade().is_some_and(|log| !log.is_closed()));

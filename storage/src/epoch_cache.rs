@@ -1,9 +1,10 @@
 //! The leader epoch cache, which records the offset at which each leader epoch of a log starts. Pure.
 //!
-//! Invariant R6: replicas compare these histories to find the offset at which their logs diverge, and the follower truncates there.
+//! Invariant R6: a follower compares its epochs with the leader's epochs to find the offset at which the logs diverge, and truncates there.
 //!
 //! - Both the epochs and their start offsets are strictly increasing.
-//! - A missing entry is worse than an extra entry, so entries are added both at elections and from batch headers.
+//! - A missing entry is worse than an extra entry. So an epoch is recorded when a replica becomes the leader, and also when a batch with a
+//!   new epoch is appended.
 //! - A lookup of an epoch above all known epochs returns "unknown", never the log end offset.
 
 use crate::ids::{LeaderEpoch, Offset};
@@ -17,17 +18,16 @@ pub struct EpochEntry {
     pub start: Offset,
 }
 
-/// Where an epoch ends in this log.
+/// The result of looking up the end offset of a leader epoch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The requested epoch or, if the log does not have it, the closest lower epoch. If there is no lower one either, it is the requested
-    /// epoch.
+    /// The log's highest epoch that is not above the requested epoch. If all of the log's epochs are higher, this is the requested epoch.
     pub epoch: LeaderEpoch,
-    /// The offset after the last record of that epoch.
+    /// The offset after the last record of `epoch`.
     pub end: Offset,
 }
 
-/// The epochs of one log, lowest first.
+/// The leader epochs of one log with their start offsets, in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochCache {
     entries: Vec<EpochEntry>,
@@ -41,7 +41,7 @@ impl EpochCache {
         }
     }
 
-    /// The cache that results from assigning `entries` in order.
+    /// Builds a cache by calling `assign` for each of `entries` in order.
     pub fn from_entries(entries: impl IntoIterator<Item = EpochEntry>) -> Self {
         let mut cache = Self::new();
         for entry in entries {
@@ -50,8 +50,8 @@ impl EpochCache {
         cache
     }
 
-    /// Records that `epoch` begins at `start`, and removes conflicting entries. Returns true if the cache changed, in which case the caller
-    /// must write the checkpoint.
+    /// Records that `epoch` begins at `start`, and removes conflicting entries. Returns true if the cache changed. The caller must then
+    /// rewrite the `leader-epoch-checkpoint` file.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if self
             .entries
@@ -60,7 +60,7 @@ impl EpochCache {
         {
             return false;
         }
-        // Remove the entries with the same or a higher epoch or start offset. They describe records that have been truncated.
+        // Remove each entry whose epoch is at least `epoch` or whose start is at least `start`. Such an entry has no records in the log.
         while self
             .entries
             .last()
@@ -82,7 +82,7 @@ impl EpochCache {
             });
         }
         let higher = self.entries.partition_point(|entry| entry.epoch <= epoch);
-        // If no entry is higher, the requested epoch is newer than this log, and its end is unknown.
+        // If no entry has a higher epoch, the requested epoch is newer than all epochs of this log. Its end is unknown, so return `None`.
         let end = self.entries.get(higher)?.start;
         let floor = higher.checked_sub(1).and_then(|i| self.entries.get(i));
         Some(EpochEnd {
@@ -110,8 +110,8 @@ impl EpochCache {
         is_change
     }
 
-    /// Removes the epochs that end at or below the new log start offset `start`. The epoch that contains `start` then begins there. Returns
-    /// true if the cache changed.
+    /// Removes the epochs that end at or below `start`, the new log start offset. The epoch that contains `start` gets `start` as its new
+    /// start offset. Returns true if the cache changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let below = self.entries.partition_point(|entry| entry.start <= start);
         let Some(index) = below.checked_sub(1) else {
@@ -130,7 +130,7 @@ impl EpochCache {
         self.entries.clear();
     }
 
-    /// The highest epoch.
+    /// The entry with the highest epoch, or `None` if the cache is empty.
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
@@ -179,8 +179,8 @@ mod tests {
         assert_eq!(end_of(&cache, 1, 30), Some((1, 10)));
     }
 
-    /// Regression: consecutive elections without appends left entries at the log end offset. No truncation removed them, so the follower
-    /// never converged with its leader.
+    /// Regression test: elections without appends left epoch entries at the log end offset. Truncation did not remove these entries, so the
+    /// follower never converged with its leader.
     #[test]
     fn truncating_at_the_log_end_removes_an_empty_epoch() {
         let mut cache = cache(&[(1, 0), (2, 10)]);

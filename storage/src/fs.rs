@@ -2,7 +2,7 @@
 //!
 //! - A write is visible immediately, but durable only after [`File::sync`].
 //! - Creating, renaming or removing a file is durable only after [`Fs::sync_dir`] on its directory.
-//! - [`Fs::create_dir`] is durable when it returns, because every file that is later synced in the new directory depends on that.
+//! - [`Fs::create_dir`] makes the new directory durable before it returns. Otherwise a crash could lose synced files with their directory.
 //! - An implementation never retries a failed sync. It returns the error, and the caller takes the data directory offline (invariant S7).
 //!
 //! [`StdFs`] is the real implementation. Tests also use an in-memory disk, and a wrapper over real files that can discard unsynced writes.
@@ -44,7 +44,7 @@ pub enum OpenMode {
 pub struct DirEntry {
     /// The name, without the directory.
     pub name: String,
-    /// Whether it is a directory.
+    /// Whether the entry is a subdirectory.
     pub is_dir: bool,
 }
 
@@ -53,7 +53,7 @@ pub struct DirEntry {
 pub struct FileStat {
     /// Length in bytes.
     pub len: u64,
-    /// Time of the last change.
+    /// The file's modification time.
     pub modified: WallMillis,
 }
 
@@ -66,12 +66,12 @@ pub struct Space {
     pub available: u64,
 }
 
-/// An open file. It has no cursor: each read or write names its byte position, so the readers and the single writer can share it.
+/// An open file. Each read or write specifies its own byte position, so several readers and one writer can share the handle.
 pub trait File: Debug + Send + Sync {
     /// Reads from `position` until `buf` is full or the file ends; returns the bytes read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// Writes the buffers one after the other at `position` with one system call; may write less than asked.
+    /// Writes `bufs` consecutively at `position` with one system call. Returns the number of bytes written, which may be less than asked.
     ///
     /// Writing at the end extends the file. A full disk causes the error `StorageFull`.
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
@@ -82,8 +82,8 @@ pub trait File: Debug + Send + Sync {
 
     /// Starts to write the data to the disk without waiting for it, so that the next [`File::sync`] takes less time.
     ///
-    /// It makes nothing durable, and it may do nothing at all. After an error, the caller must take the data directory offline
-    /// (invariant S7).
+    /// This method makes nothing durable, and an implementation may do nothing at all. After an error, the caller must take the data
+    /// directory offline (invariant S7).
     fn start_sync(&self) -> io::Result<()> {
         Ok(())
     }
@@ -91,13 +91,13 @@ pub trait File: Debug + Send + Sync {
     /// Truncates the file to `len` bytes, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves room for the first `len` bytes. Outside Linux, this also extends a shorter file to that length.
+    /// Reserves disk space for the file's first `len` bytes. On systems other than Linux, a shorter file is also extended to `len` bytes.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
     /// Returns the file's length and modification time.
     fn stat(&self) -> io::Result<FileStat>;
 
-    /// Sets the time of the last change.
+    /// Sets the file's modification time.
     fn set_modified(&self, modified: WallMillis) -> io::Result<()>;
 
     /// The descriptor, for `sendfile`; `None` if the file lives in memory.
@@ -109,38 +109,38 @@ pub trait Fs: Debug + Send + Sync {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
 
-    /// The names in a directory, sorted.
+    /// Returns the entries of `dir`, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
-    /// Creates the directory and its missing parents, making each durable before creating the next. If the directory already exists, its
-    /// entry is still synced, because a killed process may have left it unsynced.
+    /// Creates `dir` and its missing parents, and makes each directory durable before creating the next. If `dir` already exists, its
+    /// parent is synced anyway, because a killed process may have created `dir` without that sync.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Renames a file or a directory, replacing a file of the new name atomically.
+    /// Renames a file or a directory. If a file named `to` exists, that file is replaced atomically.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file, or a directory with all that it holds. `NotFound` if there is none.
+    /// Removes a file, or a directory with all its contents. Fails with `NotFound` if `path` does not exist.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the entries of `dir` durable. An error for lack of file descriptors or memory means that the sync was not attempted. Any other
-    /// error takes the data directory offline (invariant S7).
+    /// Makes the entries of `dir` durable. An error for lack of file descriptors or memory means that the sync was not attempted. After any
+    /// other error, the caller must take the data directory offline (invariant S7).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Creates `path` if needed and locks it against other processes until the returned file is dropped.
     ///
-    /// `WouldBlock` if another process holds it.
+    /// Fails with `WouldBlock` if another process holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
     /// The capacity and free space of the volume that holds `dir`.
     fn space(&self, dir: &Path) -> io::Result<Space>;
 
-    /// Free bytes on the volume that holds `dir` which an unprivileged process may not use.
+    /// The number of free bytes that are reserved for privileged processes, on the volume that holds `dir`.
     fn reserved(&self, _dir: &Path) -> io::Result<u64> {
         Ok(0)
     }
 }
 
-/// Opens a file, or returns `None` if there is none.
+/// Opens a file, or returns `None` if the file does not exist.
 pub(crate) fn open_if_exists(
     fs: &dyn Fs,
     path: &Path,
@@ -161,8 +161,8 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resu
     }
 }
 
-/// Makes reads of `file` go to the disk and leave the page cache as it is (`O_DIRECT`). Returns false if the file system does not
-/// support that. After it has succeeded, the file must be read with [`read_direct_at`].
+/// Enables `O_DIRECT` on `file`, so that reads bypass the page cache. Returns false if `O_DIRECT` does not work for this file. If the
+/// result is true, the file must be read with [`read_direct_at`].
 pub(crate) fn bypass_cache(file: &dyn File) -> bool {
     if let Some(fd) = file.fd()
         && set_direct(fd, true).is_ok()
@@ -176,7 +176,7 @@ pub(crate) fn bypass_cache(file: &dyn File) -> bool {
     false
 }
 
-/// Like [`File::read_at`], with the alignment that `O_DIRECT` requires.
+/// Like [`File::read_at`], for a file with `O_DIRECT` enabled. Reads through an aligned buffer, so `buf` and `position` may be unaligned.
 pub(crate) fn read_direct_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
     const BLOCK: usize = 4096;
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;

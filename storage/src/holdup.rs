@@ -1,8 +1,8 @@
 //! Tracks *holdups*, the conditions that currently delay retention or compaction of the logs in a data directory.
 //!
-//! - The writer, retention and the cleaner record a holdup when they encounter it, and clear it when it is over. Listing the holdups
-//!   therefore needs no scan of the logs and no disk I/O.
-//! - Most holdups are normal and end by themselves. The caller that lists them decides which have lasted too long.
+//! - A log's writer, retention and the cleaner each record the holdups that they encounter, and clear the holdups that have ended. Listing
+//!   the holdups therefore needs no scan of the logs and no disk I/O.
+//! - Most holdups are normal and end by themselves. The code that reads the list decides which holdups have lasted too long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,31 +14,32 @@ use crate::journal::LogKey;
 use crate::log::LogShared;
 use crate::time::{MonoMillis, WallMillis};
 
-/// How far a record's timestamp may be ahead of the broker's clock under the default of `message.timestamp.after.max.ms`.
+/// The default of `message.timestamp.after.max.ms`, which limits how far a record's timestamp may be ahead of the broker's clock.
 const DEFAULT_TIMESTAMP_AFTER_MAX: Duration = Duration::from_hours(1);
 
-/// Something that a log's retention or compaction waits for.
+/// A condition that delays the retention or compaction of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holdup {
-    /// The log's oldest open transaction.
+    /// The log has an open transaction. The fields describe the oldest open transaction.
     Transaction {
         /// The transaction's producer.
         producer: ProducerId,
         /// The offset of the transaction's first record.
         first_offset: Offset,
-        /// When the transaction became the oldest, or when the log was opened. Record timestamps are not used, because clients choose them.
+        /// When this transaction became the log's oldest open transaction, or when the log was opened if that is later. Record timestamps
+        /// are not used, because clients choose them.
         since: MonoMillis,
     },
-    /// A timestamp in the future keeps `retention.ms` from expiring the first segment.
+    /// The log's first segment has a timestamp in the future, so the segment does not reach the age that `retention.ms` requires.
     RetentionTimestamp(Postdated),
     /// The next segment to compact has a timestamp in the future, so it does not reach the age that `min.compaction.lag.ms` requires.
     CompactionTimestamp(Postdated),
-    /// A round of compaction is under way.
+    /// The cleaner is compacting the log now.
     Round {
-        /// When the round last read or wrote anything.
+        /// When the cleaner last made progress on this log, by starting the compaction or by reading or writing.
         advanced_at: MonoMillis,
     },
-    /// The log is due for compaction, but its latest rounds have failed.
+    /// The log needs compaction, but the latest attempts have failed.
     Failures {
         /// The time of the first failure.
         first_at: MonoMillis,
@@ -49,11 +50,11 @@ pub enum Holdup {
         /// The error of the latest failure.
         reason: String,
     },
-    /// Invariant R10: expired tombstones or markers cannot be removed yet, because another replica has not been compacted beyond them.
+    /// Expired tombstones or transaction markers must stay, because some replica is not known to be compacted beyond them (invariant R10).
     Deletes {
         /// When the earliest tombstone or marker expired.
         horizon: WallMillis,
-        /// `delete.retention.ms`.
+        /// The topic's `delete.retention.ms`.
         delete_retention: Duration,
     },
 }
@@ -65,12 +66,13 @@ pub struct Postdated {
     pub timestamp: WallMillis,
     /// The offset after the segment's last record.
     pub end: Offset,
-    /// The configured delay that counts from `timestamp`, such as `retention.ms` or `min.compaction.lag.ms`.
+    /// How long after `timestamp` the segment may be deleted (`retention.ms`) or compacted (`min.compaction.lag.ms`).
     pub wait: Duration,
 }
 
 impl Postdated {
-    /// Whether the timestamp is so far ahead that it more than doubles the configured wait, even after allowing for normal clock skew.
+    /// Whether the timestamp is ahead of `now` by more than `wait` plus one hour for clock skew. The segment then waits more than twice as
+    /// long as configured.
     pub fn is_far_ahead(&self, now: WallMillis) -> bool {
         self.timestamp
             > now
@@ -79,7 +81,7 @@ impl Postdated {
     }
 }
 
-/// The kind of a `Holdup`, that is, of a delay of retention or compaction. A log has at most one holdup of each kind.
+/// The variants of `Holdup` without their data. Each kind is a reason for delayed retention or compaction, and a log has it at most once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Transaction,
@@ -141,9 +143,8 @@ impl LogShared {
         self.update_holdup(kind, |_| holdup);
     }
 
-    /// Replaces the log's holdup of this kind with the result of `change`. Does nothing if the log is closed, or if the holdup is about
-    /// compaction and the log is no longer compacted. The cleaner may still report holdups for such logs, and nothing would ever clear
-    /// them.
+    /// Replaces the log's recorded delay (`Holdup`) of this kind with the result of `change`. Does nothing if the log is closed, or if
+    /// `kind` concerns compaction and compaction is now disabled. A late report from the cleaner would otherwise never be cleared.
     pub(crate) fn update_holdup(
         &self,
         kind: Kind,

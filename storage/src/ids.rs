@@ -22,7 +22,7 @@ macro_rules! non_negative {
             /// The highest value.
             pub const MAX: Self = Self(<$raw>::MAX);
 
-            /// Returns `None` for a negative number, which means "none", "unknown" or a special request.
+            /// Converts a number from the protocol. Returns `None` if it is negative, which the protocol uses for values such as "unknown".
             pub const fn from_wire(raw: $raw) -> Option<Self> {
                 if raw >= 0 { Some(Self(raw)) } else { None }
             }
@@ -32,7 +32,7 @@ macro_rules! non_negative {
                 self.0
             }
 
-            /// The wire form of an optional value: -1 is "none".
+            /// Converts an optional value to the protocol's number, with -1 for `None`.
             pub const fn to_wire(value: Option<Self>) -> $raw {
                 match value {
                     Some(value) => value.0,
@@ -66,7 +66,7 @@ non_negative! {
 }
 
 non_negative! {
-    /// The identity of an idempotent or transactional producer: an `i64` from 0.
+    /// The id of an idempotent or transactional producer. It is a non-negative `i64`.
     ProducerId(i64)
 }
 
@@ -81,7 +81,7 @@ non_negative! {
 }
 
 impl Offset {
-    /// The offset `count` records later, or `None` beyond [`Offset::MAX`].
+    /// Adds `count` to the offset. Returns `None` if the sum exceeds [`Offset::MAX`].
     pub const fn checked_add(self, count: u64) -> Option<Self> {
         match self.0.checked_add_unsigned(count) {
             Some(raw) => Some(Self(raw)),
@@ -89,20 +89,20 @@ impl Offset {
         }
     }
 
-    /// The offset `count` records later, at most [`Offset::MAX`].
+    /// Adds `count` to the offset, saturating at [`Offset::MAX`].
     #[must_use]
     pub const fn saturating_add(self, count: u64) -> Self {
         Self(self.0.saturating_add_unsigned(count))
     }
 
-    /// The offset `count` records earlier, at least 0.
+    /// Subtracts `count` from the offset, saturating at 0.
     #[must_use]
     pub const fn saturating_sub(self, count: u64) -> Self {
         let raw = self.0.saturating_sub_unsigned(count);
         if raw < 0 { Self::ZERO } else { Self(raw) }
     }
 
-    /// The offset of the record after this one, at most [`Offset::MAX`].
+    /// Adds 1 to the offset, saturating at [`Offset::MAX`].
     #[must_use]
     pub const fn next(self) -> Self {
         self.saturating_add(1)
@@ -125,7 +125,7 @@ impl From<u32> for Offset {
 }
 
 impl LeaderEpoch {
-    /// The next epoch, or `None` beyond [`LeaderEpoch::MAX`].
+    /// The next epoch, or `None` if this epoch is [`LeaderEpoch::MAX`].
     pub const fn next(self) -> Option<Self> {
         match self.0.checked_add(1) {
             Some(raw) => Some(Self(raw)),
@@ -156,14 +156,14 @@ impl Sequence {
         Self((self.0.unsigned_abs().wrapping_sub(count) & 0x7fff_ffff) as i32)
     }
 
-    /// The sequence that must follow this one.
+    /// The next sequence number, wrapping from `i32::MAX` to 0.
     #[must_use]
     pub const fn next(self) -> Self {
         self.wrapping_add(1)
     }
 }
 
-/// The text was not 22 characters of URL-safe base64 for 16 bytes.
+/// The text is not a valid id. An id has 16 bytes, written as 22 characters of URL-safe base64.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a base64url uuid of 22 characters")]
 pub struct ParseIdError;
@@ -176,12 +176,12 @@ macro_rules! uuid_id {
         pub struct $name(Uuid);
 
         impl $name {
-            /// Wraps a UUID. The all-zero UUID is accepted, so callers must handle it where it means "none".
+            /// Wraps a UUID. Kafka uses the all-zero UUID for "no id", but this function does not reject that value.
             pub const fn new(uuid: Uuid) -> Self {
                 Self(uuid)
             }
 
-            /// The identity as 16 big-endian bytes.
+            /// The id as a UUID.
             pub const fn uuid(self) -> Uuid {
                 self.0
             }
@@ -243,7 +243,7 @@ fn parse_base64url(text: &str) -> Option<u128> {
         .try_fold(0_u128, |raw, c| Some((raw << 6) | sextet(c)?))?;
     let [last] = last else { return None };
     let low = sextet(last)?;
-    // The four spare bits must be zero, so that each id has only one text form.
+    // The last character has four unused bits. They must be zero, so that each id has only one text form.
     (low.trailing_zeros() >= 4).then_some((high << 2) | (low >> 4))
 }
 

@@ -1,9 +1,10 @@
 //! Imports a partition directory that Apache Kafka wrote. The result is a cleanly closed ottla log (decision 0038).
 //!
-//! - Kafka's files are only read. Every batch is read once and checked (invariants S2, S3, S4).
+//! - Kafka's files are never modified. Each imported batch is checked for its offset order, epoch order and CRC (invariants S2, S3, S4).
 //! - Indexes, producer state and aborted transactions are rebuilt from the batches, because Kafka maintains those files by different rules.
 //! - An offset gap between two segments is covered by a new segment with an empty batch (a filler), so no imported segment is modified.
-//! - A segment is hard-linked only if it is sealed, synced and committed, so that Kafka will not modify it. All others are copied.
+//! - A segment is hard-linked only if it is sealed, synced and committed, because Kafka will not modify such a segment. All other segments
+//!   are copied.
 
 mod files;
 mod read;
@@ -27,7 +28,7 @@ use files::NewLog;
 pub use read::{FileEnd, read_batches, segments};
 pub use restored::{RestoreOptions, RestoredLog};
 
-/// A log of a stopped Kafka broker, with the offsets that the broker's checkpoints have for it.
+/// A log of a stopped Kafka broker. The offsets come from that broker's checkpoint files.
 #[derive(Clone, Debug)]
 pub struct KafkaLog {
     /// The partition's directory.
@@ -42,35 +43,35 @@ pub struct KafkaLog {
     pub high_watermark: Offset,
     /// The offset below which all records were synced.
     pub recovery_point: Offset,
-    /// Whether the broker shut down cleanly. If so, an invalid batch is always damage, and never an interrupted write.
+    /// Whether Kafka shut down cleanly. If so, an invalid batch cannot come from an interrupted write, and makes the import fail.
     pub is_clean: bool,
 }
 
 /// How a log is imported.
 #[derive(Clone, Copy, Debug)]
 pub struct ImportOptions<'a> {
-    /// The directory to create for the log. With `None`, nothing is written.
+    /// The directory to create for the imported log. With `None`, the log is only checked and nothing is written.
     pub to: Option<&'a Path>,
     /// The device id of `to`. Segments on that device may be hard-linked. With `None`, all segments are copied.
     pub links_on: Option<u64>,
-    /// The present time.
+    /// The current time, which decides which producer ids have expired.
     pub now: WallMillis,
-    /// `producer.id.expiration.ms`.
+    /// `producer.id.expiration.ms`: how long the state of an inactive producer is kept.
     pub producer_expiry: Duration,
 }
 
 /// The result of importing a log.
 #[derive(Clone, Debug, Default)]
 pub struct ImportedLog {
-    /// The log's entry for the partition journal, or `None` if no file was written.
+    /// The state to record for the log in the data directory's partition journal. `None` if the import wrote no files.
     pub state: Option<LogState>,
     /// The offset after the last record.
     pub log_end: Offset,
-    /// The size of the segments that are hard links.
+    /// The total size in bytes of the segments that are hard-linked to Kafka's files.
     pub linked_bytes: u64,
-    /// The size of the segments that are copies.
+    /// The total size in bytes of the segments that are copied from Kafka's files.
     pub copied_bytes: u64,
-    /// The number of bytes that were not imported because of a torn write. This includes all bytes after that write.
+    /// The number of bytes left out because a crash had interrupted a write. It counts from the incomplete batch to the end of the log.
     pub torn_bytes: u64,
     /// The first gap between the end offset of one segment and the base offset of the next, if there is any.
     pub first_gap: Option<Range<Offset>>,
@@ -85,7 +86,7 @@ pub enum ImportError {
          those records in Kafka, or copy them to a new topic"
     )]
     OldFormat(PathBuf),
-    /// A batch that Kafka had synced fails a check.
+    /// A segment is damaged in a way that an interrupted write does not explain. The fields are its path and the byte position.
     #[error(
         "{0} is damaged at byte {1}. Let Kafka copy this replica again from another node, or restore the file from a backup"
     )]
@@ -107,8 +108,8 @@ pub enum ImportError {
 struct ReplayedState {
     log_start: Offset,
     order: LogOrder,
-    /// The epochs from Kafka's checkpoint, or `None` once a batch contradicts them. They are preferred to `seen_epochs`, because they
-    /// include epochs whose batches compaction has removed.
+    /// The leader epochs from Kafka's checkpoint. `None` if the checkpoint is unreadable or a batch contradicts it. The checkpoint is
+    /// preferred to `seen_epochs`, because it also lists epochs whose batches compaction has removed.
     listed_epochs: Option<EpochCache>,
     seen_epochs: EpochCache,
     producers: ProducerStates,
@@ -130,7 +131,7 @@ impl ReplayedState {
         }
     }
 
-    /// If the log ends below `offset`, records the gap and continues at `offset`.
+    /// If the batches read so far end below `offset`, records the missing offsets as a gap and expects the next batch at `offset`.
     fn skip_to(&mut self, offset: Offset) {
         let (end, epoch) = (self.order.next_offset(), self.order.last_epoch());
         if end < offset {
@@ -162,10 +163,10 @@ impl ReplayedState {
 }
 
 impl KafkaLog {
-    /// Checks the log, calls `each` for every batch, and writes the new log durably.
+    /// Checks Kafka's log and calls `each` for every imported batch. If `options.to` is set, also writes and syncs the new log.
     ///
     /// # Errors
-    /// [`ImportError`]. The caller removes what was written.
+    /// [`ImportError`]. After an error, the caller must delete the partly written directory.
     pub fn import(
         &self,
         options: ImportOptions<'_>,
@@ -201,7 +202,7 @@ impl KafkaLog {
             let is_final =
                 next.is_some_and(|next| next <= self.high_watermark.min(self.recovery_point));
             if let Some(new) = new.as_ref().filter(|_| !is_final && base > log_start) {
-                // Write a producer snapshot, so that a follower that truncates this segment need not replay the earlier segments.
+                // This segment may still be truncated. A producer snapshot at its start avoids replaying the earlier segments in that case.
                 new.write_snapshot(base, &replay.producers)?;
             }
             let (segment, end) = read_segment(&path, (base, next), &mut replay, each)?;

@@ -1,11 +1,11 @@
 //! The sparse offset index and time index of a segment, in Kafka's layout. Pure.
 //!
-//! - Invariant S8: an index is only a cache. Losing, rebuilding or rejecting it changes the result of no request. A lookup may return a
-//!   position before its target, but never after it.
+//! - Invariant S8: an index is only a cache. Requests return the same results if an index is lost, rebuilt or rejected. A lookup may return
+//!   a position before the wanted batch, but never after that batch.
 //! - In the offset index, offsets and positions strictly increase. In the time index, timestamps strictly increase and offsets never
 //!   decrease. An append that violates this order is rejected, and a file that violates it is corrupt.
-//! - The active segment's indexes are in memory, where one writer appends to them and readers use snapshots. A sealed segment's indexes are
-//!   read from its files.
+//! - The active segment's indexes are in memory. One writer appends entries, and readers use snapshots. A sealed segment's indexes are read
+//!   from the index files.
 //!
 //! The layout is in docs/formats/indexes.md.
 
@@ -35,7 +35,7 @@ use crate::ids::Offset;
 /// The maximum size of an index file.
 pub(crate) const INDEX_BYTES_MAX: u64 = 1 << 30;
 
-/// Why an entry or an index file is refused.
+/// Why an entry cannot be added to an index, or why an index file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {
     /// The index has reached its maximum number of entries.
@@ -46,7 +46,7 @@ pub enum IndexError {
         /// The number of entries in the index.
         entries: usize,
     },
-    /// The offset is not within `i32::MAX` of the segment's base.
+    /// The offset is below the segment's base offset, or more than `i32::MAX` above it.
     #[error("offset {offset} does not fit the segment at {base}")]
     OutOfRange {
         /// The segment's base offset.
@@ -67,9 +67,9 @@ pub enum IndexError {
     Size {
         /// The segment's base offset.
         base: Offset,
-        /// The file's size.
+        /// The size of the index file in bytes.
         size: usize,
-        /// The entry's size.
+        /// The size of one entry in bytes.
         entry_size: usize,
     },
 }
@@ -84,7 +84,8 @@ fn relative_offset(base: Offset, offset: Offset) -> Result<u32, IndexError> {
         .ok_or(IndexError::OutOfRange { base, offset })
 }
 
-/// Binary search: returns the first index in `0..len` for which `is_before` is false, or `len`. It must be false for all later indexes too.
+/// Finds by binary search the first index in `0..len` for which `is_before` is false. Returns `len` if there is no such index. Once
+/// `is_before` is false, it must be false for all higher indexes.
 pub(crate) fn partition_point(len: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, len);
     while low < high {

@@ -1,13 +1,13 @@
-//! The partition journal, which records the state of every log in a data directory, so that the node knows it without opening the logs.
+//! The partition journal, which records the state of every log in a data directory. The node can read these states without opening a log.
 //!
 //! The journal is one append-only file of checksummed records. Each record holds the whole state of one log, so the last record of a log is
 //! its current state. The format is described in docs/formats/partition-journal.md.
 //!
 //! - A log is marked dirty before its first unsynced write. It is marked clean only after all its writes are synced.
-//! - An invalid record counts as a torn tail only if no intact record follows it. Otherwise the journal is damaged. The reader then skips
-//!   the damage, and distrusts every log whose last record comes before it.
-//! - Any thread may call `put`, which never syncs. Only the I/O thread may call `compact`. `sync` blocks on the disk, so a data core must
-//!   not call it.
+//! - Invalid bytes count as a write that a crash interrupted (a *torn tail*) only if no intact record follows. Otherwise the journal is
+//!   damaged. The reader skips the damage. If a log's last intact record comes before the damage, the log's state counts as outdated.
+//! - Any thread may call `put`, which never syncs. Only the I/O thread may call `compact`. The threads that serve requests must not call
+//!   `sync`, because it waits for the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,14 +30,14 @@ pub use format::{DecodeError, Entry, Records, decode_header, header};
 use format::{FileFormat, PLAIN, WITH_WRITE_AHEAD};
 pub(crate) use replay::{Replayed, replay};
 
-/// The file's name in the log directory.
+/// The name of the partition journal's file in a data directory.
 pub const FILE_NAME: &str = "partition-journal";
-/// Below this size a journal is never rewritten.
+/// A journal of up to this many bytes is not compacted, however many of its records are obsolete.
 const COMPACT_ABOVE_BYTES: u64 = 1 << 20;
-/// A journal is rewritten when it exceeds this multiple of the size of its current records.
+/// A journal is compacted when it is more than this many times as large as it would be with only the latest record of each log.
 const COMPACT_AT_RATIO: u64 = 4;
 
-/// One log of a directory: a topic id and a partition number.
+/// Identifies a log within a data directory, by topic id and partition number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogKey {
     /// The topic's id.
@@ -61,17 +61,17 @@ pub struct LogState {
     pub topic: Arc<str>,
     /// All records below this offset are on stable storage.
     pub recovery_point: Offset,
-    /// The log end offset when this state was recorded. It is still exact if `is_dirty` is false.
+    /// The log end offset when this state was recorded. If `is_dirty` is false, the log still ends at this offset.
     pub log_end: Offset,
     /// The first offset that may be read.
     pub log_start: Offset,
-    /// The last high watermark that the log's owner reported.
+    /// The last high watermark that the replica reported to the log.
     pub high_watermark: Offset,
     /// The log's latest leader epoch, which may have no batch yet.
     pub last_epoch: Option<LeaderEpoch>,
     /// Base offset of the active segment.
     pub active_base: Offset,
-    /// Bytes of the active segment, up to `log_end`.
+    /// The size in bytes that the active segment had when the log ended at `log_end`.
     pub active_size: u64,
     /// Whether the log may have unsynced writes.
     pub is_dirty: bool,
@@ -83,25 +83,25 @@ pub enum JournalError {
     /// The file does not start with a valid journal header.
     #[error("{path} is not a partition journal")]
     NotAJournal {
-        /// The file.
+        /// The path of the rejected file.
         path: PathBuf,
     },
-    /// The file was written by a later version.
+    /// A later release of ottla wrote the file, in a format that this release cannot read.
     #[error(
         "{path} has format {found}, and this version reads up to {known}: use the newer ottla that wrote it"
     )]
     Newer {
-        /// The file.
+        /// The path of the rejected file.
         path: PathBuf,
-        /// The version in the file.
+        /// The format version in the file's header.
         found: u32,
         /// The newest version that this release reads.
         known: u32,
     },
-    /// The file system failed.
+    /// A file system call failed.
     #[error("{path}")]
     Io {
-        /// The file.
+        /// The path on which the call failed.
         path: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
@@ -117,7 +117,7 @@ impl JournalError {
     }
 }
 
-/// The open journal of a directory.
+/// The open partition journal of a data directory. It is an append-only file that records the state of each log.
 #[derive(Debug)]
 pub struct Journal {
     fs: Arc<dyn Fs>,
@@ -126,7 +126,7 @@ pub struct Journal {
     /// Whether a sync has failed. The mutex also serialises syncs, because the kernel reports an error to only one concurrent caller.
     has_sync_failed: Mutex<bool>,
     existed_at_start: bool,
-    /// If the file was damaged, the logs whose last record may be lost.
+    /// The logs whose latest record may have been lost to damage in the journal. `None` if no damage was found at startup.
     outdated: Option<BTreeSet<LogKey>>,
 }
 
@@ -135,16 +135,16 @@ struct Inner {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The new file of a rewrite, until its rename is durable. Meanwhile every record is written to both files.
+    /// The rewritten file that will replace `file`. Until its rename is durable, every new record is written to both files.
     successor: Option<RewrittenFile>,
-    /// The records that arrive while a rewrite fills its new file. They are appended to that file afterwards.
+    /// Buffers the records that are appended while the journal is being rewritten. The rewrite then adds them to the new file.
     records_during_rewrite: Option<Vec<u8>>,
     logs: BTreeMap<LogKey, LogState>,
     /// The approximate size of a journal with exactly one record for each entry of `logs`.
     live_bytes: u64,
     appended: u64,
     synced: u64,
-    /// The number of the last record that removed a log.
+    /// The sequence number of the last record that removed a log. `sync_removals` uses it to decide whether a sync is needed.
     last_removal: u64,
 }
 
@@ -153,7 +153,7 @@ struct RewrittenFile {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The number of the last record that the rewrite has synced to this file.
+    /// The sequence number of the last journal record that is durable in this file.
     synced: u64,
 }
 
@@ -161,7 +161,7 @@ impl Journal {
     /// Whether `dir` has a journal that [`Journal::open`] would read. A file without a complete, valid header does not count.
     ///
     /// # Errors
-    /// [`JournalError`]; nothing was changed.
+    /// [`JournalError`] if the file cannot be read, or has a newer format than this release supports.
     pub fn is_there(fs: &dyn Fs, dir: &Path) -> Result<bool, JournalError> {
         let path = dir.join(FILE_NAME);
         let mut head = [0; format::HEADER_BYTES];
@@ -173,7 +173,7 @@ impl Journal {
             Ok(_) => match decode_header(&head) {
                 Ok(_) => Ok(true),
                 Err(error @ DecodeError::Newer { .. }) => Err(JournalError::of_header(path, error)),
-                // Leave the decision to the caller. The directory's other files show whether this is a damaged journal or a foreign file.
+                // Report that there is no journal. From the directory's other files, the caller decides whether a journal was damaged.
                 Err(DecodeError::NotAJournal) => Ok(false),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -181,10 +181,10 @@ impl Journal {
         }
     }
 
-    /// Opens the journal of `dir`, cutting a torn tail, or starts an empty one.
+    /// Opens the journal of `dir`, and removes an incomplete write from its end. Creates an empty journal if `dir` has none.
     ///
     /// # Errors
-    /// [`JournalError`]; nothing was changed.
+    /// [`JournalError`] if the header is invalid or has a newer format, or if a file system call fails.
     pub fn open(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
         let journal = Self::read(fs, dir, None)?;
         let mut head = [0; format::HEADER_BYTES];
@@ -198,7 +198,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the journal without repairing it, or creates it if there is none. `stop` is the clean-shutdown marker, if one was found.
+    /// Opens the journal of `dir` without repairing it. Creates an empty journal if `dir` has none. `stop` holds the contents of the clean
+    /// shutdown marker, if that file exists.
     pub(crate) fn read(
         fs: &Arc<dyn Fs>,
         dir: &Path,
@@ -210,7 +211,7 @@ impl Journal {
             source,
         };
         let file = match fs.open(&path, OpenMode::Existing) {
-            // A file shorter than a header is left over from a crash during its creation. It holds no record, so it is replaced.
+            // Use the file only if it has a complete header. A shorter file holds no records, and is replaced below.
             Ok(file) if file.stat().map_err(io)?.len >= format::HEADER_BYTES as u64 => file,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
             _ => {
@@ -246,12 +247,13 @@ impl Journal {
         Ok(torn > 0)
     }
 
-    /// If the file was damaged when it was opened, the logs whose last record may be lost. Logs may also be missing altogether.
+    /// The logs whose latest record may have been lost to damage in the journal, or `None` if no damage was found at startup. A log that
+    /// lost all its records is not in the set.
     pub(crate) fn outdated(&self) -> Option<&BTreeSet<LogKey>> {
         self.outdated.as_ref()
     }
 
-    /// The length of the file.
+    /// The size of the journal in bytes, up to the end of its last record.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.lock().len
     }
@@ -281,7 +283,7 @@ impl Journal {
         logs: BTreeMap<LogKey, LogState>,
         existed_at_start: bool,
     ) -> Self {
-        // The records of a killed process may be only in the page cache, so an existing journal counts as unsynced.
+        // If the previous process was killed, its last records may be only in the page cache. So treat an existing journal as unsynced.
         let inherited = u64::from(existed_at_start);
         let inner = Inner {
             format,
@@ -319,7 +321,7 @@ impl Journal {
         self.lock().logs.get(&key).cloned()
     }
 
-    /// All logs, by key.
+    /// The recorded states of all logs, sorted by key.
     pub fn logs(&self) -> Vec<(LogKey, LogState)> {
         let inner = self.lock();
         inner
@@ -329,12 +331,12 @@ impl Journal {
             .collect()
     }
 
-    /// The number of logs.
+    /// The number of logs that the journal lists.
     pub fn len(&self) -> usize {
         self.lock().logs.len()
     }
 
-    /// Whether there is no log.
+    /// Whether the journal lists no logs.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -350,7 +352,7 @@ impl Journal {
     /// Appends a record that removes a log from the journal, and returns the record's number.
     ///
     /// # Errors
-    /// As [`Journal::put`].
+    /// The write failed. The journal then still lists the log.
     pub fn remove(&self, key: LogKey) -> io::Result<u64> {
         self.append(Entry::Removed(key))
     }
@@ -358,7 +360,7 @@ impl Journal {
     fn append(&self, entry: Entry) -> io::Result<u64> {
         let record = entry.encode()?;
         let mut inner = self.lock();
-        // After a partial write, the fragment lies beyond `len`, where the next record overwrites it.
+        // If this write fails halfway, `len` does not advance, so the next record overwrites the partial record.
         write_all_at(&*inner.file, &record, inner.len)?;
         if let Some(successor) = &mut inner.successor {
             write_all_at(&*successor.file, &record, successor.len)?;
@@ -383,10 +385,10 @@ impl Journal {
         Ok(inner.appended)
     }
 
-    /// Syncs the journal if it has an unsynced removal, so that a power failure cannot bring a removed log back.
+    /// Syncs the journal if a record that removes a log may be unsynced. A power failure then cannot bring the removed log back.
     ///
     /// # Errors
-    /// As [`Journal::sync`].
+    /// Returns the errors of [`Journal::sync`].
     pub fn sync_removals(&self) -> io::Result<()> {
         let last = self.lock().last_removal;
         if self.is_synced(last) {
@@ -395,12 +397,12 @@ impl Journal {
         self.sync()
     }
 
-    /// The number of the last record. It stays the same for as long as no log changes.
+    /// The sequence number of the last appended record. If two calls return the same number, no recorded state has changed in between.
     pub(crate) fn last_record(&self) -> u64 {
         self.lock().appended
     }
 
-    /// Whether the record of this number is on stable storage.
+    /// Whether a record is on stable storage. `number` is the sequence number that `put` or `remove` returned for the record.
     pub fn is_synced(&self, number: u64) -> bool {
         self.lock().synced >= number
     }
@@ -408,7 +410,7 @@ impl Journal {
     /// Syncs all records that were appended so far. Does nothing if they are already synced.
     ///
     /// # Errors
-    /// This sync or an earlier one failed, which is fatal for the directory (invariant S7).
+    /// This sync or an earlier sync failed. The caller must take the data directory offline (invariant S7).
     pub fn sync(&self) -> io::Result<()> {
         let mut has_failed = self.has_sync_failed.lock();
         if *has_failed {
@@ -427,7 +429,7 @@ impl Journal {
             let successor = successor.map(|successor| Arc::clone(&successor.file));
             (Arc::clone(&inner.file), successor, inner.appended)
         };
-        // Sync without holding the lock, so that a data core that marks a log dirty never waits for the disk.
+        // Sync without holding the `inner` lock, so that `put` does not block a request thread until the sync has finished.
         file.sync()?;
         successor.map_or(Ok(()), |successor| successor.sync())?;
         let mut inner = self.lock();
@@ -435,14 +437,14 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether [`Journal::compact`] should run, because most records are obsolete or an earlier rewrite is unfinished.
+    /// Whether [`Journal::compact`] should run: either the journal is large and mostly obsolete, or an earlier rewrite is unfinished.
     pub fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
         let live = inner.live_bytes;
         inner.successor.is_some() || inner.len > COMPACT_ABOVE_BYTES.max(COMPACT_AT_RATIO * live)
     }
 
-    /// Replaces the journal with a new file that has only the current record of each log. On the I/O thread only.
+    /// Replaces the journal with a new file that has only the current record of each log. Call it only on the directory's I/O thread.
     ///
     /// A crash always leaves a complete journal. From the moment the new file is complete until its rename is durable, new records are
     /// written to both files.
@@ -454,16 +456,16 @@ impl Journal {
         self.rewrite(format)
     }
 
-    /// Whether the journal, or its unfinished rewrite, has the format version which says that a write-ahead log may exist. Releases
-    /// without a write-ahead log refuse that version.
+    /// Whether the journal's header says that the directory may have a write-ahead log. The header of an unfinished rewrite counts too.
+    /// Older releases, which cannot replay a write-ahead log, refuse a journal with this header.
     pub(crate) fn announces_write_ahead(&self) -> bool {
         !self.has_format(PLAIN)
     }
 
-    /// Durably sets the journal's format version, which says whether a write-ahead log may exist. On the I/O thread only.
+    /// Durably sets the journal's format version, which says whether a write-ahead log may exist. Call it only on the I/O thread.
     pub(crate) fn announce_write_ahead(&self, may_exist: bool) -> Result<(), Fault> {
         let format = if may_exist { WITH_WRITE_AHEAD } else { PLAIN };
-        // This is a loop because the first call may only finish an interrupted rewrite to the other format.
+        // Two calls may be needed. If an earlier rewrite is unfinished, `rewrite` only finishes that rewrite and ignores `format`.
         while !self.has_format(format) {
             self.rewrite(format)?;
         }

@@ -1,7 +1,7 @@
 //! Batches without records that stand for a range of offsets.
 //!
-//! A *filler* is a valid empty batch, like those that compaction leaves. A *placeholder* is a filler whose CRC is inverted, and marks lost
-//! records. A reader that does not know placeholders sees a CRC error, so it cannot silently skip the lost records.
+//! A *filler* is a valid empty batch, like the empty batches that compaction leaves. A *placeholder* is a filler whose CRC is inverted.
+//! It marks lost records. A reader that does not know placeholders sees a CRC error, so that reader cannot silently skip the lost records.
 
 use std::ops::Range;
 
@@ -20,8 +20,8 @@ pub(crate) fn filler(offsets: &Range<Offset>, epoch: Option<LeaderEpoch>) -> [u8
 
 /// If `batch` is a filler (a batch without records) and the offset `end` splits its range, returns a filler for the part from `end` on.
 ///
-/// A repaired replica may have replaced lost records with one filler, while another replica still has the first of those records. The other
-/// replica's log then ends at `end`, in the middle of the filler, so it can append only the remainder.
+/// For example, a repaired leader has replaced the lost offsets 10 to 19 with one filler, and a follower's log ends at offset 15. The
+/// follower cannot append the whole filler, so it appends a filler for the offsets 15 to 19.
 pub(crate) fn rest_of_filler(batch: &BatchView<'_>, end: Offset) -> Option<[u8; HEADER_SIZE]> {
     let header = batch.header();
     let does_straddle = header.base_offset() < end && end <= header.last_offset();
@@ -29,7 +29,8 @@ pub(crate) fn rest_of_filler(batch: &BatchView<'_>, end: Offset) -> Option<[u8; 
         .then(|| filler(&(end..header.next_offset()), header.leader_epoch()))
 }
 
-/// Encodes a placeholder, which marks the records at `offsets` as lost. It is a [`filler`] with an inverted CRC, and has the same limits.
+/// Encodes a placeholder, which marks the records at `offsets` as lost. A placeholder is an empty batch with an inverted CRC. The range
+/// must not be empty or longer than `OFFSET_SPAN_MAX`.
 pub(crate) fn placeholder(
     offsets: &Range<Offset>,
     epoch: Option<LeaderEpoch>,
@@ -80,6 +81,7 @@ pub(crate) fn is_placeholder(batch: &BatchView<'_>) -> bool {
 mod tests {
     use super::*;
 
+    /// Invariant S2: an empty or oversized offset range is encoded as invalid bytes, and not as a batch with wrong offsets.
     #[test]
     fn s2_a_range_that_no_batch_can_cover_gives_no_valid_filler() {
         for (count, is_valid) in [

@@ -1,8 +1,8 @@
 //! Rewrites a batch without some or all of its records, for compaction.
 //!
 //! Offsets, sequences, epochs and the producer id are preserved, and so is the codec if any record remains. The remaining records are
-//! copied byte for byte, unless the batch gets a delete horizon. The horizon replaces the base timestamp, so the timestamp delta of each
-//! record must then be rewritten.
+//! copied byte for byte, unless the batch gets a delete horizon (the time from which its tombstones may be removed). The horizon replaces
+//! the base timestamp, so the timestamp delta of each record must then be rewritten.
 
 use super::builder::{BuildError, assemble_batch};
 use super::compression::{Compression, CompressionLevels};
@@ -11,7 +11,8 @@ use super::record::RawRecord;
 use super::varint::{size_i64, write_i32, write_i64};
 use crate::time::WallMillis;
 
-/// Rebuilds a batch with only the records in `kept`, which must not be empty. If `horizon` is given, it becomes the batch's delete horizon.
+/// Rebuilds a batch with only the records in `kept`, which must not be empty. If `horizon` is given, it is stored in the batch as the time
+/// from which the cleaner may remove the batch's tombstones and transaction markers.
 ///
 /// # Errors
 /// [`BuildError`]: the codec failed, or the batch has become too large.

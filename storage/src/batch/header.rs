@@ -1,7 +1,7 @@
 //! The 61-byte header of a record batch.
 //!
-//! A [`BatchHeader`] is a decoded copy, which is cheap to make and can outlive the buffer. Accessors that return plain integers return the
-//! sender's values unchecked. Accessors that return typed values give a valid result for any input.
+//! A [`BatchHeader`] is a decoded copy, which is cheap to make and can outlive the buffer. If an accessor returns a plain integer, the
+//! value is the sender's and is unchecked. If an accessor returns a type such as `Offset`, the value is always in that type's range.
 
 use super::compression::{Compression, UnknownCompression};
 use super::view::BatchError;
@@ -9,7 +9,7 @@ use crate::cursor::Cursor;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// The size of the base offset and length fields. A batch's length counts only the bytes after them.
+/// The combined size in bytes of a batch's first two fields, the base offset and the length. The length field does not count these bytes.
 pub const LENGTH_PREFIX_SIZE: usize = 12;
 /// The size of a batch header in bytes.
 pub const HEADER_SIZE: usize = 61;
@@ -29,7 +29,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// The 16 attribute bits of a batch. Bits without a meaning are kept as they are.
+/// The 16 attribute bits of a batch. Bits that the protocol does not define are preserved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Attributes(i16);
 
@@ -53,12 +53,12 @@ impl Attributes {
     /// The codec of the records section.
     ///
     /// # Errors
-    /// [`UnknownCompression`] for the ids 5 to 7.
+    /// [`UnknownCompression`] if the codec id is 5, 6 or 7.
     pub const fn compression(self) -> Result<Compression, UnknownCompression> {
         Compression::from_id(self.0 & Self::CODEC)
     }
 
-    /// Whether the producer or the leader set the timestamps.
+    /// Who set the batch's timestamps: the producer (`CreateTime`) or the leader (`LogAppendTime`).
     pub const fn timestamp_type(self) -> TimestampType {
         if self.has_bit(Self::LOG_APPEND_TIME) {
             TimestampType::LogAppendTime
@@ -77,18 +77,18 @@ impl Attributes {
         self.has_bit(Self::CONTROL)
     }
 
-    /// Whether the base timestamp field holds a delete horizon.
+    /// Whether the base timestamp field holds a delete horizon, which is the time from which the cleaner may remove the batch's tombstones.
     pub const fn has_delete_horizon(self) -> bool {
         self.has_bit(Self::DELETE_HORIZON)
     }
 
-    /// The same bits with another codec.
+    /// Returns a copy with the compression codec set to `codec`.
     #[must_use]
     pub const fn with_compression(self, codec: Compression) -> Self {
         Self((self.0 & !Self::CODEC) | codec.id())
     }
 
-    /// The same bits with another timestamp type.
+    /// Returns a copy with the timestamp type set to `kind`.
     #[must_use]
     pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
         self.with_bit(
@@ -142,10 +142,10 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`; the records need not be there yet.
+    /// Decodes the header at the start of `bytes`. The slice does not have to contain the batch's records.
     ///
     /// # Errors
-    /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch is invalid, whichever bytes follow.
+    /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch is invalid, so more bytes will not help.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let size = Self::check_length_and_magic(bytes)?;
         let truncated = BatchError::Truncated {
@@ -216,7 +216,7 @@ impl BatchHeader {
         }))
     }
 
-    /// The header's bytes. `None` if the size does not fit the length field.
+    /// Encodes the header. Returns `None` if the batch's size does not fit the length field.
     pub(super) fn encode(&self) -> Option<[u8; HEADER_SIZE]> {
         let length = i32::try_from(self.size.checked_sub(LENGTH_PREFIX_SIZE)?).ok()?;
         let mut out = [0; HEADER_SIZE];
@@ -244,14 +244,14 @@ impl BatchHeader {
         rest.is_empty().then_some(out)
     }
 
-    /// The first offset that the batch covers. A producer sends 0.
+    /// The first offset that the batch covers. Producers send 0, and the leader assigns the real offset on append.
     pub const fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
     /// The last offset that the batch covers, even if compaction has removed the record at that offset.
     ///
-    /// A negative delta counts as 0. [`LogOrder`](super::LogOrder) and validation reject such a batch.
+    /// A negative last offset delta is treated as 0 here. [`LogOrder`](super::LogOrder) and validation reject a batch with such a delta.
     pub const fn last_offset(&self) -> Offset {
         self.base_offset.saturating_add(self.offset_span())
     }
@@ -261,7 +261,7 @@ impl BatchHeader {
         self.last_offset().next()
     }
 
-    /// `last_offset - base_offset`.
+    /// The header's last offset delta, or 0 if that delta is negative.
     const fn offset_span(&self) -> u64 {
         if self.last_offset_delta < 0 {
             0
@@ -280,7 +280,7 @@ impl BatchHeader {
         LeaderEpoch::from_wire(self.partition_leader_epoch)
     }
 
-    /// The CRC-32C that the header claims.
+    /// The CRC-32C that is stored in the header. This method does not verify it.
     pub const fn crc(&self) -> u32 {
         self.crc
     }
@@ -295,7 +295,7 @@ impl BatchHeader {
         self.last_offset_delta
     }
 
-    /// The time from which the cleaner may remove the batch's tombstones and markers, if the cleaner has set that time.
+    /// The time from which the cleaner may remove the batch's tombstones and transaction markers. `None` until the cleaner sets the time.
     pub fn delete_horizon(&self) -> Option<WallMillis> {
         let is_horizon = self.attributes.has_delete_horizon();
         is_horizon.then_some(self.base_timestamp())
@@ -336,7 +336,7 @@ impl BatchHeader {
         }
     }
 
-    /// How many records the header claims.
+    /// The record count that is stored in the header. This method does not compare it with the actual records.
     pub const fn record_count(&self) -> i32 {
         self.record_count
     }

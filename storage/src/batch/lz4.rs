@@ -3,7 +3,7 @@
 //! - A block is decompressed directly into the caller's buffer if that buffer can hold the frame's maximum block size.
 //! - All checksums in a frame are verified. A frame without its end mark is rejected.
 //! - Kafka's Java clients can read only a single frame of independent blocks, so strict mode rejects everything else. Existing logs may
-//!   hold several frames or dependent blocks, so lenient mode accepts them.
+//!   hold several frames or dependent blocks, so lenient mode accepts both.
 
 use std::io;
 
@@ -27,14 +27,14 @@ const CONTENT_CHECKSUM: u8 = 0b0000_0100;
 const RESERVED: u8 = 0b0000_0010;
 const DICTIONARY: u8 = 0b0000_0001;
 
-/// Decompresses the LZ4 frames of one records section.
+/// Decompresses the LZ4 frames that hold the records of one batch.
 #[derive(Debug)]
 pub(super) struct FrameDecoder<'a> {
     input: Cursor<'a>,
     is_strict: bool,
     frame: Option<Frame>,
     frame_count: usize,
-    /// Holds a decompressed block when the caller's buffer is too small. Its first `read` bytes have been returned.
+    /// Holds a decompressed block when the caller's buffer is too small. The caller has already received the first `self.read` bytes.
     block: Vec<u8>,
     read: usize,
 }
@@ -47,7 +47,7 @@ struct Frame {
     /// The number of bytes decompressed so far.
     size: u64,
     hasher: XxHash32,
-    /// The most recent output, for back-references. It stays empty if the blocks are independent.
+    /// The last 64 KiB of output, to which the next block may refer. The window stays empty if the frame's blocks are independent.
     window: Vec<u8>,
 }
 

@@ -1,7 +1,7 @@
 //! Updates the header fields that a leader sets, in place in the bytes that the client sent.
 //!
-//! The CRC does not cover the base offset and the leader epoch, so setting them only writes twelve bytes. It does cover the attributes and
-//! the maximum timestamp, so changing those recomputes the CRC of the whole batch.
+//! The CRC does not cover the base offset and the leader epoch, so setting these two fields writes only twelve bytes. The CRC does cover
+//! the attributes and the maximum timestamp, so a change to either field recomputes the CRC of the whole batch.
 
 use super::header::{Attributes, BatchHeader, TimestampType};
 use super::view::{BatchError, BatchView, crc_of};
@@ -24,7 +24,7 @@ impl<'a> BatchMut<'a> {
     /// Wraps the batch at the start of `buffer`, and ignores any bytes after it.
     ///
     /// # Errors
-    /// As [`BatchView::parse`].
+    /// Returns the errors of [`BatchView::parse`].
     pub fn parse(buffer: &'a mut [u8]) -> Result<Self, BatchError> {
         let header = *BatchView::parse(buffer)?.header();
         let truncated = BatchError::Truncated {
@@ -35,12 +35,12 @@ impl<'a> BatchMut<'a> {
         Ok(Self { header, bytes })
     }
 
-    /// The header as it is now.
+    /// The batch's header, including the changes made through this wrapper.
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The whole batch as it is now.
+    /// The bytes of the whole batch, including the changes made through this wrapper.
     pub const fn bytes(&self) -> &[u8] {
         self.bytes
     }

@@ -1,7 +1,7 @@
 //! Decodes the records of a batch. Keys, values and headers are borrowed, and duplicate headers are preserved.
 //!
-//! The decoder checks every length against the remaining bytes. Each record must have exactly its stated length, and no bytes may follow
-//! the last record.
+//! The decoder checks every length field against the number of remaining bytes. Each record must be exactly as long as its length prefix
+//! says, and no bytes may follow the last record.
 
 use std::borrow::Cow;
 
@@ -16,10 +16,10 @@ use crate::time::WallMillis;
 /// Why the records of a batch could not be decompressed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
-    /// The attributes name a codec that does not exist.
+    /// The batch's attributes contain an unknown codec id.
     #[error(transparent)]
     Codec(#[from] UnknownCompression),
-    /// The section cannot be decompressed, or its decompressed size exceeds the limit.
+    /// The compressed records are invalid, or their decompressed size exceeds the caller's limit.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
 }
@@ -33,7 +33,7 @@ pub enum RecordError {
         /// The record's index in the batch.
         index: u32,
     },
-    /// The record's fields do not fill its stated length.
+    /// The record's fields take fewer bytes than its length prefix says.
     #[error("record {index} does not fill the length that it states")]
     Length {
         /// The record's index in the batch.
@@ -44,7 +44,7 @@ pub enum RecordError {
     OffsetDelta {
         /// The record's index in the batch.
         index: u32,
-        /// The delta.
+        /// The invalid offset delta.
         delta: i32,
     },
     /// The decompressed record exceeds the caller's size limit.
@@ -54,20 +54,20 @@ pub enum RecordError {
     TooLarge {
         /// The record's index in the batch.
         index: u32,
-        /// The record's stated size in bytes.
+        /// The record's size in bytes, according to its length prefix.
         size: usize,
-        /// The limit.
+        /// The largest allowed size of a record, in bytes.
         size_max: usize,
     },
-    /// More bytes follow after the number of records that the header states.
+    /// Bytes remain after as many records have been decoded as the batch header announces.
     #[error("{bytes} bytes follow the last of {count} records")]
     Trailing {
-        /// The number of records stated.
+        /// The record count in the batch header.
         count: u32,
-        /// How many bytes are left.
+        /// The number of bytes after the last record.
         bytes: usize,
     },
-    /// The batch states a negative number of records.
+    /// The record count in the batch header is negative.
     #[error("the batch states {count} records")]
     Count {
         /// The record count in the header.
@@ -135,7 +135,7 @@ impl<'a> IntoIterator for &'a RecordSet<'_> {
 pub struct Record<'a> {
     /// The record's offset in the partition, which is the batch's base offset plus `offset_delta`.
     pub offset: Offset,
-    /// The distance from the batch's base offset.
+    /// The record's offset minus the batch's base offset.
     pub offset_delta: i32,
     /// The record's timestamp. With `LogAppendTime`, this is the batch's maximum timestamp.
     pub timestamp: WallMillis,
@@ -143,9 +143,9 @@ pub struct Record<'a> {
     pub attributes: i8,
     /// The key; `None` is null, which is not the same as empty.
     pub key: Option<&'a [u8]>,
-    /// The value; `None` is a tombstone.
+    /// The value, or `None` for a null value. In a compacted topic, a null value makes the record a tombstone.
     pub value: Option<&'a [u8]>,
-    /// The headers in the order sent, duplicates included.
+    /// The record's headers, in the order in which the producer sent them. Several headers may have the same key.
     pub headers: Headers<'a>,
 }
 
@@ -189,7 +189,7 @@ impl<'a> IntoIterator for Headers<'a> {
     }
 }
 
-/// The headers of one record, in the order sent.
+/// An iterator over the headers of one record, in the order in which the producer sent them.
 #[derive(Clone, Debug)]
 pub struct HeaderIter<'a> {
     cursor: Cursor<'a>,
@@ -232,7 +232,7 @@ pub(crate) struct RawRecord<'a> {
 }
 
 impl<'a> RawRecord<'a> {
-    /// Returns the attributes, which precede the timestamp delta, and all bytes that follow the delta.
+    /// Splits the encoded record around its timestamp delta. Returns the attributes byte before the delta, and all bytes after the delta.
     pub(super) fn split_around_timestamp(&self) -> Option<(i8, &'a [u8])> {
         let mut c = Cursor::new(self.bytes);
         let attributes = c.i8()?;
@@ -360,7 +360,7 @@ fn read_nullable<'a>(c: &mut Cursor<'a>) -> Option<Option<&'a [u8]>> {
     }
 }
 
-/// Validates all headers now, so that a wrong count or length cannot make a later iteration fail.
+/// Reads the headers of a record, or returns `None` if they are malformed. Every header is validated here, so iterating cannot fail later.
 fn read_headers<'a>(c: &mut Cursor<'a>) -> Option<Headers<'a>> {
     let count = u32::try_from(read_i32(c)?).ok()?;
     let start = c.rest();

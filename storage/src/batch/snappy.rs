@@ -1,10 +1,10 @@
 //! Snappy in the framing of the Xerial library, which the Java client writes and reads.
 //!
-//! - A stream is a 16-byte header and then chunks: a big-endian length and a bare snappy block of at most 32 KiB of input.
-//!   Concatenated streams repeat the header where a chunk would begin. Bytes without the header are one bare block, as
-//!   librdkafka sends them.
-//! - A block that does not fit the caller's buffer is decompressed incrementally. Encoders reset their state every 64 KiB, so their
-//!   back-references reach no further than that. The decoder keeps a larger window anyway.
+//! - A stream is a 16-byte header followed by chunks. A chunk is a big-endian length and a raw snappy block, into which the writer
+//!   compresses at most 32 KiB. Where two streams are concatenated, the header appears again between two chunks.
+//! - Input that does not start with the header is read as one raw snappy block. This is the format that librdkafka sends.
+//! - A block that does not fit the caller's buffer is decompressed incrementally. Encoders reset their state every 64 KiB, so a
+//!   back-reference reaches at most 64 KiB back. The decoder keeps 1 MiB of earlier output anyway.
 
 use std::io::{self, Read, Write};
 
@@ -16,12 +16,12 @@ const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 const CHUNK_INPUT_SIZE: usize = 32 * 1024;
 /// An upper bound on the compression ratio of a valid block. A snappy element of three bytes copies at most 64 bytes.
 const COMPRESSION_RATIO_MAX: usize = 64;
-/// How many bytes of recent output the incremental decoder (`LongBlock`) keeps for back-references.
+/// How many bytes of recent output `IncrementalDecoder` keeps for back-references.
 const WINDOW_SIZE: usize = 1 << 20;
-/// The maximum length of one copy element.
+/// The maximum number of bytes that one back-reference (a snappy "copy element") produces.
 const COPY_LENGTH_MAX: usize = 64;
 
-/// Compresses its input into Xerial chunks.
+/// A snappy compressor that writes the framing of the Xerial library, as Kafka's Java client does.
 #[derive(Debug)]
 pub(crate) struct Writer {
     out: Vec<u8>,
@@ -80,7 +80,7 @@ impl Write for Writer {
     }
 }
 
-/// Decompresses the snappy blocks of one records section.
+/// Decompresses the snappy blocks that hold the records of one batch.
 #[derive(Debug)]
 pub(super) struct BlockDecoder<'a> {
     input: Cursor<'a>,
@@ -144,7 +144,7 @@ impl Read for BlockDecoder<'_> {
                 self.long = Some(LongBlock::new(block, size));
                 continue;
             };
-            // Decode even a block that declares no content, because a consumer fails on it if it is invalid.
+            // Decode the block even if its declared size is 0. Such a block can still be invalid, and would then make consumers fail.
             let count = snap::raw::Decoder::new().decompress(block, room)?;
             if count > 0 {
                 return Ok(count);
@@ -161,13 +161,13 @@ struct LongBlock<'a> {
     left: usize,
     /// The number of bytes of the current literal that remain to be copied from the input.
     literal: usize,
-    /// The most recent output. Its first `read` bytes have been returned to the caller.
+    /// The most recent output, kept for back-references. The caller has already received the first `self.read` bytes.
     recent: Vec<u8>,
     read: usize,
 }
 
 impl<'a> LongBlock<'a> {
-    /// `block` begins with its decompressed size, which the caller has already decoded and passes as `size`.
+    /// Creates a decoder for `block`. The block begins with its decompressed size, which the caller has decoded and passes as `size`.
     fn new(block: &'a [u8], size: usize) -> Self {
         let preamble = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
         Self {

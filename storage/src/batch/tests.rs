@@ -1,4 +1,4 @@
-//! Tests of the batch module as a whole.
+//! Tests that build, parse, patch and decode whole record batches.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -182,7 +182,7 @@ fn markers_round_trip() {
     );
 }
 
-/// Each wrong length, offset delta or record count causes the matching error.
+/// Corrupts a record's length, a record's offset delta or the batch's record count, and checks which `RecordError` each case returns.
 #[test]
 fn a_malformed_record_is_rejected() {
     let walk = |bytes: &[u8]| {
@@ -233,7 +233,7 @@ fn a_malformed_record_is_rejected() {
     );
 }
 
-/// Invariant S2: offsets rise. Invariant S3: epochs never fall. Invariant S4: the CRC is checked.
+/// `LogOrder` checks that offsets increase (invariant S2), that leader epochs never decrease (S3), and that the CRC is valid (S4).
 #[test]
 fn log_order_is_enforced_but_gaps_are_allowed() {
     let batch = |base: u32, epoch: u16| {
@@ -356,7 +356,7 @@ fn assert_walk_matches_decoder(batch: &BatchView<'_>) {
     assert_eq!(walked.is_err(), fault.is_some(), "{walked:?}, {fault:?}");
 }
 
-/// Covers keys, values and headers that are larger than the decompression buffer.
+/// `walk` agrees with the full decoder even if keys, values and headers are larger than the decompression buffer.
 #[test]
 fn long_records_are_walked_in_pieces() {
     let noise: Vec<u8> = (0..900_000_u32)

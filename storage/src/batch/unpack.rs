@@ -1,4 +1,4 @@
-//! Streaming decompression of a records section, so that the whole output never has to be in memory.
+//! Streaming decompression of a batch's records, so that the caller does not have to hold the whole output in memory.
 //!
 //! - Each decoder keeps only the output that later bytes may refer to. That is 32 KiB for gzip, and about one block for snappy and LZ4. For
 //!   zstd it is the frame's window size, at most 128 MiB.
@@ -13,10 +13,10 @@ use zstd::zstd_safe::{self, DCtx, InBuffer, OutBuffer, ResetDirective};
 use super::compression::Compression;
 use super::{lz4, snappy};
 
-/// A zstd context that has grown beyond this size is freed instead of reused.
+/// A zstd context that uses more than this many bytes is freed after use. A smaller context is kept for the thread's next batch.
 const CONTEXT_SIZE_MAX: usize = 12 << 20;
 
-/// A reader that returns the decompressed bytes of a records section.
+/// A reader that returns the decompressed bytes of one batch's records.
 pub(super) enum Decompressor<'a> {
     Plain(&'a [u8]),
     Gzip(Box<MultiGzDecoder<&'a [u8]>>),
@@ -26,7 +26,7 @@ pub(super) enum Decompressor<'a> {
 }
 
 impl<'a> Decompressor<'a> {
-    /// With `is_strict`, the reader rejects LZ4 data that Kafka's Java clients cannot read.
+    /// Creates a reader for `body`. If `is_strict` is set, the reader rejects LZ4 data that Kafka's Java clients cannot read.
     pub(super) fn new(codec: Compression, body: &'a [u8], is_strict: bool) -> Self {
         match codec {
             Compression::None => Self::Plain(body),
@@ -50,9 +50,9 @@ impl Read for Decompressor<'_> {
     }
 }
 
-/// Decompresses the zstd frames of one records section.
+/// Decompresses the zstd frames that hold the records of one batch.
 pub(super) struct ZstdFrames<'a> {
-    /// `None` if the context could not be allocated.
+    /// The zstd decompression context. It is `None` if the allocation failed, and reads then fail with `OutOfMemory`.
     context: Option<DCtx<'static>>,
     input: &'a [u8],
     is_within_frame: bool,
@@ -102,7 +102,7 @@ impl Drop for ZstdFrames<'_> {
         };
         let is_small = context.sizeof() <= CONTEXT_SIZE_MAX;
         if is_small && context.reset(ResetDirective::SessionOnly).is_ok() {
-            // This fails only while the thread is exiting, when the context is no longer needed.
+            // Keep the context for reuse. `try_with` fails only while the thread is exiting, so the error can be ignored.
             let _ = SPARE_CONTEXT.try_with(|spare| spare.replace(Some(context)));
         }
     }

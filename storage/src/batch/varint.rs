@@ -1,4 +1,4 @@
-//! Zigzag variable-length integers, as records use them.
+//! Reads and writes the zigzag-encoded variable-length integers (varints) of Kafka's record format.
 
 use crate::cursor::Cursor;
 

@@ -16,13 +16,13 @@ pub enum BatchError {
     /// The bytes are a message in a legacy format that predates record batches.
     #[error("message format {magic} is no longer supported")]
     OldMagic {
-        /// 0 or 1.
+        /// The magic byte, which is 0 or 1.
         magic: i8,
     },
     /// The magic byte matches no known format.
     #[error("unknown magic byte (message format) {magic}")]
     UnknownMagic {
-        /// The byte found.
+        /// The unknown magic byte.
         magic: i8,
     },
     /// The length field is negative, or too small for a batch header.
@@ -40,13 +40,13 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// Whether the batch is only incomplete, as after a torn write, rather than corrupt.
+    /// Whether the error is `Truncated`: the buffer ends in the middle of a batch, for example after an incomplete write.
     pub const fn is_truncation(&self) -> bool {
         matches!(self, Self::Truncated { .. })
     }
 }
 
-/// A complete batch in a borrowed buffer. Only its framing has been checked.
+/// A complete batch in a borrowed buffer. The length, magic byte and base offset have been checked, but the CRC and the records have not.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -57,7 +57,7 @@ impl<'a> BatchView<'a> {
     /// Parses the batch at the start of `buffer`, and ignores any bytes after it.
     ///
     /// # Errors
-    /// [`BatchError::Truncated`] if the buffer ends before the batch does.
+    /// [`BatchError::Truncated`] if the buffer ends before the batch does. Another variant if the batch's header is invalid.
     pub fn parse(buffer: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::decode(buffer)?;
         let truncated = BatchError::Truncated {
@@ -78,7 +78,7 @@ impl<'a> BatchView<'a> {
         self.bytes
     }
 
-    /// The records section as it is stored, compressed or not.
+    /// The bytes after the header, which hold the records. They are not decompressed.
     pub fn body(&self) -> &'a [u8] {
         self.bytes.get(HEADER_SIZE..).unwrap_or_default()
     }
@@ -94,7 +94,7 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// The CRC of a whole batch's bytes, from the attributes on.
+/// Computes the CRC-32C of an encoded batch. The CRC covers the bytes from the attributes field to the end of the batch.
 pub(super) fn crc_of(batch: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(batch.get(CRC_START..).unwrap_or_default())
 }
@@ -117,7 +117,7 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// The position of the next batch. After an error, this is the end of the valid bytes.
+    /// The byte position of the next batch in the buffer. After an error, it is the position of the batch that could not be parsed.
     pub const fn position(&self) -> usize {
         self.position
     }

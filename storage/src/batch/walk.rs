@@ -1,7 +1,8 @@
 //! A streaming scan over the records of a batch, for validation and lookups.
 //!
-//! The scan skips keys, values and headers, and reports only an *outline* of each record. It checks the encoding as strictly as `Records`
-//! does. It decompresses incrementally, so neither the records section nor a large record has to fit in memory.
+//! The scan skips keys, values and headers. It reports an *outline* of each record: the index, the offset delta, the timestamp, and whether
+//! there is a key. The scan checks the encoding as strictly as the full decoder `Records` does. It decompresses incrementally, so the
+//! decompressed records do not have to fit in memory.
 
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
@@ -33,9 +34,9 @@ pub(crate) struct Outline {
 /// The limits that `walk` enforces.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WalkLimits {
-    /// The maximum decompressed size of the records section.
+    /// The maximum total size in bytes of a batch's records after decompression. It does not apply to uncompressed batches.
     pub(crate) section_size_max: usize,
-    /// The maximum decompressed size of one record in a compressed section.
+    /// The maximum size in bytes of one record after decompression. It does not apply to uncompressed batches.
     pub(crate) record_size_max: usize,
     /// Whether to reject LZ4 data that Kafka's Java clients cannot read.
     pub(crate) is_strict: bool,
@@ -57,13 +58,13 @@ pub(crate) enum WalkError {
     Record(#[from] RecordError),
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// Writing the decompressed bytes to `copy` failed.
+    /// Writing the decompressed bytes to the writer that was passed to `walk` failed.
     #[error(transparent)]
     Copy(io::Error),
 }
 
-/// Calls `visit` with the outline of each record, until `visit` returns `Break`. Also writes the decompressed bytes to `copy`, if given.
-/// Returns the number of decompressed bytes.
+/// Calls `visit` with the metadata of each record in `batch`, until `visit` returns `Break`. If `copy` is given, the decompressed bytes are
+/// also written to it. Returns the number of decompressed bytes.
 pub(crate) fn walk(
     batch: &BatchView<'_>,
     codec: Compression,
@@ -102,10 +103,11 @@ thread_local! {
 
 /// A stream of the uncompressed bytes of a batch's records.
 trait SectionReader {
-    /// Returns at least `count` upcoming bytes without consuming them, or fewer at the end of the section. `count` must be small.
+    /// Returns at least `count` upcoming bytes without consuming them, or fewer if the stream ends first. `count` must not exceed the size
+    /// of the decompression buffer.
     fn peek_bytes(&mut self, count: usize) -> Result<&[u8], WalkError>;
 
-    /// Skips `count` bytes. Returns false if the section ends first.
+    /// Skips `count` bytes. Returns false if fewer than `count` bytes remain.
     fn skip_bytes(&mut self, count: usize) -> Result<bool, WalkError>;
 }
 
@@ -135,7 +137,7 @@ struct CompressedSection<'a, 'c> {
 }
 
 impl CompressedSection<'_, '_> {
-    /// Decompresses more bytes into the buffer. Returns their number, which is 0 at the end of the section.
+    /// Decompresses more bytes into the buffer. Returns the number of new bytes, which is 0 at the end of the input.
     fn refill(&mut self) -> Result<usize, WalkError> {
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
@@ -247,7 +249,7 @@ trait FieldReader {
     fn varlong(&mut self) -> Option<i64>;
     fn skip_bytes(&mut self, count: usize) -> Option<()>;
 
-    /// Skips a length-prefixed byte string. Returns `Some(false)` if the string is null.
+    /// Skips a length-prefixed byte string. Returns whether the string is non-null, or `None` if it cannot be read.
     #[inline]
     fn skip_nullable(&mut self) -> Option<bool> {
         match self.varint()? {
@@ -281,7 +283,7 @@ impl FieldReader for Cursor<'_> {
     }
 }
 
-/// Reads a record that is only partly in the buffer.
+/// Reads the fields of a record that is only partly in the decompression buffer, and refills the buffer as needed.
 struct StreamedRecord<'s, S> {
     section: &'s mut S,
     left: usize,

@@ -1,12 +1,13 @@
 //! The format of the `checksums` file. Pure.
 //!
-//! The file starts with a table of entries, which one checksum protects. Changes may follow as appended lines, each with its own checksum.
+//! The file starts with a table of file names and their CRCs. One checksum protects the whole table. Later changes may follow as appended
+//! lines, and each appended line has its own checksum.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 const VERSION_LINE: &str = "1\n";
-/// Replaces the checksum field in a line that removes an entry.
+/// An appended line has this text in place of a file's CRC if the line removes that file's entry.
 const REMOVED: &str = "-";
 
 pub(super) type Entries = BTreeMap<String, u32>;
@@ -27,7 +28,7 @@ pub(super) struct Extent {
     pub(super) has_additions: bool,
 }
 
-/// Sets or removes one entry.
+/// A change to the recorded checksum of the file `name`. If `crc` is `None`, the change removes the file's entry.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) name: String,
@@ -76,7 +77,8 @@ pub(super) fn encode_additions(changes: &[Change]) -> String {
     text
 }
 
-/// Returns `None` if the file is damaged. Invalid lines at the end of the file are ignored, because a crash may have interrupted an append.
+/// Decodes a `checksums` file, or returns `None` if it is damaged. Invalid appended lines are ignored if no valid line follows them,
+/// because a crash may have interrupted the last append.
 pub(super) fn decode(bytes: &[u8]) -> Option<Contents> {
     let (mut entries, mut size) = decode_table(bytes)?;
     let rest = bytes.get(size..)?;
@@ -101,7 +103,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Contents> {
     Some(Contents { entries, extent })
 }
 
-/// Decodes the table of entries at the start of a file. Returns the entries and the table's size in bytes, or `None` if it is damaged.
+/// Decodes the table at the start of a `checksums` file. Returns the entries and the table's size in bytes, or `None` for a damaged table.
 fn decode_table(bytes: &[u8]) -> Option<(Entries, usize)> {
     let mut entries = Entries::new();
     let mut size = VERSION_LINE.len();

@@ -1,12 +1,13 @@
 //! Tracks the first dirty offset of each log in a data directory, and stores it in Kafka's `cleaner-offset-checkpoint` file.
 //!
-//! An offset that is too low only causes extra work. An offset that is too high is dangerous, because the cleaner skips some keys and never
-//! removes their older records. When a skipped tombstone expires, the record that it deleted reappears.
+//! The first dirty offset is where the uncompacted part of a log begins. A value that is too low only causes extra work. A value that is
+//! too high is dangerous, because the cleaner skips some keys and never removes their older records. When a skipped tombstone expires, the
+//! record that the tombstone deleted reappears.
 //!
-//! An offset must therefore never outlive the records that it describes:
+//! The stored offset must therefore be corrected when a log is truncated or removed:
 //!
-//! - A truncation lowers the offset. Opening the log does so too, in case the node crashed before the file was written.
-//! - When a log is removed, its line is removed before another log can reuse the name.
+//! - A truncation lowers the offset. Opening a log also lowers it if necessary, in case the node crashed before the file was written.
+//! - When a log is removed, its line in the file is removed before another log can have the same topic name and partition.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,27 +22,27 @@ use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 
-/// Enough for about a million logs with names of the maximum length. A larger file counts as damaged and is ignored.
+/// The size limit of the checkpoint file. It is enough for about a million logs with the longest topic names. A larger file is ignored.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// The first dirty offset of each log that was ever cleaned.
+/// For each log of a data directory that has been compacted, the first offset that the cleaner has not processed yet.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedOffsets {
     known: Mutex<CachedOffsets>,
-    /// Serializes writes of the file.
+    /// Held while the checkpoint file is written, so that only one thread writes it at a time.
     writing: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct CachedOffsets {
     offsets: BTreeMap<LogKey, Offset>,
-    /// Whether `offsets` differs from the file.
+    /// Whether the checkpoint file is out of date and must be rewritten from `offsets`.
     is_unwritten: bool,
 }
 
 impl CleanedOffsets {
-    /// Loads the first dirty offsets of `logs` from the checkpoint file. The next write removes the lines of all other logs, because a new
-    /// log with the same name would otherwise inherit a stale offset.
+    /// Loads the first dirty offsets of `logs` from the checkpoint file. If the file also lists other logs, the next write removes their
+    /// lines. Otherwise a new log could inherit the offset of a deleted log that had the same name.
     pub(crate) fn load(
         &self,
         directory: &Directory,
@@ -67,10 +68,10 @@ impl CleanedOffsets {
         self.lock().offsets.get(&key).copied()
     }
 
-    /// Sets the log's first dirty offset to `end` after a compaction round, unless `is_valid` returns false. Returns whether it was set.
+    /// Sets the log's first dirty offset to `end` after compaction, unless `is_valid` returns false. Returns the result of `is_valid`.
     ///
-    /// `is_valid` runs under the lock. A truncation publishes its new view before it calls `lower`, so either `is_valid` sees the
-    /// truncation or `lower` corrects the offset afterwards.
+    /// `is_valid` runs while the offsets are locked. A truncation becomes visible to readers before it calls `lower`. So either `is_valid`
+    /// sees the truncation, or `lower` corrects the offset afterwards.
     pub(crate) fn set(&self, key: LogKey, end: Offset, is_valid: impl FnOnce() -> bool) -> bool {
         let mut known = self.lock();
         let is_set = is_valid();
@@ -80,7 +81,7 @@ impl CleanedOffsets {
         is_set
     }
 
-    /// Lowers the log's first dirty offset to `end` if it is higher. Call it after the log was truncated at `end`.
+    /// Caps the log's first dirty offset at `end`. Call this method after truncating the log at `end`.
     pub(crate) fn lower(&self, key: LogKey, end: Offset) {
         let mut known = self.lock();
         let CachedOffsets {
@@ -99,7 +100,7 @@ impl CleanedOffsets {
         known.is_unwritten |= known.offsets.remove(&key).is_some();
     }
 
-    /// Writes the file if it is out of date. Blocks until the file is durable.
+    /// Writes the `cleaner-offset-checkpoint` file if it is out of date. Blocks until the file is durable.
     pub(crate) fn write(&self, directory: &Directory) -> Result<(), Fault> {
         let _one = self.writing.lock();
         let Some(offsets) = self.take_unwritten() else {
@@ -122,7 +123,7 @@ fn checkpoint_log_name(key: LogKey, state: &LogState) -> LogName {
     }
 }
 
-/// Reads the file's entries. A missing or damaged file counts as empty.
+/// Reads the first dirty offsets from the directory's `cleaner-offset-checkpoint` file. A missing or damaged file counts as empty.
 fn read_checkpoint(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
     let path = directory.path.join(CLEANER_FILE);
     let offsets = match directory.checksums.read(CLEANER_FILE, FILE_BYTES_MAX) {
@@ -143,7 +144,7 @@ fn write_checkpoint(directory: &Directory, offsets: BTreeMap<LogKey, Offset>) ->
     let mut lines = BTreeMap::new();
     for (key, offset) in offsets {
         if let Some(state) = directory.journal.state(key) {
-            // Two logs can share a name while one is still being removed. Keep the lower offset, which can only cause extra work.
+            // A log that is being removed can have the same name as a new log. Keep the lower offset, which at worst causes extra cleaning.
             let line: &mut Offset = lines
                 .entry(checkpoint_log_name(key, &state))
                 .or_insert(offset);

@@ -1,10 +1,10 @@
-//! The node's cleaner threads. Each thread repeatedly picks the log that most needs compaction, and runs one round on it.
+//! The node's cleaner threads. Each thread repeatedly picks the log that most needs compaction, and runs one pass (a *round*) over it.
 //!
-//! - Only one thread cleans a log at a time. Among the logs that are due, overdue logs come first, followed by those with the highest dirty
-//!   ratio. A log whose last round failed comes last, so that it cannot starve the others.
+//! - A log is cleaned by only one thread at a time. Among the logs that need compaction, overdue logs come first, and then the logs with
+//!   the highest dirty ratio. A log whose last round failed comes last, so that it cannot starve the other logs.
 //! - A log that cannot be cleaned is skipped until it is reopened or truncated, or the segment that caused the error is deleted.
-//! - Logs on a full disk are skipped, because a copy would use up the free space that the directory needs to accept writes again.
-//! - The threads only read and write files. The log's writer applies their results to the partition.
+//! - Logs on a full disk are skipped, because compacted copies would use up the space that the directory needs to accept writes again.
+//! - The cleaner threads only read and write files. The log's writer puts the compacted segments into the log.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -31,21 +31,21 @@ use crate::time::MonoMillis;
 /// The `log.cleaner.*` settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanerConfig {
-    /// `log.cleaner.threads`.
+    /// `log.cleaner.threads`: the number of cleaner threads.
     pub threads: usize,
-    /// `log.cleaner.dedupe.buffer.size`: the memory for offset maps in bytes, divided among all threads.
+    /// `log.cleaner.dedupe.buffer.size`: the memory in bytes for the maps from keys to their latest offsets, divided among all threads.
     pub map_bytes: u64,
-    /// `log.cleaner.io.buffer.load.factor`, in percent.
+    /// `log.cleaner.io.buffer.load.factor`: how full a map from keys to offsets may become, in percent.
     pub map_load_percent: u32,
     /// `log.cleaner.io.buffer.size`: the I/O buffer size in bytes, divided among all threads.
     pub io_bytes: usize,
-    /// `log.cleaner.io.max.bytes.per.second`, divided among all threads. `None` means no limit.
+    /// `log.cleaner.io.max.bytes.per.second`: the limit on the cleaner's I/O rate, divided among all threads. `None` means no limit.
     pub bytes_per_second: Option<u64>,
     /// `log.cleaner.backoff.ms`: how long a thread waits after it found no log to clean, or after a failed round.
     pub backoff: Duration,
 }
 
-/// The running cleaner.
+/// A handle to the node's compaction threads. Dropping the handle stops the threads.
 #[derive(Debug)]
 pub struct LogCleaner {
     shared: Arc<Shared>,
@@ -69,7 +69,7 @@ struct State {
     busy: BTreeSet<(DirectoryId, LogKey)>,
 }
 
-/// A log that is due for compaction.
+/// A log that a cleaner thread considers for its next compaction pass.
 #[derive(Debug)]
 struct CandidateLog {
     dir: DirectoryId,
@@ -78,8 +78,8 @@ struct CandidateLog {
 }
 
 impl CandidateLog {
-    /// The log with the highest rank is cleaned first. Logs whose last round failed rank lowest, especially after a recent failure. Among
-    /// the others, overdue logs rank highest, and the dirty ratio breaks ties.
+    /// The log's priority. The log with the highest value is cleaned first. Logs whose last compaction failed come last, with the most
+    /// recent failure at the very end. Among the other logs, overdue logs come first, and then logs with a higher dirty ratio.
     fn rank(&self) -> (Reverse<MonoMillis>, bool, u32) {
         let Dirtiness { is_overdue, .. } = self.dirtiness;
         let ratio = self.dirtiness.ratio_ppm();
@@ -88,7 +88,7 @@ impl CandidateLog {
 }
 
 impl LogCleaner {
-    /// Starts the threads.
+    /// Starts the cleaner threads, which compact the logs in `dirs`.
     ///
     /// # Errors
     /// A thread cannot be spawned.
@@ -121,7 +121,7 @@ impl LogCleaner {
         Ok(cleaner)
     }
 
-    /// Stops the threads, and aborts any round in progress.
+    /// Aborts any compaction in progress, and waits for the cleaner threads to exit.
     pub fn stop(mut self) {
         self.stop_threads();
     }
@@ -130,8 +130,8 @@ impl LogCleaner {
         self.shared.lock().is_stopping = true;
         self.shared.stopped.notify_all();
         for thread in self.threads.drain(..) {
-            // Ignore a panic of the thread, because it has already been reported. Its files need no cleanup here, because a crash could
-            // leave them in the same state.
+            // If the thread panicked, the panic has already been reported. The thread's unfinished files need no cleanup here, because
+            // recovery has to handle such files after a crash anyway.
             let _ = thread.join();
         }
     }
@@ -155,7 +155,7 @@ impl Shared {
                 self.lock().busy.remove(&(chosen.dir, chosen.log.key()));
                 is_done
             });
-            // Back off if no log was due, and also after a failed round, such as when the disk was full or the log changed.
+            // Back off if no log was picked or if compaction failed, for example because the disk was full.
             let pause = if is_done {
                 Duration::ZERO
             } else {
@@ -167,7 +167,7 @@ impl Shared {
         }
     }
 
-    /// Sleeps for `time`, or until the cleaner is stopped. Returns false if it was stopped.
+    /// Sleeps for `time`, or until the cleaner is stopped. Returns false if the cleaner was stopped.
     fn sleep_unless_stopped(&self, time: Duration) -> bool {
         let state = self.lock();
         let state = self
@@ -177,7 +177,7 @@ impl Shared {
         !state.is_stopping
     }
 
-    /// Picks the highest-ranked log that is due, and marks it as busy.
+    /// Picks the log that most needs compaction, and marks it as busy so that other threads skip it. Also updates the cleaner's gauges.
     fn claim_next_log(&self) -> Option<CandidateLog> {
         let mut best: Option<CandidateLog> = None;
         let mut max_dirty_ppm = 0;
@@ -235,7 +235,7 @@ impl Shared {
         let result = chosen.log.clean(&tools, &mut &*self);
         let took = self.clock.mono().since(since);
         match &result {
-            // Do not count or log a round that copied nothing. It only found that the clean part has no tombstones or markers.
+            // Do not count or log a pass that copied nothing. Such a pass only looked for tombstones and transaction markers to remove.
             Ok(report) if report.segments_before == 0 => {}
             Ok(report) => {
                 self.counters.count_round(report.records_dropped, took);
@@ -255,7 +255,7 @@ impl Waiting for &Shared {
 
 fn log_completed_round(chosen: &CandidateLog, report: &CleanReport, took: Duration) {
     let millis = took.as_millis().max(1);
-    // The throughput counts the dirty part twice, because the round reads it for the offset map and again for the copy.
+    // Count the uncompacted bytes twice in the throughput. The cleaner reads them once to collect the keys, and again to copy the records.
     let bytes = u128::from(report.bytes_before) + u128::from(chosen.dirtiness.dirty_bytes);
     tracing::info!(
         topic = chosen.log.topic(),

@@ -16,7 +16,7 @@ use crate::segment::scan::first_timestamp;
 use crate::time::{MonoMillis, WallMillis};
 use crate::view::{LogView, ReadError};
 
-/// An open log that is compacted.
+/// The cleaner's handle to an open log whose topic has compaction enabled.
 #[derive(Clone, Debug)]
 pub struct CompactedLog(pub(crate) Arc<LogShared>);
 
@@ -31,13 +31,13 @@ impl CompactedLog {
         &self.0.topic
     }
 
-    /// Whether the log has a sealed segment. The cleaner never compacts the active segment.
+    /// Whether the log has a segment other than the active segment, which the cleaner never compacts.
     pub fn has_sealed_segments(&self) -> bool {
         self.0.view.load().segments.len() > 1
     }
 
-    /// Whether the log may hold a tombstone or transaction marker that compaction could remove. Only then does this replica need to know
-    /// how far the other replicas have been compacted.
+    /// Whether the log may hold a tombstone or transaction marker that compaction could remove. If not, the broker does not need to ask how
+    /// far the other replicas have been compacted.
     pub fn may_remove_deletes(&self) -> bool {
         self.has_sealed_segments() && self.0.mailbox.deletes() != Deletes::Finished
     }
@@ -48,7 +48,7 @@ impl CompactedLog {
         self.0.mailbox.set_deletable_end(offset);
     }
 
-    /// Whether the cleaner has given up on this log because of a permanent error in a segment that the log still has.
+    /// Whether the cleaner has given up on this log after a permanent error. This ends when the segment that caused the error is deleted.
     pub fn is_uncleanable(&self) -> bool {
         let Some(uncleanable_offset) = self.0.mailbox.uncleanable_offset() else {
             return false;
@@ -59,14 +59,14 @@ impl CompactedLog {
             .is_some_and(|first| first.base() <= uncleanable_offset)
     }
 
-    /// The base offset of the segment after the one that holds `offset`.
+    /// The end offset of the segment that holds `offset`, which is the next segment's base offset. Returns `None` for the active segment.
     pub(super) fn segment_end(&self, offset: Offset) -> Option<Offset> {
         let view = self.0.view.load();
         let mut bases = view.segments.iter().map(|segment| segment.base());
         bases.find(|base| *base > offset)
     }
 
-    /// The time at which the log's last round failed, or zero if that round did not fail.
+    /// The time at which the latest compaction of this log failed. Zero if that compaction succeeded, or if none has run yet.
     pub(super) fn failed_at(&self) -> MonoMillis {
         self.0.mailbox.failed_at()
     }
@@ -84,7 +84,8 @@ impl CompactedLog {
         Ok(range.dirtiness)
     }
 
-    /// Records or clears the reasons (*holdups*) for which compaction of this log is delayed.
+    /// Records or clears the reasons why compaction of this log is delayed: a record timestamp far in the future, or expired
+    /// tombstones that another replica may still need. Also clears the recorded failures if the log no longer needs compaction.
     fn update_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
         let log = &*self.0;
         let now = log.directory.clock.expiry();
@@ -114,13 +115,14 @@ impl CompactedLog {
         }
     }
 
-    /// Whether the log needs a compaction round now, either for its dirty part or to remove expired tombstones and markers.
+    /// Whether the log needs compaction now, either for its uncompacted records or to remove expired tombstones and transaction markers.
     pub fn is_due(&self, dirtiness: &Dirtiness) -> bool {
         let config = self.0.config();
         dirtiness.is_due(config.compaction.dirty_ppm_min) || self.has_due_deletes(dirtiness)
     }
 
-    /// Whether the already compacted part of the log needs a round, because it may hold expired tombstones or transaction markers.
+    /// Whether the already compacted part of the log is due for another pass, because it may hold expired tombstones or transaction
+    /// markers.
     pub(super) fn has_due_deletes(&self, dirtiness: &Dirtiness) -> bool {
         let LogShared {
             mailbox,
@@ -128,8 +130,8 @@ impl CompactedLog {
             key,
             ..
         } = &*self.0;
-        // The round must wait until the whole compacted part is committed. After a restart, the high watermark may be below the end of that
-        // part for a while.
+        // The cleaner must wait until the whole compacted part of the log is known to be committed. After a restart, the high watermark may
+        // be below the end of the compacted part for a while.
         let is_stable = || directory.cleaned.get(*key) <= Some(self.0.stable_end());
         dirtiness.clean_bytes > 0
             && mailbox
@@ -191,7 +193,7 @@ impl CompactedLog {
         Ok(choose_range(base, segments.into_iter(), &facts))
     }
 
-    /// Runs one round.
+    /// Runs one compaction pass over the log, on the calling thread.
     ///
     /// # Errors
     /// [`CleanError`]. Groups of segments that were already replaced stay compacted, and the rest of the log is unchanged.
@@ -207,7 +209,7 @@ impl CompactedLog {
         self.0.set_holdup(Kind::Round, None);
         let failed_at = match &result {
             Ok(_) => MonoMillis::ZERO,
-            // Zero is reserved for "did not fail".
+            // Record a time of at least 1 ms, because zero means "did not fail".
             Err(_) => self.0.directory.now().max(MonoMillis::from_millis(1)),
         };
         self.0.mailbox.set_failed_at(failed_at);
@@ -220,7 +222,7 @@ impl CompactedLog {
     }
 
     fn update_failure_holdup(&self, error: Option<&CleanError>) {
-        // Do not record the failure if the log is uncleanable or has lost records (a hole), because those problems have their own reports.
+        // Do not record the failure if the log is uncleanable or has lost records. Both problems are reported to the operator separately.
         let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
         let Some(error) = error.filter(|_| !is_reported) else {
             return self.0.set_holdup(Kind::Failures, None);
@@ -243,10 +245,11 @@ impl CompactedLog {
         });
     }
 
-    /// Acts on an error of the cleaner, and returns it. Depending on the error, this marks the segment as possibly damaged, marks the log
-    /// as uncleanable, or reports the fault to the directory. If the log was closed or the segment was removed, it only returns `Aborted`.
+    /// Handles an error of the cleaner, and returns the error. Depending on the error, marks the segment as possibly damaged, marks the log
+    /// as uncleanable, or reports an I/O fault to the data directory. If the log was closed or the failing segment was removed,
+    /// does nothing and returns `Aborted` instead.
     fn handle_error(&self, error: CleanError) -> CleanError {
-        // Removing a log or a segment renames its files, so a missing file is expected in these cases.
+        // Removing a log or a segment renames its files. The resulting errors do not indicate damage, so just abort the compaction.
         if self.0.is_closed() || self.is_about_removed_segment(&error) {
             return CleanError::Aborted;
         }

@@ -1,4 +1,4 @@
-//! Copies a group of segments into one new segment, leaving out the superseded records.
+//! Copies adjacent segments into one new segment, leaving out the records that compaction removes.
 
 use std::sync::Arc;
 
@@ -22,18 +22,18 @@ use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::segment::{FileKind, Segment};
 
-/// The state that a round carries from one group of segments to the next.
+/// The state that a compaction pass carries from one group of adjacent segments to the next group.
 #[derive(Debug)]
 pub(super) struct RoundProgress {
     pub(super) transactions: TxnTracker,
     /// The leader epoch of the last batch that was read.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
-    /// Among the batches read so far, the one with the earliest time at which a later round can remove a tombstone or a marker.
+    /// The earliest time at which a later pass can remove a tombstone or transaction marker, judging by the batches read so far.
     pub(super) first_expiring: Option<ExpiringBatch>,
 }
 
-/// Adjacent segments that are merged into one copy.
+/// Adjacent segments that compaction merges into one new segment.
 #[derive(Debug)]
 pub(super) struct SegmentGroup<'a> {
     pub(super) originals: Vec<Arc<Segment>>,
@@ -57,15 +57,15 @@ impl SegmentGroup<'_> {
     }
 }
 
-/// A compacted segment that is being written. If it replaces a single segment, its file is created only when a batch first differs from the
-/// original.
+/// A compacted segment that is being written. If there is only one original segment, the new file is not created until compaction changes
+/// or drops a batch.
 struct SegmentCopy {
     base: Offset,
     file: Option<Arc<dyn File>>,
     /// The size of the copy in bytes, including the bytes in `pending`, which have not been written yet.
     size: u64,
     pending: Vec<u8>,
-    /// The bytes written since the last sync. The file is synced when they reach `unsynced_max`.
+    /// The number of bytes written since the last sync. The file is synced when this number reaches `unsynced_max`.
     unsynced: u64,
     unsynced_max: u64,
     index: SegmentIndex,
@@ -111,7 +111,7 @@ pub(super) fn copy_group(
             let header = *batch.header();
             let is_first_of_epoch = header.leader_epoch() != place.epoch;
             place.epoch = header.leader_epoch();
-            // The group's last batch is the one that ends at the base offset of the next segment.
+            // The group's last batch ends at the base offset of the segment that follows the group.
             let is_last = is_last_member && header.next_offset() >= member.end;
             let is_needed = is_first_of_epoch || is_last;
             let judged = rules.compact_batch(&batch, &mut place.transactions, is_needed);
@@ -167,16 +167,17 @@ impl SegmentCopy {
         let file = file.map_err(CleanError::of_call)?;
         file.set_len(0).map_err(CleanError::of_call)?;
         self.file = Some(file);
-        // Check that the log is still open only after opening the file. This proves that the file belongs to this log, and not to a
+        // This check must come after the file is opened. If the log is still open now, the file belongs to this log, and not to a
         // recreated topic with the same name.
         control.check_not_aborted()
     }
 
-    /// Appends the batch in `bytes`, which replaces the batch whose header is `original`.
+    /// Appends the encoded batch `bytes` to the new segment, and indexes the batch. `original` is the batch's header before compaction.
     fn add_batch(&mut self, bytes: &[u8], original: &BatchHeader) -> Result<(), CleanError> {
         let position = self.size;
         let end = position + bytes.len() as u64;
-        // Fail if the copy outgrows the 31 bits of an index position. That is possible because a batch may grow when it is recompressed.
+        // An index stores positions in 31 bits, so fail if the new segment reaches 2 GiB. Recompression can make a batch larger
+        // than before.
         if end > i32::MAX.unsigned_abs().into() {
             let base = self.base;
             return Err(CleanError::TooLarge { base });
@@ -191,7 +192,8 @@ impl SegmentCopy {
         Ok(())
     }
 
-    /// Copies the unchanged prefix of the original into the newly created file. The batches in it have already been verified.
+    /// Copies the first `self.size` bytes of `original` into the new file. These bytes hold verified batches that compaction did
+    /// not change.
     fn copy_unchanged_prefix(
         &mut self,
         original: &dyn File,
@@ -243,7 +245,7 @@ impl SegmentCopy {
             return Ok(None);
         };
         if self.end != end {
-            // The group's last batch is always kept, so a different end means that the originals are corrupt.
+            // Compaction keeps the last batch, so the copy must end where the original segments end. Otherwise the originals are corrupt.
             let position = self.size;
             let source = ScanError::Corrupt { position };
             return Err(CleanError::Segment { base, source });

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The counters of one node's cleaner. They are updated independently, so reading several gives no consistent snapshot.
+/// The counters of one node's log cleaner. Each counter is updated on its own, so two values may be from different moments.
 #[derive(Debug, Default)]
 pub struct CleanerCounters {
     rounds: AtomicU64,
@@ -44,42 +44,42 @@ impl CleanerCounters {
         self.uncleanable.store(uncleanable, Ordering::Relaxed);
     }
 
-    /// The number of completed rounds.
+    /// The number of completed compaction passes, each over one log. A pass that processed no segment is not counted.
     pub fn rounds(&self) -> u64 {
         self.rounds.load(Ordering::Relaxed)
     }
 
-    /// The number of rounds that failed or were aborted, for example because of a truncation, a full disk or an uncleanable log.
+    /// The number of compaction passes that failed or were aborted, for example because of a truncation, a full disk or a corrupt segment.
     pub fn failed_rounds(&self) -> u64 {
         self.failed_rounds.load(Ordering::Relaxed)
     }
 
-    /// Bytes of log files read.
+    /// The number of bytes that the cleaner has read from segment files.
     pub fn bytes_read(&self) -> u64 {
         self.bytes_read.load(Ordering::Relaxed)
     }
 
-    /// Bytes of log files written.
+    /// The number of bytes that the cleaner has written to segment files.
     pub fn bytes_written(&self) -> u64 {
         self.bytes_written.load(Ordering::Relaxed)
     }
 
-    /// Records that finished rounds have dropped.
+    /// The number of records that completed compaction passes have removed.
     pub fn records_dropped(&self) -> u64 {
         self.records_dropped.load(Ordering::Relaxed)
     }
 
-    /// How long the last finished round took, in milliseconds.
+    /// The duration of the last completed compaction pass, in milliseconds.
     pub fn last_round_ms(&self) -> u64 {
         self.last_round_ms.load(Ordering::Relaxed)
     }
 
-    /// The highest dirty ratio of any log at the cleaner's last check, in percent.
+    /// The highest dirty ratio among the cleanable logs, in percent. It is updated whenever a cleaner thread looks for work.
     pub fn max_dirty_percent(&self) -> u64 {
         self.max_dirty_ppm.load(Ordering::Relaxed) / 10_000
     }
 
-    /// The number of logs that cannot be cleaned. The broker logs the reason for each.
+    /// The number of logs that the cleaner has given up on after a permanent error.
     pub fn uncleanable(&self) -> u64 {
         self.uncleanable.load(Ordering::Relaxed)
     }

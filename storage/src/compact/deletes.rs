@@ -1,33 +1,33 @@
-//! Decides when the clean part of a log needs a round just to remove expired tombstones or markers. Pure.
+//! Decides when the compacted part of a log needs another cleaner pass just to remove expired tombstones or transaction markers. Pure.
 //!
-//! - Each round computes the next expiry time, so a log with nothing left to remove gets no further round.
-//! - That time is not persisted. After a log is opened, one round is needed to compute it again.
+//! - Each pass computes when the next tombstone or marker expires. If none is waiting to expire, no extra pass is scheduled.
+//! - The expiry time is not persisted. After a log is opened, one pass is needed to compute the time again.
 
 use std::time::Duration;
 
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// A round that only removes tombstones or markers waits at least `delete.retention.ms / PAUSE_DIVISOR` after the previous round. The pause
-/// saves work on a busy log, which is likely to get an ordinary round in that time.
+/// `delete.retention.ms` divided by this number is the minimum pause before a cleaner pass that only removes tombstones or transaction
+/// markers. The pause saves work on a busy log, where ordinary compaction is likely to remove them in the meantime.
 const PAUSE_DIVISOR: u32 = 10;
 
-/// The time (`horizon`) from which a later round can remove a tombstone or a transaction marker, and the last offset of the batch that this
-/// time comes from. The earliest time sorts first.
+/// A batch that needs another cleaner pass at the time `horizon`, to remove its tombstones or the marker of its transaction. The batch
+/// with the earliest `horizon` sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ExpiringBatch {
     pub(crate) horizon: WallMillis,
     pub(crate) last_offset: Offset,
 }
 
-/// When the tombstones and transaction markers in the already compacted part of a log next need a round.
+/// Tells the cleaner when to revisit the compacted part of a log to remove expired tombstones and transaction markers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Deletes {
-    /// No round has finished since the log was opened, or since a truncation shortened its clean part.
+    /// No cleaner pass has finished since the log was opened, or since a truncation shortened the compacted part. A pass is due now.
     #[default]
     Unknown,
-    /// The last round left no tombstone or marker that is waiting to expire. Markers that are still needed may remain, but they have no
-    /// expiry time.
+    /// The last cleaner pass left no tombstone or transaction marker that is waiting to expire. Markers that are still needed may remain,
+    /// but such markers have no expiry time yet.
     Finished,
     Waiting {
         first: ExpiringBatch,
@@ -36,7 +36,7 @@ pub(crate) enum Deletes {
 }
 
 impl Deletes {
-    /// The state after a round that ran at `now`. `first` is the earliest-expiring batch that the round found.
+    /// The state after a cleaner pass that ran at `now`. `first` tells when the next tombstone or transaction marker expires, if any.
     pub(crate) fn after_round(
         first: Option<ExpiringBatch>,
         now: WallMillis,
@@ -46,8 +46,8 @@ impl Deletes {
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
-    /// Whether a round is due to remove tombstones or markers. Invariant R10: another replica may still need the batches at or above
-    /// `deletable_end`, so they do not make a round due.
+    /// Whether a cleaner pass is due to remove tombstones or transaction markers. An expired batch at or above `deletable_end` does not
+    /// count, because another replica may still need the batch (invariant R10).
     pub(crate) fn are_due(self, now: WallMillis, deletable_end: Offset) -> bool {
         match self {
             Self::Unknown => true,
@@ -58,8 +58,8 @@ impl Deletes {
         }
     }
 
-    /// If the earliest-expiring batch has expired but must stay, because it is not below `deletable_end`, returns the time at which it
-    /// expired.
+    /// Checks whether the first batch to expire has expired but cannot be removed yet. If so, returns the batch's expiry time. A
+    /// batch at or above `deletable_end` cannot be removed, because another replica may still need it.
     pub(crate) fn removal_blocked_since(
         self,
         now: WallMillis,
@@ -76,7 +76,7 @@ impl Deletes {
 mod tests {
     use super::*;
 
-    /// Invariant R10: an expired batch triggers a round only after every replica has been compacted beyond that batch.
+    /// Invariant R10: an expired tombstone triggers a cleaner pass only after every replica has been compacted beyond the tombstone.
     #[test]
     fn a_round_is_due_only_when_it_can_remove_something() {
         let at = WallMillis::from_millis;

@@ -8,10 +8,10 @@ use crate::ids::Offset;
 use crate::segment::scan::ScanError;
 use crate::view::ReadError;
 
-/// Why a round was not finished.
+/// Why a compaction pass over a log did not finish.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// The round was abandoned, for a reason such as:
+    /// The compaction was abandoned, for a reason such as:
     ///
     /// - The log was truncated or closed, is no longer compacted, or lost segments to retention.
     /// - The log's writer or its disk did not respond in time.
@@ -19,10 +19,10 @@ pub enum CleanError {
     /// - The cleaner is stopping.
     #[error("the compaction was aborted")]
     Aborted,
-    /// The disk is full: there is no room for the copy.
+    /// The disk has no room for the compacted copy of the segments.
     #[error("no space left on the disk")]
     DiskFull,
-    /// The process or the machine has no descriptors or no memory left.
+    /// The process or the machine has run out of file descriptors or memory.
     #[error("out of file descriptors or memory")]
     OutOfResources,
     /// A file system call failed. If the failure is permanent, the directory goes offline.
@@ -30,7 +30,7 @@ pub enum CleanError {
     Io {
         /// The operating system's error.
         source: io::Error,
-        /// Whether it was a sync that failed (invariant S7).
+        /// Whether the failed call was a sync. A failed sync is never retried, and takes the directory offline (invariant S7).
         is_sync: bool,
     },
     /// A segment can't be read.
@@ -49,10 +49,10 @@ pub enum CleanError {
         /// The underlying error.
         source: RuleError,
     },
-    /// The offset map is too small to hold a single key.
+    /// The map from keys to offsets cannot hold a single key, because `log.cleaner.dedupe.buffer.size` is too small.
     #[error("log.cleaner.dedupe.buffer.size has no room for a single key")]
     MapTooSmall,
-    /// The copy has become larger than a segment can be.
+    /// The compacted segment would reach 2 GiB, which is more than its index can address.
     #[error("the copy of segment {base} is larger than 2 GiB")]
     TooLarge {
         /// The segment's base offset.
@@ -81,7 +81,7 @@ impl CleanError {
         }
     }
 
-    /// Whether the error is permanent, so that the log is uncleanable. An I/O error does not count, because a retry may succeed.
+    /// Whether the error is permanent, so that the cleaner should give up on the log. False for I/O errors, because a retry may succeed.
     pub fn is_about_the_log(&self) -> bool {
         match self {
             Self::Aborted | Self::DiskFull | Self::OutOfResources | Self::Io { .. } => false,
@@ -95,7 +95,7 @@ impl From<ReadError> for CleanError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Segment { base, source } => Self::Segment { base, source },
-            // These errors are not expected, because the cleaner uses the view only to look up indexes and batch headers.
+            // These errors come from reading records through a `LogView`. They are not expected, because the cleaner does not do that.
             ReadError::OutOfRange { .. }
             | ReadError::Lost { .. }
             | ReadError::Records { .. }

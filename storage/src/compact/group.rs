@@ -1,9 +1,9 @@
-//! Decides which adjacent segments are merged into one. Pure.
+//! Decides which adjacent segments compaction merges into one segment. Each such run of segments is a *group*. Pure.
 //!
-//! - A group spans at most `i32::MAX` offsets, so its copy's offsets fit one segment.
-//! - A copy may be slightly larger than its originals if batches were recompressed. The segment size limit of a compacted log leaves room
-//!   for that.
-//! - A single segment is a group, whatever its size.
+//! - A group spans at most `i32::MAX` offsets, which is the most that one segment can cover.
+//! - The merged segment may be slightly larger than the originals if batches are recompressed. The segment size limit of a compacted log
+//!   leaves room for this growth.
+//! - A segment that exceeds the size limit on its own still forms a group.
 
 use std::ops::Range;
 
@@ -45,7 +45,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Invariant S2: each segment is in exactly one group, and each group fits into one segment.
+        /// Invariant S2: each segment is in exactly one merge group, and no merge exceeds a segment's size limit or offset span.
         #[test]
         fn every_segment_is_in_one_group_within_the_size_limits(parts in vec((1..3_000_000_000_u64, 0..2000_u64), 0..20)) {
             let mut base = Offset::ZERO;

@@ -1,7 +1,7 @@
 //! The mailbox through which the cleaner and a log's writer communicate. Neither side holds a lock while it works.
 //!
-//! The cleaner posts a request, either to begin a round or to install a copy, and notifies the writer with an event. The writer takes the
-//! request and posts an answer, for which the cleaner polls.
+//! The cleaner posts a request and notifies the writer with an event. The request is either to begin a compaction pass, or to replace some
+//! segments with their compacted copy. The writer takes the request and posts an answer. The cleaner polls for the answer.
 //!
 //! Once the writer has accepted a copy, it finishes installing the copy even if the cleaner stops waiting.
 
@@ -18,7 +18,7 @@ use crate::producer_state::ProducerStates;
 use crate::time::MonoMillis;
 use crate::view::LogView;
 
-/// A consistent snapshot of the log, which the writer takes at the start of a round.
+/// A consistent snapshot of a log, which the log's writer takes for the cleaner at the start of a compaction pass.
 #[derive(Debug)]
 pub(crate) struct RoundSnapshot {
     pub(crate) view: Arc<LogView>,
@@ -26,39 +26,40 @@ pub(crate) struct RoundSnapshot {
     pub(crate) producers: ProducerStates,
 }
 
-/// The current request or answer in the mailbox.
+/// The cleaner's current request to a log's writer, or the writer's answer.
 #[derive(Debug, Default)]
 pub(crate) enum MailboxState {
     #[default]
     Idle,
-    /// The cleaner wants to begin a round.
+    /// The cleaner asks to begin a compaction pass.
     Asked,
-    /// The writer allows the round, and provides a snapshot of the log.
+    /// The log's writer allows the compaction pass, and provides a snapshot of the log.
     Begun(Box<RoundSnapshot>),
-    /// The cleaner asks the writer to install a copy.
+    /// The cleaner asks the log's writer to replace some segments with this compacted copy.
     Offered(Box<CleanedCopy>),
-    /// The writer has taken the request. If it accepted a copy, readers already see that copy while its files are being renamed.
+    /// The log's writer has taken the request and has not answered yet. If the writer has accepted a compacted copy, readers already see
+    /// the copy while its files are being renamed.
     Swapping,
-    /// The copy's files have replaced the originals.
+    /// The files of the compacted copy have replaced the files of the original segments.
     Swapped,
-    /// The writer rejected the round or the copy, for example because the log has changed, or installing the copy failed.
+    /// The log's writer rejected the request, for example because the log has changed. A failure to install a copy also gives this answer.
     Refused,
 }
 
-/// The mailbox and the compaction state of one log.
+/// The compaction state of one log, including the slot in which the cleaner and the log's writer exchange requests and answers.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerMailbox {
     turn: Mutex<MailboxState>,
-    /// The offset at which a round failed with a permanent error. The log is uncleanable for as long as it has the segment with that
-    /// offset.
+    /// The offset at which compaction failed with a permanent error. The cleaner skips the log while the segment with this offset exists.
     uncleanable_offset: Mutex<Option<Offset>>,
-    /// The monotonic time in milliseconds at which the last round failed, or 0 if that round did not fail.
+    /// The monotonic time in milliseconds at which the latest compaction failed. It is 0 after a success, and before the first compaction.
     failed_at: AtomicU64,
-    /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
+    /// The cleaner keeps all tombstones and transaction markers at or above this offset, because another replica may still need them.
+    /// `None` means that there is no such restriction.
     deletable_end: Mutex<Option<Offset>>,
     deletes: Mutex<Deletes>,
-    /// The log end offset when the log became idle, that is, went without writes for a long time. Everything below this offset is cleaned,
-    /// regardless of the dirty ratio.
+    /// The log end offset at the last time when the log had gone without writes for a long time. Uncompacted segments below this offset
+    /// are due for compaction, regardless of the dirty ratio.
     idle_end: Mutex<Offset>,
 }
 
@@ -67,7 +68,7 @@ impl CleanerMailbox {
         self.turn.lock()
     }
 
-    /// Posts a request from the cleaner. Returns false if an earlier copy is still being installed.
+    /// Posts a request from the cleaner. Returns false, and posts nothing, if the log's writer is still processing an earlier request.
     pub(super) fn post_request(&self, wish: MailboxState) -> bool {
         let mut turn = self.lock();
         let is_free = !matches!(*turn, MailboxState::Swapping);
@@ -77,7 +78,7 @@ impl CleanerMailbox {
         is_free
     }
 
-    /// Takes the writer's answer, if there is one.
+    /// Removes and returns the log writer's answer to the cleaner's request. Returns `None` if the writer has not answered.
     pub(super) fn take_answer(&self) -> Option<MailboxState> {
         let mut turn = self.lock();
         let is_answer = matches!(
@@ -87,8 +88,8 @@ impl CleanerMailbox {
         is_answer.then(|| std::mem::take(&mut *turn))
     }
 
-    /// Withdraws the cleaner's request, unless the log's writer is processing it. If it was a request to install a compacted copy, returns
-    /// that copy.
+    /// Withdraws the cleaner's request, unless the log's writer has already taken the request. If the withdrawn request offered a compacted
+    /// copy, returns that copy.
     pub(super) fn withdraw_request(&self) -> Option<Box<CleanedCopy>> {
         let mut turn = self.lock();
         if matches!(*turn, MailboxState::Swapping) {
@@ -145,7 +146,7 @@ impl CleanerMailbox {
         *self.uncleanable_offset.lock()
     }
 
-    /// The time at which the last round failed, or zero if that round did not fail.
+    /// The time at which the latest compaction of the log failed. Zero if that compaction succeeded, or if none has run yet.
     pub(super) fn failed_at(&self) -> MonoMillis {
         MonoMillis::from_millis(self.failed_at.load(Ordering::Relaxed))
     }

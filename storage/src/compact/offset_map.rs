@@ -3,7 +3,7 @@
 //! - Memory is bounded. An entry takes 24 bytes, and the load factor limits the number of entries. A full map rejects new keys, but still
 //!   updates the offsets of existing keys.
 //! - A hash collision would lose a record, and clients choose the keys. The map therefore uses 128-bit SipHash-1-3 with a new random secret
-//!   for each round, so that a client cannot construct colliding keys.
+//!   for each compaction pass, so that a client cannot construct colliding keys.
 
 use std::hash::Hasher as _;
 
@@ -11,15 +11,15 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 
 use crate::ids::Offset;
 
-/// The secret key of the hash function for one round.
+/// The secret with which the cleaner hashes record keys during one compaction pass.
 pub type HashKey = [u8; 16];
 
-/// The two words of the hash, followed by the offset plus one. Zero marks an empty slot, so zeroed memory is an empty table.
+/// One entry of the hash table: `[hash high, hash low, offset + 1]`. A last word of 0 marks an empty slot, so a zeroed table is empty.
 type Slot = [u64; 3];
 
 const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
 
-/// The last offset of each key, by the key's hash.
+/// A map from the hash of each record key to the latest offset with that key.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
@@ -82,13 +82,13 @@ impl OffsetMap {
         [hash.h1, hash.h2]
     }
 
-    /// Returns the slot that holds `hash`, or else the empty slot in which to insert it. Returns `None` if the table has no slots.
+    /// Returns the index of the slot that holds `hash`, or of the empty slot where `hash` belongs. Returns `None` if there are no slots.
     ///
     /// The search always reaches an empty slot, because the load factor is below 100 percent.
     fn find_slot(&self, hash: [u64; 2]) -> Option<usize> {
         let [high, low] = hash;
         let count = self.slots.len();
-        // Scale the high word to `0..count` by multiplying and shifting, which avoids the division of a modulo.
+        // Map the hash's high word to a slot index in `0..count`. A multiplication and a shift are faster than `%`.
         let scaled = (u128::from(high) * u128::try_from(count).ok()?) >> 64;
         let mut at = usize::try_from(scaled).ok()?;
         for _ in 0..count {

@@ -1,8 +1,8 @@
-//! Decides which part of a log may be cleaned, and whether a round is worthwhile. Pure.
+//! Decides which part of a log may be compacted, and whether compacting it is worthwhile. Pure.
 //!
-//! - The clean part ends at the first dirty offset. The dirty part extends from there to the first segment that must not be cleaned,
-//!   because it extends beyond `stable_end`, is younger than `min.compaction.lag.ms`, or is the active segment.
-//! - A checkpoint outside the log's offset range is ignored, and the dirty part then begins at the log start offset.
+//! - The *clean* part has already been compacted. The *dirty* part follows, and ends at the first segment that must not be compacted. Such
+//!   a segment is the active segment, is younger than `min.compaction.lag.ms`, or has records that are not yet committed and synced.
+//! - The cleaner's checkpoint says where the dirty part begins. If the checkpoint is outside the log, the log start offset is used instead.
 
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ use crate::time::WallMillis;
 pub(crate) struct SegmentFacts {
     pub(crate) end: Offset,
     pub(crate) size: u64,
-    /// The highest record timestamp in the segment, or the file's modification time if no record has a timestamp. It is set only for dirty
-    /// segments, and only if `min.compaction.lag.ms` applies.
+    /// The highest record timestamp in the segment, or the file's modification time if no record has a timestamp. This field is set only
+    /// if the segment has uncompacted records and `min.compaction.lag.ms` is above 0.
     pub(crate) latest: Option<WallMillis>,
-    /// The maximum timestamp of the segment's first batch. It is set only for dirty segments, and only if `max.compaction.lag.ms` applies.
+    /// The maximum timestamp of the segment's first batch. This field is set only if the segment has uncompacted records and
+    /// `max.compaction.lag.ms` is set.
     pub(crate) first: Option<WallMillis>,
 }
 
@@ -26,11 +27,12 @@ pub(crate) struct SegmentFacts {
 pub(crate) struct LogFacts {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
-    /// The first dirty offset from the cleaner's checkpoint, which is where the last round ended.
+    /// The offset up to which the log has been compacted, according to the cleaner's checkpoint.
     pub(crate) checkpoint: Option<Offset>,
     /// The minimum of the high watermark, the last stable offset and the recovery point. Nothing at or above it may be cleaned.
     pub(crate) stable_end: Offset,
-    /// The log end offset when the log became idle, that is, went without writes for a long time. Dirty segments below it are overdue.
+    /// The log end offset at the last time when the log had gone without writes for a long time. Uncompacted segments below this offset
+    /// are due for compaction, regardless of the dirty ratio.
     pub(crate) idle_end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) lag_min: Duration,
@@ -40,17 +42,19 @@ pub(crate) struct LogFacts {
 /// How much of a log needs compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dirtiness {
-    /// The size of the segments that earlier rounds have cleaned.
+    /// The total size of the segments that have already been compacted.
     pub clean_bytes: u64,
-    /// The size of the dirty segments that the next round may clean.
+    /// The total size of the uncompacted segments that the cleaner may compact now.
     pub dirty_bytes: u64,
-    /// Whether the log must be compacted regardless of its dirty ratio. That is the case if a dirty segment's first timestamp is more than
-    /// `max.compaction.lag.ms` in the past or in the future, or if the log has since had no writes for a long time.
+    /// Whether the log must be compacted regardless of its dirty ratio. Any segment counted in `dirty_bytes` can cause this in two ways:
+    ///
+    /// - The segment's first timestamp differs from the current time by more than `max.compaction.lag.ms`.
+    /// - The log went without writes for a long time after the segment was written.
     pub is_overdue: bool,
 }
 
 impl Dirtiness {
-    /// The ratio of dirty bytes to all cleanable bytes, in parts per million.
+    /// The dirty ratio, `dirty_bytes / (clean_bytes + dirty_bytes)`, in parts per million.
     pub fn ratio_ppm(&self) -> u32 {
         let all = u128::from(self.clean_bytes) + u128::from(self.dirty_bytes);
         let ppm = (u128::from(self.dirty_bytes) * 1_000_000).checked_div(all);
@@ -58,23 +62,23 @@ impl Dirtiness {
             .unwrap_or_default()
     }
 
-    /// Whether a round is due, because the log is overdue or its dirty ratio exceeds `ratio_ppm_min`.
+    /// Whether the log needs compaction. It must have dirty bytes, and must either be overdue or have a dirty ratio above `ratio_ppm_min`.
     pub fn is_due(&self, ratio_ppm_min: u32) -> bool {
         self.dirty_bytes > 0 && (self.is_overdue || self.ratio_ppm() > ratio_ppm_min)
     }
 }
 
-/// The part of a log that a round processes.
+/// The part of a log that one compaction pass processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleaningRange {
-    /// Where the dirty part begins.
+    /// The first offset that has not been compacted yet.
     pub(crate) first_dirty: Offset,
-    /// Where the dirty part ends. This is always the base offset of a segment.
+    /// The exclusive end of the range to compact. It is always the base offset of a segment.
     pub(crate) end: Offset,
     /// The number of segments below `end`.
     pub(crate) segment_count: usize,
     pub(crate) dirtiness: Dirtiness,
-    /// The end offset of the last segment that has no dirty record. `clean_count` is the number of segments below this offset.
+    /// The end offset of the last fully compacted segment. `clean_count` is the number of segments below this offset.
     pub(crate) clean_end: Offset,
     clean_count: usize,
     /// The first sealed segment that may not be cleaned yet, which begins at `end`. It is `None` if the range includes all sealed segments.
@@ -82,7 +86,7 @@ pub(crate) struct CleaningRange {
 }
 
 impl CleaningRange {
-    /// The range without its dirty part.
+    /// Shortens the range to the segments that have already been compacted.
     pub(crate) fn clean_part(self) -> Self {
         Self {
             first_dirty: self.clean_end,
@@ -93,13 +97,13 @@ impl CleaningRange {
     }
 }
 
-/// Where the dirty part of a log begins.
+/// The first uncompacted offset. This is the cleaner's checkpoint if that lies within the log, and otherwise the log start offset.
 pub(crate) fn first_dirty(log: &LogFacts) -> Offset {
     let is_inside = |offset: &Offset| (log.log_start..=log.log_end).contains(offset);
     log.checkpoint.filter(is_inside).unwrap_or(log.log_start)
 }
 
-/// Chooses the range to clean. `segments` are the log's sealed segments, and `base` is the base offset of the first.
+/// Chooses the range to compact. `segments` are all segments except the active segment. `base` is the base offset of the first segment.
 pub(crate) fn choose_range(
     base: Offset,
     segments: impl Iterator<Item = SegmentFacts>,
@@ -150,7 +154,7 @@ fn is_cleanable(segment: &SegmentFacts, log: &LogFacts) -> bool {
 
 fn is_overdue(segment: &SegmentFacts, log: &LogFacts) -> bool {
     match (log.lag_max, segment.first) {
-        // A timestamp far in the future hides how long the record has waited, so it also counts as overdue.
+        // If the timestamp is far in the future, the record's real age is unknown. Treat such a segment as overdue too.
         (Some(lag_max), Some(first)) => {
             first.saturating_add(lag_max) < log.now || first > log.now.saturating_add(lag_max)
         }
@@ -170,7 +174,7 @@ mod tests {
         WallMillis::from_millis(millis)
     }
 
-    /// Segments of ten offsets and 100 bytes, each a second younger than the one before.
+    /// Returns `count` segments of ten offsets and 100 bytes each. The timestamps increase by one second from segment to segment.
     fn segments(count: u32) -> impl Iterator<Item = SegmentFacts> {
         (1..=count).map(|number| SegmentFacts {
             end: offset(number * 10),

@@ -1,7 +1,7 @@
-//! Runs one compaction round over one log, on a cleaner thread.
+//! Runs one compaction pass (a *round*) over one log, on a cleaner thread.
 //!
-//! - If a round fails, the groups that it has already replaced stay compacted, and the log remains valid. The first dirty offset does not
-//!   advance, so the next round begins at the same offset.
+//! - If a round fails, the segments that it has already replaced stay compacted, and the log remains valid. The first dirty offset does not
+//!   advance, so the next round starts where the failed round started.
 //! - A round aborts as soon as it notices that the log was truncated, closed or removed.
 
 use std::sync::Arc;
@@ -29,44 +29,43 @@ use crate::log::LogConfig;
 use crate::segment::Segment;
 use crate::view::LogView;
 
-/// The interval at which the cleaner polls for the writer's answer.
+/// How often the cleaner checks whether the log's writer has answered its request.
 const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long the cleaner waits for an answer from the log's writer, so that one log cannot block the others. A running writer drains its
-/// queue in milliseconds. If installing a compacted copy takes this long, it either completes without the cleaner or is stuck on a hung
-/// disk.
+/// How long the cleaner waits for the log's writer to answer a request. The limit prevents one log from blocking the compaction of other
+/// logs. Giving up is safe: a writer that has begun to install a compacted segment finishes without the cleaner.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The result of a completed round.
+/// The result of one completed compaction pass over a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanReport {
-    /// The new first dirty offset. Everything below it is clean.
+    /// The offset below which the log is now compacted.
     pub first_dirty: Offset,
-    /// How many segments the round read.
+    /// The number of segments that the pass compacted.
     pub segments_before: usize,
-    /// How many segments remain after the round has merged those that it read.
+    /// The number of segments into which the compacted segments were merged.
     pub segments_after: usize,
-    /// Bytes of the segments that were read.
+    /// The total size in bytes of the processed segments before compaction.
     pub bytes_before: u64,
-    /// The size of the resulting segments in bytes.
+    /// The total size in bytes of the processed segments after compaction.
     pub bytes_after: u64,
     /// The number of records removed.
     pub records_dropped: u64,
 }
 
-/// The settings and counters that a round uses.
+/// The settings and counters for one compaction pass.
 #[derive(Debug)]
 pub struct CleanTools {
-    /// The maximum size of the offset map in bytes.
+    /// The maximum size in bytes of the offset map, which holds the latest offset of each key.
     pub map_bytes: u64,
     /// The maximum load factor of the offset map, in percent.
     pub map_load_percent: u32,
     /// The size of the read and write buffers in bytes.
     pub io_bytes: usize,
-    /// `log.cleaner.io.max.bytes.per.second`; `None` is no limit.
+    /// This thread's share of `log.cleaner.io.max.bytes.per.second`. `None` means no limit.
     pub bytes_per_second: Option<u64>,
     /// The secret key of the offset map's hash function.
     pub hash_key: HashKey,
-    /// The counters that the round updates.
+    /// The cleaner's statistics, which the compaction pass updates.
     pub counters: Arc<CleanerCounters>,
 }
 
@@ -98,8 +97,8 @@ impl Round<'_> {
         };
         let whole = self.log.cleaning_range(&view, compaction)?;
         let stable_end = shared.stable_end();
-        // If the round is needed only to remove expired tombstones or markers, skip the dirty part. Cleaning that part would set new delete
-        // horizons, and each of them would cause another round.
+        // If this pass is needed only to remove expired tombstones or transaction markers, skip the uncompacted part of the log. Compacting
+        // that part would give its tombstones expiry times, and each new expiry time would trigger yet another pass.
         let is_for_deletes = !whole.dirtiness.is_due(compaction.dirty_ppm_min)
             && self.log.has_due_deletes(&whole.dirtiness);
         let range = if is_for_deletes {
@@ -137,7 +136,7 @@ impl Round<'_> {
             records_bytes_max: compaction.records_bytes_max,
         };
         let work = SegmentsToCopy::new(&view, &range, rules.end);
-        // Release the view, because it would keep the files of replaced segments open, and their disk space could not be freed.
+        // Drop the view of the log. It would keep the files of replaced segments open, which prevents their disk space from being freed.
         drop(view);
         let (report, deletes) =
             self.compact_groups(work, &config, (&rules, &found), &mut control)?;
@@ -220,8 +219,8 @@ impl Round<'_> {
                     return Err(error);
                 }
             }
-            // Drop the original segments here, on the cleaner's thread. This may be the last reference to them, and freeing a large file
-            // can be slow, so it must not happen on the writer's thread.
+            // Drop the original segments here. Dropping the last reference to a segment frees a large file, which can be slow. That work
+            // belongs on the cleaner's thread, and not on the thread that appends to the log.
             drop(own);
         }
         report.records_dropped = place.records_dropped;
@@ -229,7 +228,7 @@ impl Round<'_> {
         Ok((report, deletes))
     }
 
-    /// Asks the writer to install a copy, and waits until the copy's files have replaced the originals.
+    /// Asks the log's writer to replace the original segments with the compacted copy `cleaned`, and waits until the files are replaced.
     fn install_copy(
         &self,
         cleaned: CleanedCopy,
@@ -239,8 +238,8 @@ impl Round<'_> {
         control
             .check_not_aborted()
             .inspect_err(|_| self.discard_copy(base))?;
-        // Do not delete the copy if this call fails, because the writer may still be installing it. `ask_writer` deletes the copy itself if
-        // it can withdraw the request.
+        // If `ask_writer` fails, do not delete the compacted copy here, because the log's writer may still be installing the copy.
+        // `ask_writer` deletes the copy if it withdraws the request before the writer has taken it.
         let answer = self.ask_writer(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
         if matches!(answer, MailboxState::Swapped) {
             return Ok(());
@@ -250,7 +249,7 @@ impl Round<'_> {
     }
 
     fn discard_copy(&self, base: Offset) {
-        // Skip a closed log. If the log was removed, its directory has been renamed, and the copy has moved with it.
+        // Delete nothing if the log is closed. The log may have been removed, which renames the directory that contains the compacted copy.
         if !self.log.0.is_closed() {
             swap::discard(&self.log.0, base);
         }
@@ -306,7 +305,7 @@ impl Round<'_> {
     }
 }
 
-/// The segments that are to be copied.
+/// The segments that one compaction pass processes, together with the log's leader epochs.
 struct SegmentsToCopy {
     members: Vec<GroupMember>,
     originals: Vec<Arc<Segment>>,
@@ -326,7 +325,7 @@ impl SegmentsToCopy {
     }
 }
 
-/// The segments of `range` that begin below `end`.
+/// Returns the offsets and size of each segment in `range` that begins below `end`.
 fn members_below(view: &LogView, range: &CleaningRange, end: Offset) -> Vec<GroupMember> {
     let members = (0..range.segment_count).filter_map(|at| {
         let base = view.segments.get(at)?.base();

@@ -9,13 +9,13 @@ use super::throttle::Throttle;
 use crate::holdup::{Holdup, Kind};
 use crate::log::LogShared;
 
-/// Lets a round sleep while it is throttled or waits for the log's writer.
+/// How the cleaner sleeps during a compaction pass, when its I/O is throttled or when it waits for the log's writer.
 pub trait Waiting: Debug {
-    /// Sleeps for at most `time`, which may be zero. Returns false if the round must be aborted.
+    /// Sleeps for at most `time`, which may be zero. Returns false if the compaction must be aborted.
     fn pass(&mut self, time: Duration) -> bool;
 }
 
-/// Counts and throttles the I/O of one round, and detects when the round must be aborted.
+/// Counts and throttles the I/O of one compaction pass, and detects when the pass must be aborted.
 #[derive(Debug)]
 pub(super) struct RoundControl<'a> {
     pub(super) log: &'a LogShared,
@@ -43,8 +43,8 @@ impl RoundControl<'_> {
         }
     }
 
-    /// Fails with `DiskFull` if writing `bytes` would leave too little free space. The minimum is twice the size of the ballast file (the
-    /// directory's space reserve), because a directory whose disk was full needs that much to accept writes again.
+    /// Fails with `DiskFull` if writing `bytes` would leave less than `2 * ballast_bytes` free. The ballast is a file that reserves space
+    /// for emergencies. After its disk was full, a data directory needs twice the ballast's size to accept writes again.
     pub(super) fn check_free_space(&self, bytes: u64) -> Result<(), CleanError> {
         let directory = &self.log.directory;
         let space = directory.fs.space(&directory.path);

@@ -1,17 +1,18 @@
 //! Decides which records of each batch compaction keeps. Pure.
 //!
 //! - For each key, the record with the highest offset is kept.
-//! - A tombstone is kept until its delete horizon, which the first round that processes it writes into its batch (KIP-534). The same
-//!   applies to a marker whose transaction has no batches left. Invariant R10: both are also kept until every replica has cleaned past
-//!   them, because a replica that missed them would keep the records that they delete or abort.
-//! - Records without a key are removed. Nothing could ever supersede them, and a compacted topic does not accept them.
+//! - A tombstone is kept until its *delete horizon*. The cleaner writes this expiry time into the batch when it first processes the
+//!   tombstone (KIP-534). A transaction marker gets a delete horizon once its transaction has no batches left.
+//! - Invariant R10: tombstones and markers are also kept until every replica has been compacted beyond them. A replica that missed a
+//!   tombstone or a marker would keep deleted or aborted records.
+//! - Records without a key are removed. No record could ever supersede them, and a compacted topic does not accept them.
 //! - Records beyond the range that the offset map covers are kept, unless they were aborted. A cleaned segment therefore has no aborted
 //!   records, and needs no index of aborted transactions.
 //! - A batch with no records left is removed, unless its header is needed. The last batch of an active producer preserves the producer's
-//!   sequence, the last batch of a copy preserves the segment's end offset, and the first batch of a leader epoch preserves the epoch's
-//!   start. A needed marker also keeps its record, because kafka-python and aiokafka cannot read past an empty control batch.
-//! - The last batch whose delete horizon has passed is also kept, at least as a header. Its expired horizon shows a mirror that it may have
-//!   missed a tombstone or a marker, even if `delete.retention.ms` has changed since (invariant X4).
+//!   sequence. The last batch of a new segment preserves the segment's end offset. The first batch of a leader epoch preserves the epoch's
+//!   start. If such a batch is a marker, it also keeps its record, because kafka-python and aiokafka cannot read past an empty marker.
+//! - The last batch whose delete horizon has passed is also kept, at least as a header. From this header, a cluster that mirrors the topic
+//!   learns that it may have missed a tombstone or a marker, even if `delete.retention.ms` has changed (invariant X4).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,12 +44,13 @@ pub enum RuleError {
     Build(#[from] BuildError),
 }
 
-/// Identifies the batches of an active producer that compaction must keep, so that the producer's next batch is in sequence.
+/// Identifies an active producer's last batches. Compaction keeps their headers, which hold the producer's epoch and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastOfProducer {
-    /// The last offset of the producer's data within the cleaned range. Later batches do not count, because a truncation may remove them.
+    /// The last offset of the producer's data in the range being compacted. Later batches are ignored, because a truncation may
+    /// remove them.
     pub(crate) data: Option<Offset>,
-    /// The epoch of the producer's last marker, if the producer has written no data in that epoch.
+    /// The producer epoch of the producer's last transaction marker. `None` if the producer has written data in that epoch.
     pub(crate) marker: Option<ProducerEpoch>,
 }
 
@@ -57,7 +59,7 @@ pub(crate) type LastOfProducers = BTreeMap<ProducerId, LastOfProducer>;
 
 pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastOfProducers {
     let last = |entry: &ProducerEntry| LastOfProducer {
-        // The round's first scan of the log (`prescan_log`) sets this offset.
+        // `prescan_log` sets this offset later, when it scans the batch headers.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
     };
@@ -67,24 +69,24 @@ pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastOfPro
         .collect()
 }
 
-/// The inputs from which a round decides whether to keep each record.
+/// The inputs from which the cleaner decides whether to keep each record.
 #[derive(Debug)]
 pub(crate) struct Rules<'a> {
     pub(crate) map: &'a OffsetMap,
-    /// The map covers the dirty records below this offset.
+    /// The end of the offset range whose keys are in `map`. Records at or above this offset are kept, unless they were aborted.
     pub(crate) end: Offset,
-    /// The wall-clock time of the round. A new delete horizon is this time plus `delete_retention`.
+    /// The wall-clock time of this compaction pass. Tombstones that are seen for the first time expire at `now + delete_retention`.
     pub(crate) now: WallMillis,
-    /// The current time for the purpose of expiry, which may lag behind `now`. A delete horizon has passed if it is no later than this
-    /// time.
+    /// The time against which expiry is checked: a tombstone has expired if its delete horizon is at or before this time. The value comes
+    /// from `Clock::expiry`, and may be earlier than `now`.
     pub(crate) expiry: WallMillis,
     pub(crate) delete_retention: Duration,
-    /// Tombstones and markers at or above this offset stay even after their delete horizon, because another replica may still need them.
+    /// Even expired tombstones and transaction markers are kept at or above this offset, because another replica may still need them.
     pub(crate) deletable_end: Offset,
-    /// The last offset of the last batch whose delete horizon had passed when the round began.
+    /// The last offset of the newest batch whose tombstones or transaction marker had expired when this compaction pass began.
     pub(crate) last_expired: Option<Offset>,
     pub(crate) producers: &'a LastOfProducers,
-    /// The maximum decompressed size of a batch. A larger batch fails the round.
+    /// The maximum decompressed size of a batch, in bytes. A larger batch makes the compaction fail.
     pub(crate) records_bytes_max: usize,
 }
 
@@ -103,8 +105,8 @@ pub(crate) enum Kept {
 pub(crate) struct BatchOutcome {
     pub(crate) kept: Kept,
     pub(crate) records_dropped: u64,
-    /// The time from which a later round can remove a tombstone or marker in this batch. If the batch is transactional data and was
-    /// dropped, the time refers to its transaction's marker.
+    /// The time from which the cleaner can remove a tombstone or transaction marker in this batch. For a dropped batch of transactional
+    /// data, this is the time to check again whether the transaction's marker can be removed.
     pub(crate) expires: Option<WallMillis>,
 }
 
@@ -116,8 +118,8 @@ pub(crate) fn marker_of(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, R
 }
 
 impl Rules<'_> {
-    /// Compacts the next batch of the log. With `is_needed`, at least the header is kept, to preserve the batch's offsets or its leader
-    /// epoch.
+    /// Compacts `batch`. Call it for each batch in offset order. If `is_needed` is set, at least the batch's header is kept, to preserve
+    /// the batch's offsets or leader epoch.
     pub(crate) fn compact_batch(
         &self,
         batch: &BatchView<'_>,
@@ -189,7 +191,7 @@ impl Rules<'_> {
         for raw in records.iter_raw() {
             let raw = raw?;
             let is_tombstone = raw.record.value.is_none();
-            // The offset map may cover only the first part of the batch. Keep the remaining records for the next round.
+            // The offset map may end in the middle of the batch. Keep the records from `self.end` on, for the next pass to examine.
             let is_judged = raw.record.offset < self.end;
             let is_over = is_tombstone && self.may_drop_deletes(header);
             if !is_judged || (self.is_latest_for_key(&raw) && !is_over) {
@@ -217,7 +219,7 @@ impl Rules<'_> {
 
     fn is_latest_for_key(&self, raw: &RawRecord<'_>) -> bool {
         let latest = raw.record.key.map(|key| self.map.get(key));
-        // A key that is not in the offset map has no newer record in the range that the map covers, so this record counts as its latest.
+        // If the key is not in the offset map, no newer record with that key is known, so this record counts as the latest.
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
@@ -229,8 +231,8 @@ impl Rules<'_> {
                 .is_some_and(|horizon| horizon <= self.expiry)
     }
 
-    /// Whether this is the last batch with an expired delete horizon. Also returns true for a later batch that is empty and has a horizon.
-    /// That horizon may have expired too, and only appear unexpired because this node's clock is behind.
+    /// Whether this is the last batch whose delete horizon (the expiry time of its tombstones) has passed. Also true for any later batch
+    /// that is empty and has a delete horizon. Such a batch may have expired on another node, whose clock is ahead of this node's clock.
     fn is_last_expired(&self, header: &BatchHeader) -> bool {
         let offset = Some(header.last_offset());
         let is_emptied = header.record_count() == 0 && header.delete_horizon().is_some();
@@ -241,7 +243,7 @@ impl Rules<'_> {
         self.now.saturating_add(self.delete_retention)
     }
 
-    /// Whether this is the last batch of an active producer. Without it, the producer's next batch would look out of sequence.
+    /// Whether this is the last batch of an active producer. If it were removed, the producer's next batch would look out of sequence.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = header.producer_id().and_then(|id| self.producers.get(&id));
         let is_control = header.attributes().is_control();
@@ -267,7 +269,7 @@ impl Rules<'_> {
             (true, 0) => Kept::Whole,
             (true, _) => Kept::Changed(rebuild_without_records(header)?),
         };
-        // Removing this batch may make its transaction's marker removable, but only a later round can detect that.
+        // Once a transaction has no batches left, its marker can be removed. Schedule a later pass to check for that.
         let attributes = header.attributes();
         let may_free_marker =
             !is_needed && attributes.is_transactional() && !attributes.is_control();

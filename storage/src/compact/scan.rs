@@ -1,4 +1,5 @@
-//! The two scans that a round makes before it copies. The first finds aborted transactions, and the second builds the offset map.
+//! The two scans that the cleaner makes before it rewrites segments. The first scan finds the aborted transactions. The second scan builds
+//! the map from each key to its latest offset.
 
 use super::error::CleanError;
 use super::offset_map::OffsetMap;
@@ -14,23 +15,23 @@ use crate::segment::checked::CheckedReader;
 
 use crate::view::LogView;
 
-/// The result of a round's first scan of the log.
+/// What the cleaner learns from the batch headers and transaction markers of a log, before it reads any keys.
 #[derive(Debug)]
 pub(super) struct Prescan {
     pub(super) aborted: Vec<AbortedTxn>,
-    /// The number of records in the dirty part, which is an upper bound on the number of its keys.
+    /// The number of uncompacted records in the range to clean. It is an upper bound on the number of keys that the offset map must hold.
     pub(super) dirty_records: u64,
-    /// Where the round must stop. This is the end of the range, or the start of the first undecided transaction if that is lower.
+    /// The offset at which compaction must stop: the end of the range to clean, or the start of an earlier transaction that is still open.
     pub(super) end: Offset,
-    /// The last offset of the last batch in the range whose delete horizon has passed.
+    /// The last offset of the newest batch whose tombstones or transaction marker have expired, within the range to clean.
     pub(super) last_expired: Option<Offset>,
-    /// Whether the range has a marker or a batch with a delete horizon.
+    /// Whether the scan saw a control batch or a batch with a delete horizon (an expiry time for its tombstones).
     pub(super) may_have_deletes: bool,
 }
 
 /// Scans the batches from the first segment to the end of `range`, and further until every transaction that began in the range has ended.
-/// Ignores markers at or above `stable_end`, because they may still be truncated. Also records in `producers` the last data offset of each
-/// producer within the range.
+/// The scan stops at `stable_end` in any case, because later batches may still be truncated. For each producer in `producers`, also records
+/// the last offset of the producer's data within the range.
 pub(super) fn prescan_log(
     view: &LogView,
     range: &CleaningRange,
@@ -51,8 +52,8 @@ pub(super) fn prescan_log(
         }
         let fault = |source| CleanError::Segment { base, source };
         let file = visible.file().map_err(fault)?;
-        // Verify the batches in this first scan. A damaged header would make the round drop the wrong records before any later step could
-        // notice the damage.
+        // Verify the batches already in this scan. Otherwise a damaged header could make the cleaner drop the wrong records before a later
+        // step notices the damage.
         let mut reader = CheckedReader::new(
             view.expected_contents(at, visible),
             file,
@@ -111,8 +112,8 @@ pub(super) fn batch_error(header: &BatchHeader, source: RuleError) -> CleanError
     }
 }
 
-/// Adds the keys of the dirty part to `map` until the map is full. Returns the offset at which mapping stopped. That offset may be inside a
-/// batch, so that a batch with more keys than the map can hold does not block compaction.
+/// Adds the keys of the uncompacted records in `range` to `map`, and stops early if the map is full. Returns the offset at which the scan
+/// stopped. This offset may be inside a batch, so that a batch with more keys than the map can hold does not block compaction.
 pub(super) fn fill_offset_map(
     view: &LogView,
     range: &CleaningRange,
@@ -161,7 +162,7 @@ pub(super) fn fill_offset_map(
     Ok(found.end)
 }
 
-/// Returns `end`, the offset at which the map became full. Fails if no record was mapped, because no round could then make progress.
+/// Returns `end`, the offset at which the offset map became full. Fails with `MapTooSmall` if not even the first uncompacted record fit.
 fn require_progress(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
     if end > range.first_dirty {
         Ok(end)
@@ -170,7 +171,7 @@ fn require_progress(range: &CleaningRange, end: Offset) -> Result<Offset, CleanE
     }
 }
 
-/// Adds the keys of a batch's dirty records to `map`. If the map becomes full, returns the offset of the first record that did not fit.
+/// Adds the keys of the batch's uncompacted records to `map`. If a key does not fit, stops and returns the offset of that record.
 fn add_batch_keys(
     batch: &BatchView<'_>,
     range: &CleaningRange,

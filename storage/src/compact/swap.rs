@@ -9,8 +9,8 @@
 //! 4. The copy takes the name of the first original's log file; the directory is synced.
 //! 5. Its indexes are written. Without them they are made again (invariant S8).
 //!
-//! Readers already see the copy before step 2. File ranges that were handed out keep the originals' files open. A reader with an older view
-//! can read the originals as long as their files stay open, but does not use index files, which may now describe the copy.
+//! New readers use the copy even before step 2. A read in progress keeps the original files open. A reader with an older view of the log
+//! can still read the original files while they are open. That reader ignores the index files, which may now describe the copy.
 
 use std::sync::Arc;
 
@@ -25,42 +25,42 @@ use crate::log::{LogShared, aborted_files};
 use crate::segment::{FileKind, Segment, write_index_files};
 use crate::write_ahead;
 
-/// The suffix of a copy that is being written.
+/// The file name suffix of a compacted segment that is still being written.
 pub(crate) const CLEANED_SUFFIX: &str = "cleaned";
-/// The suffix of a complete copy that is replacing its originals.
+/// The file name suffix of a complete compacted segment while it is replacing the original segments.
 pub(crate) const SWAP_SUFFIX: &str = "swap";
 
-/// The kinds of index files. Each is valid only for the log file from which it was built.
+/// The kinds of index files. An index is valid only for the `.log` file from which it was built.
 pub(crate) const INDEX_KINDS: [FileKind; 3] = [
     FileKind::OffsetIndex,
     FileKind::TimeIndex,
     FileKind::TransactionIndex,
 ];
 
-/// A complete and synced copy of adjacent segments.
+/// A compacted segment that has been written and synced, and is ready to replace the adjacent segments in `originals`.
 #[derive(Debug)]
 pub(crate) struct CleanedCopy {
     pub(crate) originals: Vec<Arc<Segment>>,
     pub(crate) base: Offset,
-    /// The end offset of both the originals and the copy.
+    /// The end offset of the compacted segment. It equals the end offset of the last original segment.
     pub(crate) end: Offset,
-    /// The log's generation (its truncation counter) when the round began. A later truncation invalidates the copy, because it may have
-    /// removed the records that superseded the dropped ones.
+    /// The log's truncation counter when compaction began. A later truncation makes this copy invalid: the copy omits older records of each
+    /// key, and the truncation may have removed the key's newer record.
     pub(crate) generation: u64,
     pub(crate) file: Arc<dyn File>,
     pub(crate) size: u64,
-    /// The complete index of the copy.
+    /// The offset index and time index of the compacted segment.
     pub(crate) index: SegmentIndex,
 }
 
 impl CleanedCopy {
-    /// Deletes the file of a copy that will not be installed.
+    /// Deletes the file of this compacted copy. Call it if the copy will not replace the original segments.
     pub(super) fn discard(&self, log: &LogShared) {
         discard(log, self.base);
     }
 }
 
-/// Deletes the `.cleaned` file of an abandoned copy. If that fails, the file is deleted when the log is next opened.
+/// Deletes the `.log.cleaned` file that an abandoned compaction wrote for segment `base`. On failure, the next opening of the log does so.
 pub(super) fn discard(log: &LogShared, base: Offset) {
     let path = log.home.path(base, FileKind::Log);
     let removed = log
@@ -72,24 +72,23 @@ pub(super) fn discard(log: &LogShared, base: Offset) {
     }
 }
 
-/// The job that replaces the original segments' files with their compacted copy. Readers already use the copy when it runs.
+/// The job that replaces the original segments' files with their compacted copy. Readers switch to the copy before this job runs.
 #[derive(Debug)]
 pub(crate) struct Swap {
     pub(crate) copy: Arc<Segment>,
     pub(crate) index: SegmentIndex,
-    /// Keeps the copy's file open, because it cannot be reopened until it has its final name.
+    /// Keeps the compacted file open. Readers could not reopen the file by its path before the final rename.
     pub(crate) _descriptor: Arc<dyn File>,
-    /// The first of the original segments. The copy takes its file name.
+    /// The first original segment. The compacted copy is renamed to this segment's file name.
     pub(crate) first: Option<RemovedSegment>,
-    /// All originals except the first.
+    /// The original segments after the first segment.
     pub(crate) others: Vec<RemovedSegment>,
     pub(crate) delete_after: std::time::Duration,
 }
 
 impl Swap {
     pub(crate) fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
-        // Skip the swap if the directory is offline or the log was closed. If the log is ever opened again, that completes or discards the
-        // swap.
+        // Skip the swap if the directory is offline or the log was closed. The next opening of the log completes or discards the swap.
         if directory.is_offline() || log.is_closed() {
             log.mailbox.answer(MailboxState::Refused);
             return;
@@ -124,7 +123,8 @@ impl Swap {
             .last()
             .map_or_else(|| self.copy.base(), RemovedSegment::base);
         write_ahead::release_up_to(directory, log.key, last_base)?;
-        // Sync the journal first. It holds a recovery point at or above the copy's end, which keeps crash recovery from scanning the copy.
+        // Sync the partition journal first, to make the log's recovery point durable. The recovery point is at or above the end of the
+        // compacted segment, so crash recovery will not scan that segment.
         directory.journal.sync().map_err(Fault::Sync)?;
         let cleaned = path.with_added_extension(CLEANED_SUFFIX);
         ignore_missing(home.fs.rename(&cleaned, &swap)).map_err(Fault::of_call)?;

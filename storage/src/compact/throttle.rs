@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::pace::TokenBucket;
 use crate::time::MonoMillis;
 
-/// Unused quota accumulates for at most this long, which limits the burst after an idle period.
+/// Limits the burst after an idle period. At a rate of 1000 bytes per second, a window of 500 ms allows 500 bytes without a pause.
 const BURST_WINDOW: Duration = Duration::from_millis(500);
 
 /// The rate limiter of one cleaner thread.
@@ -35,7 +35,7 @@ impl Throttle {
             return Duration::ZERO;
         };
         let wait = self.bucket.take_bytes(now, rate, bytes);
-        // Round down to whole milliseconds, the clock's resolution. The remainder stays in the bucket as a debt.
+        // Round the wait down to whole milliseconds, the clock's resolution. The token bucket adds the dropped fraction to a later wait.
         now.saturating_add(wait).since(now)
     }
 }
@@ -56,7 +56,7 @@ mod tests {
             throttle.charge_bytes(100, at(100)),
             Duration::from_millis(100)
         );
-        // An idle minute allows a burst of only half a second's quota.
+        // Even after an idle minute, only 500 bytes (half a second at this rate) pass without a pause.
         assert_eq!(throttle.charge_bytes(500, at(60_000)), Duration::ZERO);
         assert_eq!(
             throttle.charge_bytes(1000, at(60_000)),

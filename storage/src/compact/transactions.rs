@@ -1,12 +1,12 @@
 //! Tracks transactions during compaction, to find aborted batches and obsolete markers. Pure.
 //!
-//! Only the marker at the end of a transaction shows whether it was aborted. A round therefore collects the aborted transactions in a first
-//! scan, before it decides about any batch.
+//! Only the marker at the end of a transaction shows whether the transaction was aborted. The cleaner therefore collects the aborted
+//! transactions in a first scan, before it decides which batches to keep.
 //!
-//! - The first round that reads the records of an aborted transaction removes them.
-//! - A marker is kept if the round has seen any batch of its transaction, even an empty batch. Without the marker, a reader would consider
-//!   the transaction open.
-//! - Any other marker may be removed once its delete horizon has passed.
+//! - The records of an aborted transaction are removed the first time that their segment is compacted.
+//! - A marker is kept if the cleaner has seen any batch of the marker's transaction in this pass, even an empty batch. Without the marker,
+//!   a reader would consider the transaction open.
+//! - Any other marker gets an expiry time (its delete horizon), after which the marker may be removed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -66,10 +66,10 @@ impl TxnScan {
     }
 }
 
-/// The transactions in progress at the current position of a scan.
+/// Tracks which transactions are open while the cleaner reads a log's batches in order.
 #[derive(Clone, Debug)]
 pub(crate) struct TxnTracker {
-    /// Aborted transactions that begin after the current position.
+    /// The aborted transactions whose first batch the scan has not reached yet, in offset order.
     coming: VecDeque<AbortedTxn>,
     /// The producers whose current transaction will abort. The value says whether the scan has seen a batch of that transaction.
     aborted: BTreeMap<ProducerId, bool>,
@@ -78,8 +78,8 @@ pub(crate) struct TxnTracker {
 }
 
 impl TxnTracker {
-    /// Prepares a scan that begins at `from`. Leaves out transactions that ended earlier, because the scan would never see their markers
-    /// and would treat them as still in progress.
+    /// Creates a tracker for a scan that begins at offset `from`. Transactions that ended before `from` are ignored. The scan would never
+    /// see their abort markers, so they would appear to stay open.
     pub(crate) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {
         let coming = aborted.iter().filter(|txn| txn.marker >= from);
         Self {
@@ -106,8 +106,8 @@ impl TxnTracker {
         false
     }
 
-    /// Advances past a control batch, and returns true if the batch is obsolete. `marker` is `None` if the batch is empty or holds another
-    /// kind of control record.
+    /// Advances past a control batch. Returns true if the batch is obsolete: it is empty, or the scan saw no data of its transaction.
+    /// `marker` is `None` if the batch is empty or its control record is not a transaction marker.
     pub(crate) fn observe_control_batch(
         &mut self,
         header: &BatchHeader,
@@ -118,7 +118,7 @@ impl TxnTracker {
             return false;
         };
         match marker {
-            // An empty control batch was left by an earlier round and is obsolete. An unknown kind of control record is kept.
+            // An empty control batch is a leftover of earlier compaction, and is obsolete. A control record of an unknown type is kept.
             None => header.record_count() == 0,
             Some(marker) if marker.is_commit => !self.committed.remove(&producer),
             Some(_) => !self.aborted.remove(&producer).unwrap_or(false),

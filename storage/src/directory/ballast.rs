@@ -1,7 +1,8 @@
 //! The ballast: a file that reserves disk space for the time when the disk is full.
 //!
-//! When the disk fills up, the directory deletes the ballast. The journal, deletions and coordinators can then keep writing, while produce
-//! requests are refused. Once twice the ballast's size is free, the directory recreates the file and accepts appends again.
+//! When the disk fills up, the directory deletes the ballast. The freed space lets the partition journal, deletions and coordinators keep
+//! writing, while produce requests are refused. Once twice the ballast's size is free, the directory recreates the ballast and accepts
+//! appends again.
 
 use std::io;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ const FREE_BYTES_MIN: u64 = 1 << 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Creates the reserve file (the ballast) at startup, and returns whether there was room for it. A directory that has been used before
-/// (`is_used`) may start without that file, so that an operator can read and delete the data that filled the disk.
+/// Creates the file that reserves `bytes` of disk space, at startup. Returns false, and creates nothing, if the disk is too full and the
+/// directory has been used before (`is_used`). The node can then still start, so that an operator can read or delete data.
 pub(crate) fn create_at_start(
     fs: &dyn Fs,
     dir: &std::path::Path,
@@ -38,7 +39,7 @@ pub(crate) fn create_at_start(
     })
 }
 
-/// How many bytes must be free before a full directory with a ballast of `bytes` accepts writes again.
+/// How many bytes must be free before a directory on a full disk accepts writes again. `bytes` is the size of the directory's reserve file.
 pub(crate) fn room_needed(bytes: u64) -> u64 {
     bytes.saturating_mul(2).max(FREE_BYTES_MIN)
 }
@@ -48,7 +49,7 @@ fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
     fs.space(dir).is_ok_and(|space| space.available >= room)
 }
 
-/// Creates the ballast file or extends it to `bytes`. Writes zeros if the file system cannot preallocate the space.
+/// Creates the reserve file with a size of `bytes`, or extends an existing file. Writes zeros if preallocating the space fails.
 fn create(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     if bytes == 0 {
         return Ok(());
@@ -74,7 +75,7 @@ fn create(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     file.sync()
 }
 
-/// Deletes the reserve file, then polls until there is room to recreate it and to accept appends again.
+/// Runs while the disk is full. Deletes the reserve file, then polls until there is room to recreate the file and accept appends again.
 pub(super) fn poll_for_space(directory: &Arc<Directory>) {
     if directory.is_offline() || !directory.is_full() {
         return;

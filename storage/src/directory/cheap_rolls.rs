@@ -1,4 +1,5 @@
-//! The switch for *cheap rolls*, which append to a log's checksum file instead of rewriting it, and may skip the producer snapshot.
+//! The switch that enables *cheap rolls*. A cheap segment roll appends to the log's `checksums` file instead of rewriting the file, and
+//! may skip writing the producer snapshot.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,8 +19,8 @@ impl CheapRolls {
         self.includes_small_files.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a roll may avoid writing a checksum file or snapshot in full. Small files are normally excluded, because they fit one
-    /// disk block and there is nothing to save.
+    /// Whether a segment roll may append to the `checksums` file or skip the producer snapshot. `is_small` says that the file in question
+    /// fits in one disk block. Such a file is normally written in full, because the shortcut would save no I/O.
     pub(crate) fn apply_to(&self, is_small: bool) -> bool {
         let is_included = !is_small || self.includes_small_files.load(Ordering::Relaxed);
         is_included && self.is_allowed.load(Ordering::Relaxed)

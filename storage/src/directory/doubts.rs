@@ -1,7 +1,7 @@
 //! Tracks the logs that are *in doubt*, because they may have lost synced records at their end (docs/formats/log-directory.md).
 //!
-//! Recovery removes the evidence of such a loss, so it first records the doubt in a file. Until `begin_to_store` has created that file,
-//! doubts are kept only in memory.
+//! Recovery cuts off a damaged tail, which removes the evidence of the loss. So recovery first lists the log in the file `logs-in-doubt`.
+//! Until `start_persisting` has created that file, the list is kept only in memory.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,10 +25,11 @@ pub(crate) struct Doubts {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     keys: Mutex<Keys>,
-    /// The logs that were marked as in doubt since startup, and whose recovery scan has not yet warned of the possible loss. Clearing
-    /// the mark leaves the log in this set, because a partition's only replica can be in sync before its scan has finished.
+    /// The logs that were added to `keys` since startup, and whose recovery scan has not yet warned that records may be lost. A log stays
+    /// here when it leaves `keys`, because a partition's only replica can count as in sync before the scan has finished.
     unreported: Mutex<Keys>,
-    /// The bytes of the file, if there is one. Only writers take this lock, so a reader never waits for the disk.
+    /// The contents of the `logs-in-doubt` file, or `None` if the file is not in use. This lock is held while the file is written. It is
+    /// separate from the lock on `keys`, so that lookups never wait for the disk.
     stored: Mutex<Option<Vec<u8>>>,
 }
 
@@ -43,7 +44,7 @@ impl Doubts {
         }
     }
 
-    /// Reads the file that lists the logs in doubt. If it is damaged, every log that `all` returns is marked as in doubt.
+    /// Loads the list of logs that may have lost synced records. If the file is damaged, every log that `all` returns is put on the list.
     pub(crate) fn load(&self, all: impl FnOnce() -> Keys) -> io::Result<()> {
         let bytes = match read_all(&*self.fs, &self.dir.join(FILE), FILE_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -62,7 +63,8 @@ impl Doubts {
         self.keys.lock().contains(&key)
     }
 
-    /// Marks the logs as in doubt: they may have lost synced records. If the file of marks is in use, this also updates it durably.
+    /// Records that the logs in `keys` may have lost synced records. If the `logs-in-doubt` file is in use, also writes and syncs
+    /// that file.
     pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
         for key in keys {
             self.keys.lock().insert(key);
@@ -71,7 +73,7 @@ impl Doubts {
         self.save()
     }
 
-    /// Whether the log was marked as in doubt since the last call for that log.
+    /// Whether the caller should warn that the log may have lost synced records. Returns true once, until the log is marked again.
     pub(crate) fn take_unreported(&self, key: LogKey) -> bool {
         self.unreported.lock().remove(&key)
     }
@@ -80,12 +82,13 @@ impl Doubts {
         self.keys.lock().iter().copied().collect()
     }
 
-    /// Removes a log's in-doubt mark, and returns whether it had one. The next [`Self::save`] updates the file.
+    /// Takes the log off the list of logs that may have lost synced records, and returns whether the log was listed. The next
+    /// [`Self::save`] writes the change to disk.
     pub(crate) fn end(&self, key: LogKey) -> bool {
         self.keys.lock().remove(&key)
     }
 
-    /// Starts keeping the in-doubt marks on disk, and creates their file if it does not exist.
+    /// Starts storing on disk which logs may have lost synced records. Creates the `logs-in-doubt` file if it does not exist.
     pub(crate) fn begin_to_store(&self) -> Result<(), Fault> {
         self.stored.lock().get_or_insert_default();
         self.save()

@@ -1,6 +1,6 @@
 //! The events that a data directory sends to the rest of the node, and the clock that the directory reads.
 //!
-//! - Events are sent from I/O threads, so a receiver must only queue them and return at once.
+//! - Events are sent from I/O threads, so a receiver must not block. It should queue the event and return.
 //! - An event is only a hint that some state has changed. The receiver reads the current state from the log or the directory.
 
 use std::fmt::Debug;
@@ -9,7 +9,7 @@ use crate::ids::{DirectoryId, Offset};
 use crate::journal::LogKey;
 use crate::time::{MonoMillis, WallMillis};
 
-/// The source of time for the I/O threads. Code on the data cores usually receives the time as an argument instead.
+/// The source of time for the I/O threads. Code on the threads that serve requests usually receives the time as an argument instead.
 pub trait Clock: Debug + Send + Sync {
     /// The monotonic time, which never goes backwards.
     fn mono(&self) -> MonoMillis;
@@ -17,12 +17,13 @@ pub trait Clock: Debug + Send + Sync {
     /// The wall-clock time.
     fn wall(&self) -> WallMillis;
 
-    /// The latest time that is known to have passed. Expiry never uses a later time, because the wall clock may be ahead.
+    /// The latest wall-clock time that is known to have really passed. It caps `expiry`, so that a clock that is set too far ahead does
+    /// not delete data early. The default sets no cap.
     fn confirmed(&self) -> WallMillis {
         WallMillis::MAX
     }
 
-    /// The current time for the purpose of expiring records and other state.
+    /// The time against which records and other state are checked for expiry. It is the earlier of `wall` and `confirmed`.
     fn expiry(&self) -> WallMillis {
         self.wall().min(self.confirmed())
     }
@@ -48,7 +49,8 @@ pub enum LogEvent {
     },
     /// A flush failed: the directory is offline (invariant S7).
     FlushFailed,
-    /// The I/O thread has finished replacing files after a truncation or compaction. Operations that had to wait can be retried.
+    /// The I/O thread has finished replacing the log's files after a truncation or compaction. Operations that waited for it can be
+    /// retried.
     FilesReady,
     /// The cleaner is waiting for the log's writer to call [`PartitionLog::serve_cleaner`](crate::log::PartitionLog::serve_cleaner).
     CleanerWaits,
@@ -60,17 +62,17 @@ pub enum LogEvent {
     /// The recovery scan of a log failed. `LogDir::status` returns the reason.
     RecoveryFailed,
     /// A segment or index of an open log has failed an integrity check. If [`LogView::is_suspect`](crate::LogView::is_suspect) is true,
-    /// the log must be [salvaged](crate::log_dir::Repair::Salvage). A damaged index only has to be
-    /// [rebuilt](crate::log::PartitionLog::rebuild_indexes).
+    /// a segment is damaged, and its intact batches must be [copied into new segments](crate::log_dir::Repair::Salvage). A damaged index
+    /// only has to be [rebuilt](crate::log::PartitionLog::rebuild_indexes).
     Damaged,
-    /// The log is no longer [backlogged](crate::log::PartitionLog::is_backlogged), so it may roll again.
+    /// The I/O thread has reduced the log's [backlog](crate::log::PartitionLog::is_backlogged), so the log may start a new segment again.
     CaughtUp,
 }
 
 /// An event that concerns a whole directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryEvent {
-    /// The directory is offline until a restart, because a call failed that must not be retried (invariant S7).
+    /// The directory is offline until the node restarts, for example because a sync failed (invariant S7).
     Offline,
     /// The disk is full. Appends are refused until space is freed.
     DiskFull,

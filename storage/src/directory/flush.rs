@@ -1,17 +1,18 @@
-//! Flushes logs in groups, so that many logs share one sync of the journal.
+//! Flushes logs in groups, so that many logs share one sync of the partition journal.
 //!
-//! Logs with few new bytes go first, and share one sync of the write-ahead log. The others sync their own files.
+//! Logs with few new bytes are flushed first, and share one sync of the write-ahead log. The other logs sync their own files.
 //!
-//! A flush first syncs the data, leader epochs and directory entries of every log. It then syncs the journal, if the record that marks one
-//! of these logs as dirty is not durable yet. Only then does it report success, so recovery finds all flushed records (invariant S6).
+//! A flush first syncs the data, leader epochs and directory entries of every log in the group. The journal marks each written log as
+//! *dirty*, which makes recovery scan the log after a crash. If such a mark is not durable yet, the flush syncs the journal too. Only then
+//! does the flush report success, so recovery finds all flushed records (invariant S6).
 //!
-//! The write-back of all logs in a group starts before the first of them is synced. That only saves time: a log counts as
+//! The kernel is asked to start writing all logs of a group before the first log is synced. This is only an optimization: a log counts as
 //! flushed when its own syncs have succeeded.
 //!
-//! A dirty log also has a *settle* timer, which flushes the log and marks it clean if no write has arrived during that flush.
+//! A dirty log also has a *settle* timer. The timer flushes the log, and marks the log clean if no write has arrived during that flush.
 //!
-//! No log is in a group twice, because a group comes either from the queue of flushes or from the settle timers, and a log has at most one
-//! entry in each. Retries also go through that queue or those timers.
+//! No log is in a group twice. A group comes either from the flush queue or from the settle timers, and a log has at most one queued flush
+//! and one settle timer. Retries also use the flush queue or the settle timers.
 
 use std::sync::{Arc, Weak};
 
@@ -24,10 +25,10 @@ use crate::time::MonoMillis;
 use crate::view::LogView;
 use crate::write_ahead::{self, WRITE_BYTES_MAX, Waiting};
 
-/// The number of logs to sync that justifies another thread. Starting a thread costs about as much CPU time as four syncs.
+/// A flush uses one thread for this many logs. Starting a thread costs about as much CPU time as four syncs.
 pub(crate) const LOGS_PER_THREAD: usize = 8;
 
-/// Flushes the logs, one group after the other, and reports the outcome to each log's owner.
+/// Flushes `logs` in groups of limited size. Reports each outcome with a `Flushed` or `FlushFailed` event. Closed logs are skipped.
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Threads) {
     let mut logs = flush_via_write_ahead(directory, logs)
         .into_iter()
@@ -39,7 +40,7 @@ pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threa
     }
 }
 
-/// Flushes the logs that can use the write-ahead log, and returns the others.
+/// Flushes logs by copying their new bytes to the shared write-ahead log, where possible. Returns the logs that must sync their own files.
 fn flush_via_write_ahead(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Vec<Arc<LogShared>> {
     let is_allowed = directory.write_ahead.is_allowed();
     let mut others = Vec::new();
@@ -75,15 +76,15 @@ fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogSh
     refused.into_iter().map(|(log, _)| log).collect()
 }
 
-/// Flushes a log whose flush timer has fired, together with other logs whose timers are due. Each log is then marked clean in the
-/// journal, unless it was written to during the flush or has pending file jobs.
+/// Flushes the log `first`, whose flush timer has fired, together with other logs whose timers are due. Each log is then marked in the
+/// journal as needing no recovery, unless the log was written to during the flush or has pending file operations.
 pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads: Threads) {
     let (mut group, mut load, now) = (Vec::new(), GroupSize::default(), directory.now());
     let due = std::iter::from_fn(|| directory.queue.take_settle(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
         if !load.admit(log.unsynced_bytes()) {
-            // The group is full. Requeue this log's timer, so that the log starts the next group after other work has had its turn.
+            // The group is full. Requeue this log's timer as due immediately, so that the log is flushed with a later group.
             directory
                 .queue
                 .at(MonoMillis::ZERO, TimerAction::Settle(Arc::downgrade(&log)));
@@ -94,7 +95,7 @@ pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads
     flush_group(directory, group, true, threads);
 }
 
-/// Starts the write-back of every log's active segment without waiting for it, so that the syncs that follow finish sooner.
+/// Asks the kernel to start writing each log's active segment to disk, and does not wait. The later syncs then finish sooner.
 fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
     for log in logs.iter().take_while(|_| !directory.is_offline()) {
         if let Err(source) = log.start_sync() {
@@ -103,7 +104,7 @@ fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
     }
 }
 
-/// Syncs a log, and returns the view that is now durable. The error says whether a retry may succeed.
+/// Syncs a log's files, and returns the snapshot of the log that is now durable. The error says whether a retry may succeed.
 fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFailure> {
     let view = log.view.load_full();
     if directory.is_offline() {
@@ -156,7 +157,7 @@ fn flush_group(
     sync_dirty_marks(directory, synced.iter().map(|(log, _)| &**log));
     for (log, view) in synced {
         report_flush_outcome(directory, &log, || {
-            // If this fails, the data is still durable. The journal keeps an older recovery point, so recovery only scans more.
+            // The records are durable even if `finish_flush` fails. The journal then keeps an older recovery point, so recovery scans more.
             if let Err(error) = log.finish_flush(&view, is_settling) {
                 directory.handle(Fault::of_call(error));
             }
@@ -164,7 +165,7 @@ fn flush_group(
     }
 }
 
-/// Syncs the journal records that mark these logs as dirty, so that recovery scans the logs after a crash.
+/// Syncs the journal if it has an unsynced record that marks one of `logs` as dirty. That record makes recovery scan the log after a crash.
 fn sync_dirty_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'a LogShared>) {
     if logs.any(LogShared::is_dirty_mark_unsynced)
         && let Err(source) = directory.journal.sync()
@@ -173,7 +174,7 @@ fn sync_dirty_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'
     }
 }
 
-/// Tells the log's owner the outcome of a flush. `finish` raises the flushed end, unless the directory has failed meanwhile.
+/// Sends `FlushFailed` if the directory is offline. Otherwise calls `finish` to advance the log's flushed offset, and sends `Flushed`.
 fn report_flush_outcome(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
     if directory.is_offline() {
         directory.events.partition(log.key, LogEvent::FlushFailed);

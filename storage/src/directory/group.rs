@@ -1,10 +1,10 @@
-//! Runs file work for a *group* of logs in parallel, so that their waits for the disk overlap (decision 0034).
+//! Runs the file operations of several logs (a *group*) in parallel, so that their waits for the disk overlap (decision 0034).
 //!
-//! - The I/O thread works on the group too, and waits until the group is done. No other work of the directory runs meanwhile, which
+//! - The directory's I/O thread takes part in the work, and waits until the whole group is done. No other queued work runs meanwhile, which
 //!   preserves the order of the queue.
-//! - One thread does all the work on one log, in the same order as if the log were alone.
-//! - A sync may have to wait for the writes of its whole group. Groups are limited in size, so that this wait is not mistaken for a hung
-//!   disk.
+//! - All operations on one log run on one thread, so they keep their order.
+//! - A sync may have to wait for the writes of all logs in the group. Groups are limited in size, so that this wait is not mistaken for a
+//!   hung disk.
 
 use std::sync::Arc;
 use std::thread;
@@ -15,16 +15,16 @@ use super::Directory;
 use super::queue::Job;
 use crate::journal::LogKey;
 
-/// The most logs in a group. A rotating disk needs about half a second to write to that many files.
+/// The maximum number of logs that are synced together. A rotating disk needs about half a second to write to that many files.
 const GROUP_LOGS_MAX: usize = 64;
-/// The most unsynced bytes in a group of several logs. A disk of 32 MB/s needs about half a second to write them.
+/// The maximum total of unsynced bytes in logs that are synced together. Writing this much takes about half a second at 32 MB/s.
 const GROUP_BYTES_MAX: u64 = 16 << 20;
-/// The most threads that work on a group, including the I/O thread.
+/// The maximum number of threads that work on a group of logs in parallel, including the directory's I/O thread.
 const THREADS_MAX: usize = 8;
-/// The number of jobs that justifies another thread. It is low because a [`LogJob`] typically makes three or more syncs.
+/// One thread is used for this many parallel jobs. The number is low because a [`LogJob`] typically makes three or more syncs.
 pub(crate) const JOBS_PER_THREAD: usize = 2;
 
-/// The number of logs and unsynced bytes in a group.
+/// Counts the logs that will be synced together as one group, and their unsynced bytes.
 #[derive(Debug, Default)]
 pub(crate) struct GroupSize {
     logs: usize,
@@ -44,17 +44,18 @@ impl GroupSize {
     }
 }
 
-/// Which threads work on a group.
+/// Which threads run the file operations of a group of logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Threads {
-    /// Only the caller, which takes the logs in order. Simulations rely on that order.
+    /// Only the calling thread, which processes the logs in order. Simulation tests rely on that order.
     Caller,
-    /// The caller, plus threads that are spawned for this group only.
+    /// The calling thread, plus temporary threads that exit when the work is done.
     OnDemand,
 }
 
 impl Threads {
-    /// Calls `work` for every item, with one thread for every `per_thread` items. The results have the order of the items.
+    /// Calls `work` for every item, and returns the results in the order of the items. `OnDemand` uses one thread per `per_thread` items,
+    /// up to `THREADS_MAX`.
     pub(crate) fn map<T: Send, R: Send>(
         self,
         items: Vec<T>,
@@ -86,7 +87,7 @@ fn run_on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     thread::scope(|scope| {
         for _ in 1..count {
             let thread = thread::Builder::new().name("log-dir-sync".to_owned());
-            // If no more threads can be spawned, the running ones do all the work.
+            // If spawning fails, the threads that are already running do all the work.
             if thread.spawn_scoped(scope, work).is_err() {
                 break;
             }
@@ -95,10 +96,10 @@ fn run_on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     });
 }
 
-/// Work on the files of one log. It returns a follow-up job, which the I/O thread runs afterwards in the order of the queue.
+/// A closure that works on the files of one log, and returns a follow-up job. The I/O thread runs the follow-up jobs in queue order.
 pub(crate) type FileWork = Box<dyn FnOnce(&Arc<Directory>) -> Job + Send>;
 
-/// A job that may run at the same time as those of other logs.
+/// A job on the files of one log. It may run in parallel with the jobs of other logs.
 pub(crate) struct LogJob {
     pub(crate) key: LogKey,
     /// The topic's name. Together with the partition number, it identifies the only subdirectory that `work` may change.
@@ -108,14 +109,15 @@ pub(crate) struct LogJob {
 }
 
 impl LogJob {
-    /// Whether both jobs concern the same log or subdirectory, so that one must wait for the other. The file system may ignore case.
+    /// Whether both jobs concern the same log or subdirectory, and so must not run in parallel. Topic names are compared ignoring case,
+    /// because the file system may be case-insensitive.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.key.partition == other.key.partition
             && (self.key.log == other.key.log || self.topic.eq_ignore_ascii_case(&other.topic))
     }
 }
 
-/// Runs the jobs in parallel, and then their follow-up jobs in order. No two of them may concern the same log or subdirectory.
+/// Runs `jobs` in parallel, and then runs their follow-up jobs in order. No two of `jobs` may concern the same log or subdirectory.
 pub(crate) fn run(directory: &Arc<Directory>, jobs: Vec<LogJob>, threads: Threads) {
     for rest in threads.map(jobs, JOBS_PER_THREAD, |job| (job.work)(directory)) {
         rest(directory);

@@ -14,7 +14,7 @@ use crate::ids::DirectoryId;
 #[derive(Debug, thiserror::Error)]
 #[error("directory {path} is offline")]
 pub struct DirectoryFailure {
-    /// The directory.
+    /// The path of the data directory.
     pub path: PathBuf,
     /// The error of the call that failed.
     pub source: io::Error,
@@ -43,15 +43,15 @@ impl Health {
         self.id.get_or_init(|| id);
     }
 
-    /// Why the directory is offline, if it is.
+    /// The failure that took the directory offline, or `None` if the directory is online.
     pub(crate) fn failure(&self) -> Option<&Arc<DirectoryFailure>> {
         self.failure.get()
     }
 
     /// Takes the directory offline. Only the first failure is recorded.
     pub(crate) fn fail(&self, source: io::Error) {
-        // The kernel may already have dropped the dirty pages, so a second sync could falsely report success. The directory therefore goes
-        // offline, and its partitions fail over to their other replicas (invariant S7).
+        // Invariant S7: never retry. After a failed sync the kernel may have dropped the dirty pages, so a second sync could falsely report
+        // success. The directory goes offline instead, and its partitions fail over to other replicas.
         let failure = DirectoryFailure {
             path: self.path.clone(),
             source,

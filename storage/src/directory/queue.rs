@@ -1,10 +1,11 @@
 //! The work queue of a directory's I/O thread. It holds flushes, jobs and timers.
 //!
-//! - The queue is bounded. Requests from outside are refused when it is at capacity. A log may always post, but has at most one flush and a
-//!   few jobs pending, so the number of open logs bounds those entries.
+//! - The queue is bounded. `offer` refuses a job when the queue is at capacity. An open log may always add work, but has at most one flush
+//!   and a few jobs pending. The number of open logs therefore limits such work.
 //! - Flushes have priority, and are taken together so that they share one sync of the journal. After a flush, jobs and due timers alternate
-//!   for as long as the flush took, and at least one of them runs. So no kind of work can starve another.
-//! - *Unhurried* flushes, which nobody waits for, join the others a few at a time, so that thousands of them delay no acknowledgement.
+//!   for as long as the flush took. At least one waiting job or timer runs, so no kind of work can starve another.
+//! - *Unhurried* flushes are flushes for which no client waits. Only a few are added to each group of normal flushes, so that thousands of
+//!   unhurried flushes do not delay acknowledgements.
 //! - Jobs keep their order. Consecutive jobs that concern the files of different logs are taken as one group.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,7 +20,7 @@ use super::group::{GroupSize, LogJob};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 
-/// The most low-priority flushes that join one group of flushes. The limit keeps them from delaying acknowledgements.
+/// The maximum number of low-priority flushes in one group of flushes. More would delay the flushes for which producers are waiting.
 const LOW_PRIORITY_FLUSHES_PER_TURN: usize = 64;
 
 /// A task that runs on the I/O thread.
@@ -29,11 +30,11 @@ pub(crate) type Job = Box<dyn FnOnce(&Arc<Directory>) + Send>;
 pub(crate) enum Work {
     /// Flush these logs.
     Flush(Vec<Arc<LogShared>>),
-    /// Run this job alone.
+    /// Run this job, with no other job in parallel.
     Job(Job),
     /// Run these jobs in parallel. They concern different logs and subdirectories.
     Group(Vec<LogJob>),
-    /// Flush this log because its timer has fired, and mark it clean if it gets no write meanwhile.
+    /// The log's flush timer has fired. Flush the log, and record that it needs no recovery if no write arrives during the flush.
     Settle(Weak<LogShared>),
 }
 
@@ -41,14 +42,14 @@ pub(crate) enum Work {
 pub(crate) enum QueuedJob {
     /// A job that runs while no other job does.
     Alone(Job),
-    /// A job that may run in parallel with its neighbours in the queue.
+    /// A job on the files of one log. It may run in parallel with adjacent jobs in the queue that concern other logs.
     OfLog(LogJob),
 }
 
-/// The action of a timer.
+/// What the I/O thread does when a timer fires.
 pub(crate) enum TimerAction {
     Job(Job),
-    /// Flushes a dirty log. The reference is weak, so that the timer does not keep the files of a closed log open.
+    /// Flushes a log that has been written to. The reference is weak, so that the timer does not keep the files of a closed log open.
     Settle(Weak<LogShared>),
 }
 
@@ -70,11 +71,11 @@ struct State {
     jobs: VecDeque<QueuedJob>,
     timers: BTreeMap<(MonoMillis, u64), TimerAction>,
     timers_set: u64,
-    /// When the latest unit of work began, if it was a flush.
+    /// The time at which the I/O thread took its latest work, if that work was a flush. It is used to measure how long the flush took.
     flush_began: Option<MonoMillis>,
     /// Until this time, jobs and timers have priority over flushes.
     others_until: MonoMillis,
-    /// Jobs and timers alternate. This is true if a timer goes next.
+    /// Whether a due timer runs before the next job. Jobs and timers take turns, so that neither kind starves the other.
     is_timers_turn: bool,
     /// When the sleeping I/O thread will time out. `None` if the thread is awake or has already been notified.
     sleeps_until: Option<MonoMillis>,
@@ -105,7 +106,7 @@ impl Queue {
         self.state.lock()
     }
 
-    /// Wakes the I/O thread only if it would sleep past `due`, because a notification costs a system call even when no thread waits.
+    /// Wakes the I/O thread if it would sleep past `due`. Otherwise skips the notification, which would cost a system call.
     fn wake_by(&self, mut state: MutexGuard<'_, State>, due: MonoMillis) {
         if state.sleeps_until.take_if(|until| due < *until).is_some() {
             // Unlock first, because the woken thread needs the lock at once.
@@ -114,7 +115,7 @@ impl Queue {
         }
     }
 
-    /// Posts a job for an outside caller. Fails if the queue is full or closed.
+    /// Queues a job, unless the queue is full or closed. Use this method for requests whose number has no other limit.
     pub(crate) fn offer(&self, job: QueuedJob) -> Result<(), QueueFull> {
         let mut state = self.lock();
         if state.jobs.len() >= self.capacity || state.is_closed {
@@ -125,12 +126,12 @@ impl Queue {
         Ok(())
     }
 
-    /// Posts a job that runs alone, regardless of the queue's capacity.
+    /// Queues a job, even if the queue is full. No other job runs in parallel with this job.
     pub(crate) fn post(&self, job: Job) {
         self.push(QueuedJob::Alone(job));
     }
 
-    /// Like [`Queue::post`], for either kind of job.
+    /// Queues a job, even if the queue is full. Unlike [`Queue::post`], this method also accepts jobs that may run in parallel.
     pub(crate) fn push(&self, job: QueuedJob) {
         let mut state = self.lock();
         state.jobs.push_back(job);
@@ -144,7 +145,7 @@ impl Queue {
         self.wake_by(state, MonoMillis::ZERO);
     }
 
-    /// Like [`Queue::flush`], for a flush that nobody waits for.
+    /// Queues a low-priority flush of the log. Use it instead of [`Queue::flush`] if no client is waiting for the flush.
     pub(crate) fn flush_unhurried(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.unhurried.push_back(log);
@@ -159,7 +160,7 @@ impl Queue {
         self.wake_by(state, due);
     }
 
-    /// Removes the earliest timer and returns its log, if that timer is a settle timer and is due.
+    /// If the earliest timer is a log's flush timer (`Settle`) and is due, removes the timer and returns the log.
     pub(crate) fn take_settle(&self, now: MonoMillis) -> Option<Weak<LogShared>> {
         let mut state = self.lock();
         let timer = state.timers.first_entry()?;
@@ -176,7 +177,7 @@ impl Queue {
         self.lock().take(now)
     }
 
-    /// Waits for the next work, reading the time from `now`. Returns `None` once the queue is closed and empty.
+    /// Blocks until work is due, and returns that work. `now` reads the clock. Returns `None` if the queue is closed and no work is due.
     pub(crate) fn wait(&self, now: impl Fn() -> MonoMillis) -> Option<Work> {
         let mut state = self.lock();
         loop {
@@ -192,7 +193,7 @@ impl Queue {
                 .keys()
                 .next()
                 .map_or(Duration::from_hours(1), |(due, _)| due.since(time));
-            // At least a millisecond: the clock has that resolution, and a zero wait would spin.
+            // Sleep for at least a millisecond, which is the clock's resolution. A wait of zero would make this loop spin.
             let idle = idle.max(Duration::from_millis(1));
             state.sleeps_until = Some(time.saturating_add(idle));
             state = self.wake.wait_timeout(state, idle);
@@ -305,9 +306,9 @@ mod tests {
         post(7, "a", 0, 0);
         post(7, "a", 1, 0);
         post(8, "b", 0, 0);
-        // Another log wants the same subdirectory.
+        // This job starts a new group, because an earlier job of another log uses the subdirectory `a-0`.
         post(9, "a", 0, 0);
-        // The same log wants another subdirectory.
+        // This job starts a new group too. It uses another subdirectory, but concerns the same log as the previous job.
         post(9, "c", 0, 0);
         post(9, "c", 1, 0);
         queue.post(Box::new(|_| ()));
@@ -321,8 +322,8 @@ mod tests {
         assert_eq!(sizes.collect::<Vec<_>>(), [3, 1, 2, 0, 1, 1]);
     }
 
-    /// Regression: retention checks closed logs in a chain of jobs, each of which posts the next. A long chain starved the timers for
-    /// minutes, which delayed timed flushes and the recovery from a full disk.
+    /// Regression test. Retention visits the closed logs in a chain of jobs, in which each job queues the next. A long chain used to starve
+    /// the timers for minutes, which delayed timed flushes and the recovery from a full disk.
     #[test]
     fn a_stream_of_jobs_does_not_starve_timers() {
         let queue = Queue::new(8);

@@ -1,7 +1,7 @@
 //! Measures how long a directory's unfinished file system calls have been running.
 //!
-//! A call that does not return indicates a hung disk. The broker's heartbeat uses the age of the oldest call to judge the health of the
-//! data plane. Time that a thread spends waiting for work does not count.
+//! A call that does not return indicates a hung disk. The broker's heartbeat uses the age of the oldest call to decide whether the broker
+//! can still serve data. Time that an I/O thread spends idle does not count.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -26,7 +26,8 @@ impl Watch {
         self.0.lock()
     }
 
-    /// Runs `call` and tracks it while it runs. The call's age counts from `due`, which may lie in the future to give it a grace period.
+    /// Runs `call`, and lists it as in progress until it returns. The call's age is measured from `due`. Pass a future time to give a slow
+    /// call a grace period.
     pub(crate) fn during<T>(&self, due: MonoMillis, call: impl FnOnce() -> T) -> T {
         let number = {
             let mut calls = self.lock();
@@ -40,7 +41,7 @@ impl Watch {
         result
     }
 
-    /// The age of the oldest call; `None` if there is none under way.
+    /// The age of the oldest file system call in progress, or `None` if no call is in progress.
     pub(crate) fn oldest(&self, now: MonoMillis) -> Option<Duration> {
         let oldest = self.lock().under_way.values().copied().min()?;
         Some(now.since(oldest))

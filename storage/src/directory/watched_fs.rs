@@ -1,9 +1,10 @@
 //! A file system wrapper that detects a hung or broken disk. It times the slow calls, and takes the directory offline on a disk error.
 //!
-//! - Every call that may wait for the disk is timed, except reads and page-cache writes. The data cores make those inline, and a hung core
-//!   is detected because it stops publishing its tick. Reads by threads that work on a core's behalf are timed.
-//! - Syncs and reads get a grace period before their age counts. For a sync, that is the time a slow disk needs to write its bytes. For a
-//!   read, it is the time a slow disk needs to serve the reads queued ahead of it.
+//! - Calls that may wait for the disk are timed, such as syncs, opens and renames. Writes to the page cache are not timed. Reads are timed
+//!   only on threads that have called `watch_reads_of_this_thread`. The threads that serve requests (the data cores) need no such timing:
+//!   each reports a regular tick, and a missing tick reveals that the thread hangs.
+//! - Syncs and reads get a grace period before their duration counts. A sync gets the time that a slow disk needs to write the unsynced
+//!   bytes. A read gets the time that a slow disk needs to serve other threads' reads first.
 //! - A disk error during a client's read also takes the directory offline. Otherwise clients would retry on the broken disk forever.
 
 use std::cell::Cell;
@@ -22,10 +23,10 @@ use crate::time::WallMillis;
 
 /// The minimum throughput that is expected of a healthy disk: 32 MB/s.
 const BYTES_PER_MILLISECOND: u64 = 32_000;
-/// The longest grace period before a call's duration counts towards the hung-disk timeout. It is capped, because the kernel may have
-/// written most bytes of a large sync long ago, and a hung disk must still be noticed.
+/// The longest grace period before a call's duration counts towards the hung-disk timeout. The grace period of a sync grows with the
+/// number of unsynced bytes. Without this cap, a disk that hangs during a large sync would go unnoticed for too long.
 const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10);
-/// The bytes that may be queued ahead of a read, which determine its grace period: 64 other threads that each read a megabyte.
+/// A read's grace period assumes that the disk must first serve this many bytes to other readers: 1 MB for each of 64 threads.
 const BYTES_AHEAD_OF_READ: u64 = 64_000_000;
 
 thread_local! {
@@ -55,7 +56,8 @@ impl Watcher {
         self.with_grace_period(0, call)
     }
 
-    /// Times a call, with a grace period in which a slow disk can transfer `bytes` bytes.
+    /// Runs `call` and times it to detect a hung disk. The time that a slow disk needs to transfer `bytes` bytes is not counted, up to
+    /// `GRACE_PERIOD_MAX`.
     fn with_grace_period<T>(
         &self,
         bytes: u64,
@@ -126,7 +128,7 @@ impl File for WatchedFile {
     }
 
     fn start_sync(&self) -> io::Result<()> {
-        // This call gets a grace period too, because it blocks while the disk's queue is full.
+        // `start_sync` blocks while the disk's queue is full, so it gets the same grace period as `sync`.
         let bytes = self.unsynced.load(Ordering::Relaxed);
         self.watcher
             .with_grace_period(bytes, || self.inner.start_sync())

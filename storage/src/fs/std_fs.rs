@@ -1,4 +1,4 @@
-//! Implements `Fs` on the real file system, with positioned and unbuffered system calls. Only interrupted calls are retried.
+//! Implements `Fs` on the real file system, with unbuffered calls such as `pread` and `pwritev`. Calls that fail with `EINTR` are retried.
 
 use std::fs;
 use std::io::{self, IoSlice};
@@ -174,18 +174,18 @@ impl Fs for StdFs {
     }
 }
 
-/// Locks a file with both `flock` and `fcntl`. The two kinds of lock usually do not exclude each other, and Java uses `fcntl`.
+/// Locks a file with both `flock` and `fcntl`. Java programs such as Kafka use `fcntl` locks, which `flock` alone usually does not block.
 fn lock_with_fcntl_and_flock(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
-    // Fail only if another process holds the lock. Any other error means that the file system has no `fcntl` locks, so no other process can
-    // hold one either.
+    // Fail only if another process holds the lock. Any other error is taken to mean that the file system does not support `fcntl` locks.
+    // In that case no other process can hold such a lock.
     if let Err(Errno::AGAIN | Errno::ACCESS) = locked {
         return Err(io::ErrorKind::WouldBlock.into());
     }
     if file.try_lock().is_ok() {
         return Ok(());
     }
-    // On NFS and macOS the two kinds of lock conflict, so our own `fcntl` lock may have blocked the `flock`. Release it and try again.
+    // On NFS and macOS, our own `fcntl` lock may have blocked the `flock` call. Release the `fcntl` lock and try `flock` again.
     let _ = rustix::fs::fcntl_lock(file, FlockOperation::Unlock);
     Ok(file.try_lock()?)
 }
@@ -203,15 +203,15 @@ fn sync_dir_entry(dir: &Path) -> io::Result<()> {
     sync_open_dir(&fs::File::open(parent)?)
 }
 
-/// Syncs an open directory. Any error gets the kind `Other`, so that the caller does not mistake it for a full disk or a lack of memory,
-/// and retry the sync.
+/// Syncs an open directory. Every error is wrapped in `ErrorKind::Other`. Otherwise the caller could treat an error such as `ENOMEM` as
+/// temporary, and a failed sync must never be retried.
 fn sync_open_dir(dir: &fs::File) -> io::Result<()> {
     ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }
 
 fn sync_existing_dir_entry(dir: &Path) -> io::Result<()> {
     match sync_dir_entry(dir) {
-        // The parent is unreadable, so assume that another user created the directory long ago and that it is already durable.
+        // This process may not open the parent, so it cannot sync the parent. Assume that another user created `dir` durably long ago.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         done => done,
     }

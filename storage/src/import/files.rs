@@ -1,4 +1,4 @@
-//! Writes the files of an imported or restored log. All of them are durable once [`NewLog::finish`] has returned.
+//! Writes the files of an imported or restored log. All files are durable once [`NewLog::finish`] has succeeded.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -19,12 +19,12 @@ use crate::producer_state::ProducerStates;
 use crate::recovery::epochs;
 use crate::segment::{FileKind, Segment, SegmentDir, write_file, write_index_files};
 
-/// The largest accepted offset gap between segments. A larger gap indicates a wrong file name, and too many empty batches would be needed
-/// to cover it.
+/// The largest offset gap between two segments that an import accepts. A larger gap suggests that a segment's file name is wrong. Covering
+/// such a gap would also take too many empty batches.
 pub(super) const OFFSET_GAP_MAX: u64 = OFFSET_SPAN_MAX << 12;
 
-/// Whether the file is on `device`, and is owned, readable and writable by the current user. The owner and mode of a hard link cannot be
-/// corrected afterwards, because that would also change them for Kafka.
+/// Whether `path` may be hard-linked: it must be a regular file on `device` that the current user owns and can read and write. The link's
+/// owner and mode cannot be corrected afterwards, because the link shares both with Kafka's file.
 pub(super) fn may_link(path: &Path, device: u64) -> bool {
     let user = rustix::process::geteuid().as_raw();
     path.symlink_metadata().is_ok_and(|it| {
@@ -74,7 +74,8 @@ impl NewLog {
         .map_err(|fault| self.write_error(fault))
     }
 
-    /// Links or copies a segment, and returns whether it is a link. A link can fail even on one device, such as between two mounts.
+    /// Adds the segment file `from` to the new log, and returns whether it was hard-linked. The file is copied if `tries_link` is false or
+    /// linking fails. Linking can fail even within one device, for example between two mounts.
     pub(super) fn add_segment(
         &mut self,
         from: &Path,
@@ -120,8 +121,8 @@ impl NewLog {
 
     /// Covers the offsets in `gap` with new segments, each of which holds one batch without records (a filler).
     ///
-    /// A filler has no timestamp, so retention uses its file's modification time. That time is copied from the segment before the gap, or
-    /// from the segment after it if the log begins with the gap.
+    /// A filler has no timestamp, so retention uses the file's modification time. The new files get the modification time of the segment
+    /// before the gap. If the log begins with the gap, the segment after the gap is used.
     fn fill_gap(
         &mut self,
         gap: &Range<Offset>,
@@ -153,7 +154,7 @@ impl NewLog {
         Ok(())
     }
 
-    /// Writes the files that depend on the whole log, such as the epoch checkpoint. Returns the log's entry for the journal.
+    /// Writes the files that depend on the whole log, such as the epoch checkpoint. Returns the state to record in the partition journal.
     pub(super) fn finish(
         mut self,
         topic: &str,
@@ -229,7 +230,7 @@ impl NewLog {
     }
 }
 
-/// Copies the first `size` bytes of a file, and the time of its last change.
+/// Copies the first `size` bytes of `from` into the new file `to`, and gives `to` the same modification time.
 fn copy_file_prefix(from: &Path, to: &Path, size: u64) -> io::Result<File> {
     let (from, mut to) = (File::open(from)?, File::create_new(to)?);
     if io::copy(&mut (&from).take(size), &mut to)? < size {

@@ -1,4 +1,4 @@
-//! Reads the files of a log that Apache Kafka wrote, without changing any.
+//! Reads the files of a log that Apache Kafka wrote. No file is modified.
 
 use std::io;
 use std::path::Path;
@@ -15,21 +15,21 @@ use crate::segment::FileKind;
 use crate::segment::reader::BatchReader;
 use crate::segment::scan::ScanError;
 
-/// Where the usable batches of a file end.
+/// Where `read_batches` stopped in a segment file, and what follows that position.
 #[derive(Clone, Copy, Debug)]
 pub struct FileEnd {
-    /// The position after the last usable batch.
+    /// The byte position after the last batch that was valid and accepted.
     pub position: u64,
     /// Whether the file has more bytes after `position`.
     pub is_early: bool,
-    /// Whether an intact batch follows the unusable bytes at `position`.
+    /// Whether the file has another intact batch somewhere after `position`.
     pub hides_batches: bool,
 }
 
 /// The base offsets and sizes of a log's segments, in order.
 ///
 /// # Errors
-/// The directory cannot be read, or the cleaner was replacing segments in it.
+/// The directory cannot be read, or it contains a `.swap` file because Kafka's cleaner was interrupted while replacing segments.
 pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
     let mut segments = Vec::new();
     for entry in StdFs
@@ -51,10 +51,10 @@ pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
     Ok(segments)
 }
 
-/// Calls `accept` for each batch of a file, until `accept` returns false or a batch fails its checksum.
+/// Calls `accept` for each batch of a segment file. Stops when `accept` returns false, or at an incomplete or corrupt batch.
 ///
 /// # Errors
-/// The file cannot be read, or holds messages of an old format.
+/// The file cannot be read, or holds messages in a format from before Kafka 0.11.
 pub fn read_batches(
     path: &Path,
     accept: &mut dyn FnMut(&BatchView<'_>) -> bool,
@@ -71,7 +71,8 @@ pub fn read_batches(
             _ => break position,
         }
     };
-    // A legacy message has its CRC just before the magic byte. That distinguishes magic 0 from the zeros that a torn write leaves.
+    // Check whether reading stopped at a legacy message (magic 0 or 1). An interrupted write can leave zeros, which look like magic 0. So
+    // also require a nonzero CRC, which a legacy message has just before the magic byte.
     let mut head = [0; 17];
     let count = file.read_at(&mut head, position).map_err(unreadable)?;
     if count == head.len() && head[16] < 2 && head[12..15] != [0; 3] {
@@ -89,7 +90,7 @@ pub fn read_batches(
     })
 }
 
-/// The log's checkpoint of leader epochs, if it can be read.
+/// Reads the `leader-epoch-checkpoint` file in `dir`. Returns `None` if the file is missing, unreadable or malformed.
 pub(super) fn epoch_checkpoint(dir: &Path) -> Option<EpochCache> {
     decode_epochs(&read_all(&StdFs, &dir.join(LEADER_EPOCH_FILE), 16 << 20).ok()?).ok()
 }

@@ -25,29 +25,28 @@ use crate::time::WallMillis;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// A log in a backup, and the settings of its topic.
+/// Describes a log to restore from a backup, including the settings of its topic.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
     /// The topic's name.
     pub topic: String,
     /// The topic's id.
     pub id: LogId,
-    /// The offsets from the log start offset to the end of the last batch.
+    /// The offsets that the backup has of this log, from the log start offset to the log end offset.
     pub offsets: Range<Offset>,
     /// The point in time that the backup represents. It is used for the timestamps of abort markers and for producer expiry.
     pub moment: WallMillis,
-    /// The leader epoch for the markers that abort the transactions still open at the backup's end. With `None`, those transactions stay
-    /// open.
+    /// Transactions that are open at the end of the backup get abort markers with this leader epoch. With `None`, they are left open.
     pub aborts_in: Option<LeaderEpoch>,
-    /// `segment.bytes`.
+    /// `segment.bytes`: the size limit of each restored segment.
     pub segment_bytes: u32,
-    /// `segment.ms`.
+    /// `segment.ms`: a batch starts a new segment if its timestamp is more than this much later than that of the segment's first batch.
     pub segment_age: Duration,
-    /// `producer.id.expiration.ms`.
+    /// `producer.id.expiration.ms`: how long the state of an inactive producer is kept.
     pub producer_expiry: Duration,
 }
 
-/// A log that is being restored from a backup. After an error, the caller either removes its directory or resumes the restore.
+/// A log that is being restored from a backup. After an error, the caller must either delete the log's directory or call `resume`.
 pub struct RestoredLog {
     options: RestoreOptions,
     new: Option<NewLog>,
@@ -113,13 +112,13 @@ impl RestoredLog {
         Ok(log)
     }
 
-    /// The offset from which a resumed log needs batches. It is `None` if no batches of an earlier attempt were kept.
+    /// The offset from which the caller must append batches after `resume`. `None` if no batches of an earlier attempt were kept.
     pub const fn resumed_at(&self) -> Option<Offset> {
         self.resumed_at
     }
 
-    /// Reuses a segment file from an interrupted restore: truncates it after its last valid batch, and makes it the active segment. Returns
-    /// false if the file does not continue the log.
+    /// Reuses a segment file from an interrupted restore. The file is truncated after its last valid batch and becomes the active segment.
+    /// Returns false if the file has no valid batch, or does not start at the expected offset.
     fn reuse_segment(&mut self, base: Offset, path: &Path) -> io::Result<bool> {
         let order = self.replay.order;
         match self.resumed_at {
@@ -145,7 +144,7 @@ impl RestoredLog {
             }
             is_next
         });
-        // Ignore `OldFormat`, because the remains of a torn write may look like a legacy message.
+        // Fail only on a read error. `OldFormat` is ignored, because the remains of an interrupted write may look like a legacy message.
         if let Err(ImportError::Read(_, error)) = end {
             return Err(error);
         }
@@ -168,8 +167,8 @@ impl RestoredLog {
         Ok(true)
     }
 
-    /// Checks and appends whole batches (invariants S2, S3, S4). Skips batches below the log start offset, and batches that a resumed log
-    /// already has.
+    /// Appends the whole batches in `records`, after checking their offsets, epochs and CRCs (invariants S2, S3, S4). Skips batches below
+    /// the log start offset, and batches that were kept from an interrupted restore.
     ///
     /// # Errors
     /// A batch fails a check, or a write fails.
@@ -193,11 +192,11 @@ impl RestoredLog {
         Ok(())
     }
 
-    /// Makes the log durable, and returns its entry for the partition journal. The log may end beyond the backup, by one offset for each
-    /// open transaction that this call aborts.
+    /// Makes the log durable. Returns the state to record in the partition journal, or `None` if the batches were only checked. Each abort
+    /// marker that this call writes moves the log's end one offset beyond the backup's end.
     ///
     /// # Errors
-    /// The batches do not end where the backup says, or a write fails.
+    /// The appended batches do not end at `options.offsets.end`, or a write fails.
     pub fn finish(mut self) -> io::Result<Option<LogState>> {
         if self.replay.order.next_offset() != self.options.offsets.end {
             return Err(self.invalid_batch_error());
@@ -231,7 +230,7 @@ impl RestoredLog {
                 self.begin_segment(header)?
             }
             None => {
-                // Accept a first batch that begins below the log start offset, because that offset may lie inside the batch.
+                // The log start offset may lie inside the first batch, so allow that batch to begin at a lower offset.
                 self.replay.order =
                     LogOrder::new(header.base_offset().min(self.options.offsets.start), None);
                 self.begin_segment(header)?
@@ -255,8 +254,8 @@ impl RestoredLog {
                     .saturating_add(self.options.segment_age)
     }
 
-    /// Creates the segment for the batch with this header. It normally begins where the previous segment ends. If the batch's offsets are
-    /// too far from there to fit, the segment begins at the batch, and the gap is later covered with empty batches.
+    /// Creates a new segment for the batch with this header. The segment normally begins where the previous segment ends. If it would then
+    /// span more than `OFFSET_SPAN_MAX` offsets, it begins at the batch instead. `finish` covers the resulting gap with empty batches.
     fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<ActiveSegment> {
         match header.last_offset().since(self.replay.order.next_offset()) {
             Some(span) if span <= OFFSET_SPAN_MAX => {}

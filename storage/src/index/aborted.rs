@@ -1,4 +1,5 @@
-//! The index of a log's aborted transactions, ordered by marker offset, and its `.txnindex` format (docs/formats/indexes.md).
+//! The index of a log's aborted transactions, sorted by the offsets of their abort markers. This module also encodes and decodes the
+//! `.txnindex` files (docs/formats/indexes.md).
 
 use super::list::{ActiveList, ListSnapshot};
 use crate::cursor::Cursor;
@@ -7,7 +8,7 @@ use crate::ids::{Offset, ProducerId};
 const VERSION: i16 = 0;
 const ENTRY_BYTES: usize = 34;
 
-/// A transaction whose records `read_committed` consumers skip.
+/// An aborted transaction. Consumers with `read_committed` skip its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
     /// The transaction's producer.
@@ -63,7 +64,7 @@ impl AbortedTransaction {
 #[derive(Debug, Default)]
 pub(crate) struct AbortedIndex {
     list: Option<ActiveList<AbortedTransaction>>,
-    /// How many entries at the front of the list have been removed.
+    /// The index of the first live entry in `list`. Earlier entries count as removed, but are still in memory.
     first: usize,
 }
 
@@ -74,7 +75,7 @@ impl AbortedIndex {
         }
     }
 
-    /// Removes the entries whose markers are in `from..to`. Existing snapshots are not affected.
+    /// Removes the transactions whose abort markers have offsets in `from..to`. Existing snapshots are not affected.
     ///
     /// Entries removed from the front stay in memory until they make up half of the list. This avoids copying the list each time retention
     /// deletes a segment.
@@ -137,12 +138,12 @@ impl AbortedSnapshot {
         low
     }
 
-    /// The transactions whose markers are at or above `from`.
+    /// The transactions whose abort markers are at or above the offset `from`.
     pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
         (self.first_index_from(from)..).map_while(|at| self.get(at))
     }
 
-    /// The transactions whose markers are in `from..to`.
+    /// The transactions whose abort markers have offsets in `from..to`.
     pub(crate) fn ending_in(
         &self,
         from: Offset,
@@ -152,7 +153,7 @@ impl AbortedSnapshot {
             .take_while(move |it| it.last_offset < to)
     }
 
-    /// The transactions that overlap `from..to`.
+    /// The aborted transactions whose offsets, from the first record to the abort marker, overlap `from..to`.
     pub(crate) fn overlapping(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let mut found = Vec::new();
         for entry in self.ending_from(from) {

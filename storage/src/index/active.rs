@@ -1,4 +1,4 @@
-//! The index of the segment that is being written.
+//! The in-memory offset index or time index of the active segment.
 //!
 //! [`ActiveIndex::push`] ensures that the entries are in order and that their offsets fit the file format. Its callers decide when to add
 //! an entry, and when the index counts as full.
@@ -9,7 +9,7 @@ use super::list::{ActiveList, ListSnapshot};
 use super::{IndexError, partition_point, relative_offset};
 use crate::ids::Offset;
 
-/// The index of the segment that is being written.
+/// The in-memory offset index or time index of the active segment, depending on the entry type `E`.
 #[derive(Debug)]
 pub struct ActiveIndex<E> {
     base: Offset,
@@ -18,7 +18,7 @@ pub struct ActiveIndex<E> {
 }
 
 impl<E: IndexEntry> ActiveIndex<E> {
-    /// An empty index for a file of at most `size_max` bytes.
+    /// Creates an empty index for the segment with base offset `base`. The index accepts as many entries as fit in `size_max` bytes.
     pub fn new(base: Offset, size_max: usize) -> Self {
         Self {
             base,
@@ -93,7 +93,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.len() == 0
     }
 
-    /// The highest entry.
+    /// The last entry, or `None` if the index is empty.
     pub fn last(&self) -> Option<E> {
         self.list.last()
     }
@@ -103,7 +103,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.list.snapshot()
     }
 
-    /// Encodes the entries from number `first` on. Pass 0 to get the whole file.
+    /// Encodes the entries in the index file format, skipping the first `first` entries. Pass 0 to get the whole file.
     pub fn encode_from(&self, first: usize) -> Vec<u8> {
         let entries = (first..self.len()).filter_map(|i| self.list.get(i));
         entries.flat_map(|entry| entry.encode(self.base)).collect()

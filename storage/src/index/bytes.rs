@@ -1,4 +1,4 @@
-//! The index of a sealed segment.
+//! Reads the offset index or time index of a sealed segment from the bytes of the index file.
 //!
 //! Lookups never panic on corrupt bytes, but their results are reliable only after [`IndexBytes::verify`] has succeeded.
 
@@ -17,10 +17,10 @@ pub struct IndexBytes<'a, E> {
 }
 
 impl<'a, E: IndexEntry> IndexBytes<'a, E> {
-    /// The size of an entry.
+    /// The size of one entry in the index file, in bytes.
     pub const ENTRY_SIZE: usize = E::SIZE;
 
-    /// Wraps a file's bytes.
+    /// Wraps the bytes of an index file without checking them. `base` is the segment's base offset.
     pub const fn new(base: Offset, bytes: &'a [u8]) -> Self {
         Self {
             base,
@@ -29,7 +29,7 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
         }
     }
 
-    /// Checks every entry.
+    /// Checks that the file consists of complete, valid entries in ascending order.
     ///
     /// # Errors
     /// [`IndexError::Size`] or [`IndexError::NotRising`]. The caller must then rebuild the file.
@@ -52,7 +52,7 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
         Ok(())
     }
 
-    /// How many whole entries there are.
+    /// The number of complete entries in the file.
     pub const fn len(&self) -> usize {
         self.bytes.len() / E::SIZE
     }
@@ -68,12 +68,12 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
         E::decode(self.base, self.bytes.get(start..)?)
     }
 
-    /// The highest entry.
+    /// The last entry, or `None` if the index is empty or that entry is invalid.
     pub fn last(&self) -> Option<E> {
         self.get(self.len().checked_sub(1)?)
     }
 
-    /// How many bytes of the file to keep so that no entry is at or above `offset`.
+    /// The size in bytes of the entries below `offset`. Truncating the file to this size removes all entries at or above `offset`.
     pub fn size_below(&self, offset: Offset) -> usize {
         let is_below = |i| self.get(i).is_some_and(|entry| entry.offset() < offset);
         partition_point(self.len(), is_below) * E::SIZE

@@ -8,7 +8,7 @@ use crate::ids::Offset;
     reason = "sealed: the two entries of Kafka's formats are all there are"
 )]
 pub trait IndexEntry: Copy {
-    /// The entry's size in the file.
+    /// The size of one entry in the index file, in bytes.
     const SIZE: usize;
 
     /// The last offset of the batch that the entry refers to.
@@ -17,7 +17,7 @@ pub trait IndexEntry: Copy {
     /// Whether this entry may follow `last` in an index.
     fn rises_above(self, last: Self) -> bool;
 
-    /// Encodes the entry as [`Self::SIZE`] bytes. Its offset must be within `i32::MAX` of `base`.
+    /// Encodes the entry as [`Self::SIZE`] bytes. The entry's offset must be between the segment's `base` offset and `base + i32::MAX`.
     fn encode(self, base: Offset) -> impl Iterator<Item = u8>;
 
     /// Decodes the entry at the start of `bytes`. Returns `None` if the entry is incomplete or invalid.

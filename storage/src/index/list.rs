@@ -1,16 +1,16 @@
 //! An append-only list with one writer and lock-free readers.
 //!
-//! An entry never changes once it is written. A reader's snapshot is therefore just the shared storage and a length, which is published
-//! with the log's view. The entries are stored in chunks, each four times as large as the previous chunk. Growing the list moves no entry,
-//! and an empty list allocates no chunk.
+//! An entry never changes once it is written. A reader's snapshot therefore needs only a pointer to the shared storage and a length.
+//! The entries are stored in chunks, each four times as large as the previous chunk. Growing the list moves no entry, and an empty list
+//! allocates no chunk.
 
 use std::sync::{Arc, OnceLock};
 
 const FIRST_CHUNK_LEN: usize = 16;
-/// Twelve chunks hold 16 * (4^12 - 1) / 3 entries, which is about 89 million.
+/// The maximum number of chunks in a list. Twelve chunks hold 16 * (4^12 - 1) / 3 entries, which is about 89 million.
 const CHUNK_COUNT: usize = 12;
 
-/// The storage that a list shares with its snapshots. `ActiveList` is its only writer, and tracks how many entries are valid.
+/// The storage that a list shares with its snapshots. Only `ActiveList` writes to the storage, and `ActiveList` also keeps the length.
 #[derive(Debug)]
 struct Cells<E> {
     chunks: [OnceLock<Box<[OnceLock<E>]>>; CHUNK_COUNT],
@@ -28,7 +28,7 @@ impl<E: Copy> Cells<E> {
         self.chunks.get(chunk)?.get()?.get(at)?.get().copied()
     }
 
-    /// Stores `entry` at `index`. Returns false if `index` exceeds the capacity or has already been written.
+    /// Stores `entry` at `index`. Returns false if `index` is beyond the capacity, or if an entry is already stored there.
     fn put(&self, index: usize, entry: E) -> bool {
         let Some((chunk, at, size)) = locate_entry(index) else {
             return false;
@@ -55,7 +55,7 @@ fn locate_entry(index: usize) -> Option<(usize, usize, usize)> {
     None
 }
 
-/// The writer's handle to the list.
+/// An append-only list. Its owner adds entries, and other threads read them through snapshots.
 #[derive(Debug)]
 pub(super) struct ActiveList<E> {
     cells: Arc<Cells<E>>,

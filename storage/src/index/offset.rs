@@ -1,7 +1,7 @@
-//! The offset index, which maps an offset to the position in the segment file at which to start searching for it.
+//! The offset index. For a given offset, it gives the byte position in the segment file at which a search should start.
 //!
-//! An entry holds the *last* offset of a batch and the position of that batch's first byte. The batch that contains a target offset begins
-//! at or after the position of the last entry whose offset is at most the target.
+//! An entry holds the *last* offset of a batch and the position of that batch's first byte. To find a target offset, take the last entry
+//! whose offset is at most the target, and scan the segment forward from that entry's position.
 
 use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
@@ -11,7 +11,7 @@ use super::{IndexError, partition_point, relative_offset};
 use crate::cursor::Cursor;
 use crate::ids::Offset;
 
-/// An entry of the offset index. Its offset is absolute, whereas the file stores it relative to the segment's base offset.
+/// An entry of the offset index. `offset` is absolute here. The index file stores offsets relative to the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetEntry {
     /// The last offset of the batch.
@@ -52,7 +52,7 @@ impl IndexEntry for OffsetEntry {
 /// The offset index of the segment that is being written.
 pub type ActiveOffsetIndex = ActiveIndex<OffsetEntry>;
 
-/// The active offset index as it was at one moment.
+/// An immutable snapshot of the active segment's offset index, for readers.
 pub type OffsetIndexSnapshot = ListSnapshot<OffsetEntry>;
 
 /// The offset index of a sealed segment.
@@ -84,13 +84,13 @@ impl OffsetIndexSnapshot {
 }
 
 impl OffsetIndexBytes<'_> {
-    /// As [`OffsetIndexSnapshot::floor`].
+    /// The last entry whose offset is at most `target`. If there is none, the search must begin at the start of the segment.
     pub fn floor(&self, target: Offset) -> Option<OffsetEntry> {
         floor(self.len(), |i| self.get(i), target)
     }
 
-    /// The first entry whose position is at least `size` bytes beyond that of `after`, if there is one. It is an upper bound for a read of
-    /// `size` bytes.
+    /// The first entry whose position is at least `after.position + size`, if any. A read of `size` bytes from `after.position` ends at or
+    /// before the returned entry's position.
     pub fn upper_bound(&self, after: OffsetEntry, size: u32) -> Option<OffsetEntry> {
         let end = after.position.checked_add(size)?;
         let is_before = |i| self.get(i).is_some_and(|entry| entry.position < end);

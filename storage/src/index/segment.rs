@@ -1,7 +1,7 @@
 //! Maintains the offset index and the time index of one segment, both on append and during recovery.
 //!
-//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries depend only on the batches and the limits, so recovery
-//! rebuilds the same index that appending produced.
+//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries depend only on the batches and the `IndexLimits`, so
+//! recovery rebuilds the same index that appending produced.
 
 use super::offset::{ActiveOffsetIndex, OffsetEntry};
 use super::time::{ActiveTimeIndex, TimeEntry};
@@ -10,12 +10,12 @@ use crate::batch::BatchHeader;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// `segment.index.bytes` and `index.interval.bytes`.
+/// The settings that determine the size and density of a segment's indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexLimits {
-    /// The most bytes that each index file may have.
+    /// `segment.index.bytes`: the maximum size of each index file, in bytes.
     pub size_max: usize,
-    /// An entry is added when more than this many bytes have been written since the previous entry.
+    /// `index.interval.bytes`: an entry is added when the segment has grown by more than this many bytes since the previous regular entry.
     pub interval: u64,
 }
 
@@ -28,10 +28,10 @@ impl Default for IndexLimits {
     }
 }
 
-/// A timestamp and the last offset of the batch that has it.
+/// A timestamp, together with the last offset of the first batch that has this timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
-    /// The timestamp.
+    /// The batch's maximum timestamp.
     pub timestamp: WallMillis,
     /// The last offset of the first batch with this timestamp.
     pub offset: Offset,
@@ -46,9 +46,10 @@ pub struct SegmentIndex {
     times: ActiveTimeIndex,
     bytes_since_entry: u64,
     max_timestamp: Option<TimestampOffset>,
-    /// The offset after the last batch, which is used to detect offset gaps. It is `None` just after loading or truncating the index.
+    /// The offset after the last batch. A next batch that starts higher reveals an offset gap. `None` just after loading or truncating.
     next_offset: Option<Offset>,
-    /// The entry that the last batch would have had, if that batch was not indexed. It is added if an offset gap follows the batch.
+    /// An offset index entry for the last batch, if that batch was not indexed. The entry is added later if an offset gap follows
+    /// the batch.
     unindexed: Option<OffsetEntry>,
 }
 
@@ -69,8 +70,8 @@ impl SegmentIndex {
 
     /// Loads the indexes of a segment that was closed cleanly.
     ///
-    /// The index files do not cover the last batches of the segment. To restore the complete state, pass [`Self::observe_tail`] each batch
-    /// from the position of the last offset index entry to the end.
+    /// The index files do not cover the last batches of the segment. To restore the complete state, call [`Self::observe_tail`] for each
+    /// batch from the position of the last offset index entry to the end of the segment.
     ///
     /// # Errors
     /// An index file is invalid, and the caller must rebuild the indexes.
@@ -107,7 +108,7 @@ impl SegmentIndex {
         !is_full && self.can_express(last_offset)
     }
 
-    /// Whether the offset is within `i32::MAX` of the base offset, regardless of free slots.
+    /// Whether an index entry can store `last_offset`, which requires an offset from `base` to `base + i32::MAX`. The index may be full.
     pub fn can_express(&self, last_offset: Offset) -> bool {
         relative_offset(self.base, last_offset).is_ok()
     }
@@ -124,8 +125,8 @@ impl SegmentIndex {
             position,
         };
         let is_due = self.bytes_since_entry > self.interval;
-        // Index the batches on both sides of an offset gap. Readers normally verify a batch's offsets against its neighbours, but at a gap
-        // they need the index. Such entries are added only while the index is less than half full, to leave room for regular entries.
+        // Index the batches on both sides of an offset gap. A reader normally verifies a batch's offsets against the adjacent batches. At
+        // a gap, the reader checks the index instead. To leave room for regular entries, gaps are not indexed once the index is half full.
         let is_gap = self
             .next_offset
             .is_some_and(|next| next < batch.base_offset())
@@ -150,7 +151,7 @@ impl SegmentIndex {
 
     /// Removes the entries at and above `offset`, which must be the base offset of a batch. Existing snapshots are not affected.
     ///
-    /// Afterwards, pass [`Self::observe_tail`] each remaining batch, starting at the position of the last offset index entry.
+    /// Afterwards, call [`Self::observe_tail`] for each remaining batch, starting at the position of the last offset index entry.
     pub fn truncate_to(&mut self, offset: Offset) {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);
@@ -159,14 +160,14 @@ impl SegmentIndex {
         (self.next_offset, self.unindexed) = (None, None);
     }
 
-    /// Restores the state after [`Self::from_bytes`] or [`Self::truncate_to`], without adding entries. Call it for each batch from the
-    /// position of the last offset entry on, or for all batches if there is no entry.
+    /// Restores the maximum timestamp and the byte count after [`Self::from_bytes`] or [`Self::truncate_to`], without adding entries. Call
+    /// it for each batch from the position of the last offset index entry on, or for all batches if the offset index is empty.
     pub fn observe_tail(&mut self, batch: &BatchHeader) {
         self.update_max_timestamp(batch);
         self.advance_past(batch);
     }
 
-    /// Adds the final entry of the time index. Call it when the segment is rolled or closed.
+    /// Adds the segment's highest timestamp to the time index, if it is not there yet. Call it when the segment is rolled or closed.
     ///
     /// # Errors
     /// [`IndexError::NotRising`], which cannot happen if the batches were observed in order.

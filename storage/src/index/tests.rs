@@ -13,7 +13,7 @@ fn offset(raw: u32) -> Offset {
     Offset::from(raw)
 }
 
-/// Lays out batches, given as (last offset delta, value size, timestamp), as a segment. Returns the header and position of each.
+/// Builds consecutive batches from (last offset delta, value size, timestamp) tuples. Returns each batch's header and byte position.
 fn lay_out_segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
     let (mut next, mut position) = (offset(BASE), 0);
     let mut out = Vec::new();

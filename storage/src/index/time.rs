@@ -1,4 +1,4 @@
-//! The time index, which maps a timestamp to the offset at which to start searching for it.
+//! The time index. For a given timestamp, it gives the offset at which a search should start.
 //!
 //! An entry (t, o) means that no batch up to offset o has a timestamp above t. The last slot of the index is reserved for the final entry,
 //! which is added when the segment is rolled or closed.
@@ -12,12 +12,12 @@ use crate::cursor::Cursor;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// An entry of the time index. Its offset is absolute, whereas the file stores it relative to the segment's base offset.
+/// An entry of the time index. `offset` is absolute here. The index file stores offsets relative to the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
     /// The highest timestamp in the segment up to `offset`.
     pub timestamp: WallMillis,
-    /// The last offset of the batch with that timestamp.
+    /// The last offset of the first batch that has `timestamp`.
     pub offset: Offset,
 }
 
@@ -52,7 +52,7 @@ impl IndexEntry for TimeEntry {
 /// The time index of the segment that is being written.
 pub type ActiveTimeIndex = ActiveIndex<TimeEntry>;
 
-/// The active time index as it was at one moment.
+/// An immutable snapshot of the active segment's time index, for readers.
 pub type TimeIndexSnapshot = ListSnapshot<TimeEntry>;
 
 /// The time index of a sealed segment.
@@ -62,8 +62,9 @@ impl ActiveTimeIndex {
     /// Appends an entry, unless the last entry already has the same or a higher timestamp.
     ///
     /// # Errors
-    /// [`IndexError::Full`] if only the reserved slot is left, [`IndexError::OutOfRange`] if the offset does not fit the segment, and
-    /// [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the last entry.
+    /// - [`IndexError::Full`] if at most one slot is free. The last slot is reserved for the entry that closes the segment.
+    /// - [`IndexError::OutOfRange`] if the offset does not fit the segment.
+    /// - [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the last entry.
     pub fn append(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.full_error());
@@ -71,10 +72,10 @@ impl ActiveTimeIndex {
         self.append_last(entry)
     }
 
-    /// Like [`Self::append`], but may use the slot that is reserved for the final entry.
+    /// Like [`Self::append`], but may also use the index's last slot. Call it when the segment is rolled or closed.
     ///
     /// # Errors
-    /// As [`Self::append`].
+    /// The errors of [`Self::append`], except that `Full` is returned only if no slot at all is free.
     pub fn append_last(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         let is_later = self
             .last()
@@ -86,7 +87,7 @@ impl ActiveTimeIndex {
         }
     }
 
-    /// Whether no slot is left except the reserved one, so that the segment must be rolled.
+    /// Whether at most one slot is free, so that the segment must be rolled. The last slot is reserved for the entry added at the roll.
     pub const fn is_full(&self) -> bool {
         self.free_slots() <= 1
     }
@@ -101,7 +102,7 @@ impl TimeIndexSnapshot {
 }
 
 impl TimeIndexBytes<'_> {
-    /// As [`TimeIndexSnapshot::last_before`].
+    /// The last entry whose timestamp is below `target`. If there is none, the search must begin at the start of the segment.
     pub fn last_before(&self, target: WallMillis) -> Option<TimeEntry> {
         last_before(self.len(), |i| self.get(i), target)
     }

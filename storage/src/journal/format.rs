@@ -1,6 +1,6 @@
-//! The bytes of the partition journal: a header, then records of `length, checksum, rkyv archive`.
+//! The file format of the partition journal. A header is followed by records, each made of a length, a checksum and an rkyv archive.
 //!
-//! - Any bytes decode to a prefix of valid records; nothing panics and nothing allocates beyond the input.
+//! - Decoding accepts any input, and stops at the first invalid record. It never panics, and the input's size limits its allocations.
 //! - An archive is validated before it is read.
 
 use std::io;
@@ -16,14 +16,15 @@ pub(super) const PLAIN: FileFormat = FileFormat {
     magic: *b"ottlaPJ\n",
     version: 1,
 };
-/// Version 2 has the same records as version 1. It only locks out older releases, which would ignore the write-ahead log.
+/// Version 2 has the same records as version 1. The higher number makes older releases refuse the directory, because they would ignore
+/// its write-ahead log.
 pub(super) const WITH_WRITE_AHEAD: FileFormat = FileFormat {
     version: 2,
     ..PLAIN
 };
 pub(crate) const HEADER_BYTES: usize = 16;
 const PREFIX_BYTES: usize = 8;
-/// A longer payload is invalid, because a record's only variable part is a topic name of at most 249 bytes.
+/// The size limit of a record's payload. Valid payloads are far smaller: their only variable part is a topic name of at most 249 bytes.
 const PAYLOAD_BYTES_MAX: usize = 4096;
 pub(super) const RECORD_BYTES_MAX: usize = PREFIX_BYTES + PAYLOAD_BYTES_MAX;
 
@@ -39,13 +40,13 @@ pub enum Entry {
 /// Why a file's header was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// Wrong magic or checksum.
+    /// The header is incomplete, or has the wrong magic bytes or checksum.
     NotAJournal,
     /// A later release wrote the file in a newer format.
     Newer {
-        /// The version found.
+        /// The format version in the file's header.
         found: u32,
-        /// The newest version known.
+        /// The newest format version that this release can read.
         known: u32,
     },
 }
@@ -71,12 +72,12 @@ struct StoredLog {
     is_dirty: bool,
 }
 
-/// The first bytes of a journal.
+/// Encodes the file header of a new journal, with format version 1.
 pub fn header() -> [u8; HEADER_BYTES] {
     PLAIN.header()
 }
 
-/// Checks the header and returns the bytes of the records.
+/// Checks the journal header at the start of `bytes`, and returns the bytes after the header.
 ///
 /// # Errors
 /// [`DecodeError`] if the bytes are not a journal that this release can read.
@@ -84,7 +85,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     WITH_WRITE_AHEAD.decode_header(bytes)
 }
 
-/// The fields of a file header. The write-ahead log uses the same header with a different magic.
+/// The magic bytes and format version in a journal's file header. Write-ahead log files use this layout too, with other magic bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileFormat {
     pub(crate) magic: [u8; 8],
@@ -101,7 +102,7 @@ impl FileFormat {
         bytes
     }
 
-    /// Checks a header of this or an earlier version, and returns the bytes after it.
+    /// Checks that `bytes` starts with a header that has `self.magic` and a version from 1 to `self.version`. Returns the remaining bytes.
     pub(crate) fn decode_header(self, bytes: &[u8]) -> Result<&[u8], DecodeError> {
         let version = u32_at(bytes, 8).ok_or(DecodeError::NotAJournal)?;
         let claimed = Self { version, ..self };
@@ -123,7 +124,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(*raw))
 }
 
-/// About how many bytes the record of a log takes.
+/// The approximate size in bytes of the journal record that stores `state`.
 pub(super) fn record_size(state: &LogState) -> u64 {
     (PREFIX_BYTES + size_of::<ArchivedStored>() + state.topic.len()) as u64
 }
@@ -193,7 +194,7 @@ impl Entry {
     }
 }
 
-/// The checksum covers the length too, so that a torn length cannot make a record extend into the following ones.
+/// Computes a record's checksum. The checksum also covers the length field, so that a damaged length is detected.
 fn record_crc(length: u32, payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&length.to_le_bytes());
@@ -217,7 +218,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Bytes of the records read so far.
+    /// The total size in bytes of the records that the iterator has returned so far.
     pub fn position(&self) -> u64 {
         self.position
     }

@@ -8,7 +8,7 @@ use super::{DecodeError, Entry, JournalError, LogKey, LogState, Records, decode_
 use crate::clean_shutdown::CleanStop;
 use crate::fs::File;
 
-/// Bytes that are read at once.
+/// How many bytes of the journal are read with one call.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// The result of reading a journal.
@@ -16,14 +16,15 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(crate) struct Replayed {
     pub(super) format: FileFormat,
     pub(crate) logs: BTreeMap<LogKey, LogState>,
-    /// Where the last intact record ends.
+    /// The byte position in the file at which the last intact record ends.
     pub(crate) end: u64,
     /// The logs whose state may be out of date, because damage follows their last intact record. `None` if the journal is undamaged.
     /// An incomplete last write after a crash does not count as damage.
     pub(crate) outdated: Option<BTreeSet<LogKey>>,
 }
 
-/// Reads every intact record. A clean stop leaves no torn tail, so the journal is damaged if its length differs from the one in `stop`.
+/// Reads every intact record of the journal. `stop` is the clean shutdown marker, if there is one. After a clean shutdown, the records must
+/// end at the size that the marker states, or at the end of the file if it states no size. Otherwise the journal counts as damaged.
 pub(crate) fn replay(
     file: &dyn File,
     path: &Path,
@@ -50,7 +51,7 @@ pub(crate) fn replay(
     let mut position = replayed.end;
     loop {
         let count = file.read_at(&mut bytes, position).map_err(io)?;
-        // Stop short of the end of a full chunk, because a record there may continue beyond it. The next chunk reads that part again.
+        // A record that starts in the last `RECORD_BYTES_MAX` bytes of a full chunk may be cut off. Leave such records to the next read.
         let limit = if count < CHUNK_BYTES {
             count
         } else {

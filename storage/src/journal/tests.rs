@@ -1,4 +1,4 @@
-//! Unit tests of the journal. The tests that truncate it at every byte and then open its logs are in `tests/logs`.
+//! Unit tests of the partition journal. Crash tests, which truncate the journal at every byte and then open the logs, are in `tests/logs`.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::*;
 use crate::fs::{StdFs, read_all};
 
-/// The bytes of format 1, as docs/formats/partition-journal.md describes them. A change here is a new format.
+/// A sample journal in format version 1 (docs/formats/partition-journal.md). Changing these bytes requires a new format version.
 const GOLDEN: &[u8] = include_bytes!("../../tests/golden/partition-journal.v1");
 
 fn key(partition: u32) -> LogKey {
@@ -35,7 +35,7 @@ fn state(log_end: u32, is_dirty: bool) -> LogState {
 fn golden_entries() -> Vec<Entry> {
     vec![
         Entry::Put(key(0), state(100, true)),
-        // rkyv stores a name of more than eight bytes out of line, before the record's fields.
+        // This entry covers rkyv's second string layout: a topic name of more than eight bytes is stored before the record's fields.
         Entry::Put(
             key(1),
             LogState {
@@ -212,7 +212,7 @@ fn entry() -> impl Strategy<Value = Entry> {
 }
 
 proptest! {
-    /// S6 for the journal: after any truncation or flipped byte, decoding yields a prefix of the records.
+    /// Invariant S6: if the journal is truncated or a byte is corrupted, decoding returns a prefix of the original records.
     #[test]
     fn damage_leaves_a_prefix(entries in prop::collection::vec(entry(), 1..12), at in any::<prop::sample::Index>(), flip in 0..=255_u8) {
         let bytes = encoded(&entries);
