@@ -14,10 +14,10 @@ pub struct MonoMillis(u64);
 impl MonoMillis {
     /// The clock's origin.
     pub const ZERO: Self = Self(0);
-    /// Later than every deadline.
+    /// The latest time that this type can represent.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// A reading of `millis` since the clock's origin.
+    /// The time that is `millis` milliseconds after the clock's origin.
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis)
     }
@@ -27,7 +27,7 @@ impl MonoMillis {
         self.0
     }
 
-    /// The moment `wait` later, at most [`MonoMillis::MAX`]. Parts of a millisecond are dropped.
+    /// Adds `wait` to this time, saturating at [`MonoMillis::MAX`]. `wait` is rounded down to whole milliseconds.
     #[must_use]
     pub fn saturating_add(self, wait: Duration) -> Self {
         Self(self.0.saturating_add(whole_millis(wait)))
@@ -54,7 +54,7 @@ impl WallMillis {
     pub const ZERO: Self = Self(0);
     /// The value that means "no timestamp". It is also the maximum timestamp of an empty set of records.
     pub const NONE: Self = Self(-1);
-    /// Later than every timestamp.
+    /// The latest timestamp that this type can represent.
     pub const MAX: Self = Self(i64::MAX);
 
     /// Wraps a raw timestamp. Negative values other than [`WallMillis::NONE`] are preserved too, because a client may send them.
@@ -67,19 +67,19 @@ impl WallMillis {
         self.0
     }
 
-    /// The moment `wait` later, at most [`WallMillis::MAX`].
+    /// Adds `wait` to this time, saturating at [`WallMillis::MAX`].
     #[must_use]
     pub fn saturating_add(self, wait: Duration) -> Self {
         Self(self.0.saturating_add_unsigned(whole_millis(wait)))
     }
 
-    /// The moment `wait` earlier.
+    /// Subtracts `wait` from this time, saturating at `i64::MIN`.
     #[must_use]
     pub fn saturating_sub(self, wait: Duration) -> Self {
         Self(self.0.saturating_sub_unsigned(whole_millis(wait)))
     }
 
-    /// `self - earlier` in milliseconds, saturating; negative if `earlier` is the later one.
+    /// Returns `self - earlier` in milliseconds, saturating on overflow. The result is negative if `earlier` is after `self`.
     pub const fn millis_since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -1,14 +1,14 @@
 //! Validates a client's batch before the leader appends it. Pure.
 //!
 //! - A batch is accepted or rejected as a whole. A rejected batch may already have been modified, so its bytes must not be used.
-//! - The cost of checking a compressed batch is not known in advance. [`check`] therefore stops when it exceeds the caller's work budget,
-//!   and the caller repeats it on a thread that has more time. Decompression is incremental.
+//! - The cost of checking a compressed batch is not known in advance. [`check`] therefore decompresses incrementally, and stops when the
+//!   caller's CPU budget runs out. The caller then repeats the check on a thread that may run for longer.
 //! - A batch is normally checked and updated in the buffer in which it arrived. It is copied only to change its codec.
 //! - No check depends on the log. Offsets, leader epochs and producer state are handled on append.
 //!
 //! The checks run in Kafka's order: framing, number of batches, base offset, size, CRC, header fields, records, recompression and the
-//! segment size limit. The CRC comes before the fields that it covers, so that a flipped bit is reported as corruption and not as a client
-//! error.
+//! segment size limit. The CRC is checked before the header fields that it covers, so that a flipped bit is reported as corruption and not
+//! as a client error.
 
 mod error;
 mod records;
@@ -25,7 +25,8 @@ use crate::ids::Offset;
 use crate::producer_state::ProducerAppend;
 use crate::time::WallMillis;
 
-/// Checksumming and scanning this many bytes costs one unit of work, which is the cost of decompressing one byte of LZ4.
+/// `check` measures its CPU budget in work units. One unit is the cost of decompressing one byte of LZ4. Checksumming and scanning this
+/// many bytes also costs one unit.
 const SCANNED_BYTES_PER_WORK_UNIT: usize = 4;
 
 /// How much of a batch is validated (`validate.records`).
@@ -34,20 +35,21 @@ pub enum RecordChecks {
     /// Check every record, and decompress the batch if necessary.
     #[default]
     Full,
-    /// Check every record of an uncompressed batch. Of a compressed batch, check only the header, unless another rule needs the records.
+    /// Validate an uncompressed batch as with `Full`, and a compressed batch as with `Header`.
     ByCodec,
-    /// Check only the header, unless another rule needs the records, as on a compacted topic.
+    /// Check only the batch header. The records are still read on a compacted topic, for recompression, or to find a maximum timestamp
+    /// that the client left unset.
     Header,
 }
 
 /// Whether the client or the leader sets timestamps, and how far a client's timestamps may differ from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampPolicy {
-    /// `message.timestamp.type`.
+    /// `message.timestamp.type`: whether records keep the client's timestamps or get the time of the append.
     pub kind: TimestampType,
-    /// `message.timestamp.before.max.ms`.
+    /// `message.timestamp.before.max.ms`: how far a client's timestamp may be behind the leader's clock.
     pub before_ms_max: i64,
-    /// `message.timestamp.after.max.ms`.
+    /// `message.timestamp.after.max.ms`: how far a client's timestamp may be ahead of the leader's clock.
     pub after_ms_max: i64,
 }
 
@@ -56,7 +58,7 @@ pub struct TimestampPolicy {
 pub struct Policy {
     /// `max.message.bytes`: the maximum size of a whole batch, after compression.
     pub message_size_max: usize,
-    /// `segment.bytes`.
+    /// `segment.bytes`: a larger batch is rejected, because it would not fit in a segment.
     pub segment_size_max: usize,
     /// The maximum decompressed size of all records in a compressed batch.
     pub decompressed_size_max: usize,
@@ -68,9 +70,9 @@ pub struct Policy {
     pub timestamps: TimestampPolicy,
     /// `compression.type`. `None` stands for `producer`, which keeps the client's codec.
     pub compression: Option<Compression>,
-    /// `compression.*.level`.
+    /// `compression.*.level`: the level of each codec, used when the leader recompresses a batch.
     pub levels: CompressionLevels,
-    /// `validate.records`.
+    /// `validate.records`: whether each record is checked, or only the batch header.
     pub records: RecordChecks,
 }
 
@@ -117,7 +119,7 @@ pub struct Checked {
 pub enum Check {
     /// The batch is valid. The second field holds the recompressed batch if the topic requires a different codec.
     Passed(Checked, Option<Vec<u8>>),
-    /// The check needs more work than the caller's budget allows.
+    /// The caller's CPU budget ran out before the check finished. The caller must repeat the check with a larger budget.
     Longer,
 }
 
@@ -158,22 +160,23 @@ impl Validated {
         self.header.max_timestamp()
     }
 
-    /// The value for `logAppendTimeMs` in the response. It is `None` (-1) unless the topic uses `LogAppendTime`.
+    /// The value for `logAppendTimeMs` in the Produce response. `None`, which is sent as -1, unless the topic uses `LogAppendTime`.
     pub const fn append_time(&self) -> Option<WallMillis> {
         self.append_time
     }
 
-    /// The producer fields, which must still be checked against the producer state. `None` if the producer is not idempotent.
+    /// The batch's producer id, epoch and sequence numbers, or `None` if the producer is not idempotent. The log checks these fields
+    /// against its producer state when it appends the batch.
     pub const fn producer(&self) -> Option<ProducerAppend> {
         ProducerAppend::of(&self.header)
     }
 }
 
-/// Checks the records that a client sent for one partition, and patches their header in place.
+/// Validates the batch that a client sent for one partition, and sets the timestamp type and maximum timestamp in the batch's header.
 ///
 /// # Errors
-/// See [`ValidateError`]. After an error, the bytes must not be used. Only [`ValidateError::Crc`] and [`ValidateError::Corrupt`] are worth
-/// a retry by the client.
+/// See [`ValidateError`]. After an error, `records` must not be used. A retry by the client can help only after [`ValidateError::Crc`]
+/// or [`ValidateError::Corrupt`].
 pub fn validate(
     records: &mut [u8],
     policy: &Policy,
@@ -206,12 +209,12 @@ pub fn validate(
     })
 }
 
-/// Checks the records that a client sent for one partition, within a budget of `work_left`, and subtracts the work done.
+/// Checks the batch that a client sent for one partition. `work_left` is the CPU budget, and is reduced by the work done.
 ///
 /// One unit of work is roughly the cost of decompressing one byte of LZ4. Returns `Check::Longer` if the budget is too small.
 ///
 /// # Errors
-/// As [`validate`].
+/// Fails like [`validate`], except that the batch's size is not checked against `segment.bytes`.
 pub fn check(
     records: &[u8],
     policy: &Policy,
@@ -311,9 +314,11 @@ fn check_producer(header: &BatchHeader, attributes: Attributes) -> Result<(), Va
     }
 }
 
-/// Whether validation must read the batch's records. Regardless of `validate.records`, it must do so on a compacted topic and for
-/// recompression. It must also do so under `CreateTime` if the maximum timestamp is below the base timestamp, because some clients leave
-/// the maximum unset.
+/// Whether validation must read the batch's records, and not just the header. Three cases need the records regardless of
+/// `validate.records`:
+/// - The topic is compacted, so each record needs a key.
+/// - The batch must be recompressed.
+/// - The topic uses `CreateTime`, and the header's maximum timestamp is below its base timestamp. Some clients leave the maximum unset.
 fn must_read_records(
     header: &BatchHeader,
     policy: &Policy,

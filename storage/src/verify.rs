@@ -32,16 +32,16 @@ pub struct Finding {
     pub path: PathBuf,
     /// The offsets whose records this replica has lost, or `None` if no records are known to be lost.
     pub lost: Option<Range<Offset>>,
-    /// A description of the problem, phrased so that it can follow the path.
+    /// A description of the problem that is printed after the path, such as "is missing".
     pub problem: String,
 }
 
-/// How much was checked.
+/// The number and total size of the logs that were verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The number of logs.
     pub logs: usize,
-    /// The total size of their segments in bytes.
+    /// The total size of the verified logs' segment files, in bytes.
     pub bytes: u64,
 }
 
@@ -87,7 +87,7 @@ fn read_error<E: std::error::Error + Send + Sync + 'static>(
 /// Checks a data directory, or the directory of one log, and passes each finding to `each`.
 ///
 /// # Errors
-/// [`VerifyError`]. Damage is not an error.
+/// Returns a [`VerifyError`] if the check cannot be carried out. A damaged file is reported to `each`, and is not an error.
 pub fn directory(
     fs: &Arc<dyn Fs>,
     path: &Path,
@@ -159,7 +159,8 @@ pub fn directory(
 
 type JournalStates = BTreeMap<String, (LogKey, LogState)>;
 
-/// Returns the journal entries that can be trusted, keyed by the name of each log's directory, and whether the journal is intact.
+/// Reads the partition journal of the data directory `data`. Returns each log's recorded state, keyed by the log's directory name, and a
+/// flag that is true if the journal is intact. If the journal is damaged, states that may be outdated are left out.
 fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(JournalStates, bool), VerifyError> {
     let path = data.join(journal::FILE_NAME);
     let file = match fs.open(&path, OpenMode::Read) {
@@ -218,7 +219,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Checks a file against its entry in `checksums`, if it has one.
+    /// Reports the file `name` if it is missing or does not match its CRC in `checksums`. Does nothing if no CRC is recorded for the file.
     fn check_file_checksum(
         &mut self,
         checksums: &Checksums,
@@ -314,8 +315,8 @@ impl Checker<'_> {
         if bases.first().is_none_or(|first| *first > log_start) {
             bases.insert(0, log_start);
         }
-        // Without a journal entry, use the last segment's base offset as the recovery point. Only the sealed segments are known to have
-        // been complete.
+        // If the partition journal has no entry for this log, use the last segment's base offset as the recovery point. The earlier
+        // segments were sealed, so they must be complete. The last segment may end with an unfinished write.
         let recovery_point = state
             .map(|state| state.recovery_point)
             .or_else(|| bases.last().copied())

@@ -7,7 +7,8 @@
 //! - A read must start at an offset in `log_start..=log_end`. It stops at the reader's upper bound, such as the high watermark or the last
 //!   stable offset.
 //! - A file range holds only whole batches of one segment, and its bytes are never overwritten.
-//! - Invariant S9: a read returns only bytes that this process has recently written or verified, and never skips lost records.
+//! - Invariant S9: a read returns only bytes that this process has recently written or verified. A read of records that were lost to disk
+//!   damage fails instead of skipping them.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -52,10 +53,10 @@ pub struct LogView {
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) active: Active,
     pub(crate) transactions: VisibleTransactions,
-    /// A counter that increases with every truncation. It detects outdated work: for example, a flush that began before a truncation does
-    /// not cover records that were appended after it.
+    /// A counter that increases with every truncation of the log. Background tasks compare it to detect a truncation while they ran. For
+    /// example, a flush that began before a truncation does not cover the records appended after the truncation.
     pub(crate) generation: u64,
-    /// The number of writes that had been started when this view was published. A higher count in the log means that the view is outdated.
+    /// The number of writes that the log had started when this view was published. If the log has started more, this view is outdated.
     pub(crate) writes: u64,
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct Active {
     pub(crate) size: u64,
     pub(crate) index: Arc<StoredIndex>,
     pub(crate) max_timestamp: Option<MaxTimestamp>,
-    /// The base offset and position of the last append, so that a reader at the tail needs no index lookup.
+    /// The base offset and byte position of the latest append. A read that starts at this offset needs no index lookup.
     pub(crate) tail: Option<(Offset, u64)>,
     pub(crate) written: RecentWrites,
 }
@@ -91,7 +92,7 @@ pub enum ReadError {
         offset: Offset,
         /// The first offset of the log.
         log_start: Offset,
-        /// The end of the log.
+        /// The log end offset.
         log_end: Offset,
     },
     /// A segment is damaged or cannot be read.
@@ -110,7 +111,7 @@ pub enum ReadError {
         /// The last lost offset.
         last: Offset,
     },
-    /// The lookup must decompress a batch, which needs more work than the caller's budget allows.
+    /// A lookup by timestamp has to decompress a batch, and the caller's CPU budget is too small for that.
     #[error("the lookup exceeded its limit on decompression work")]
     Longer,
     /// The records of a batch cannot be decoded.
@@ -122,7 +123,8 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Converts a file system failure into a `Fault`. Returns any other error unchanged, including damage to the log's files.
+    /// Returns `Ok` with a `Fault` if this is an I/O error such as `EIO`. Returns `Err(self)` for any other error, which includes a
+    /// corrupt, short or missing segment file.
     pub(crate) fn into_fault(self) -> Result<Fault, Self> {
         match self {
             Self::Segment { ref source, .. } if source.is_damage() => Err(self),
@@ -140,7 +142,7 @@ impl ReadError {
 /// The bytes do not change while this value exists, even if the log is truncated or the file is removed.
 #[derive(Clone, Debug)]
 pub struct FileRange {
-    /// This reference keeps a truncation from shortening the segment's file.
+    /// The segment that holds the bytes. While this reference exists, a truncation of the log does not shorten the segment's file.
     segment: Option<Arc<Segment>>,
     file: Option<Arc<dyn File>>,
     position: u64,
@@ -168,20 +170,21 @@ impl FileRange {
         self.is_checked
     }
 
-    /// Whether the range's start was found without reading the file, such as when it begins at the latest append.
+    /// Whether the range's start position was known without reading the segment file. That is so for a read that starts at the latest
+    /// append, for example.
     pub fn is_at_tail(&self) -> bool {
         self.is_at_tail
     }
 
-    /// Makes later reads of this range's segment verify their bytes. Call it if the bytes may have been reloaded from the disk since they
-    /// were last verified.
+    /// Makes later reads of this range's segment verify CRCs again, even for recently written or verified bytes. Call this if the bytes
+    /// may have been evicted from the page cache, because the copy on the disk may be damaged.
     pub fn distrust(&self) {
         if let Some(segment) = &self.segment {
             segment.trust.revoke();
         }
     }
 
-    /// The file, or `None` if the range is empty. For a small range, `File::fd` may return `None`.
+    /// The segment file, or `None` if the range is empty. A small range may hold no descriptor, so `File::fd` may return `None`.
     pub fn file(&self) -> Option<&dyn File> {
         self.file.as_deref()
     }
@@ -201,7 +204,7 @@ impl FileRange {
         self.has_more
     }
 
-    /// Whether there is nothing to send.
+    /// Whether the range contains no bytes.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -249,7 +252,7 @@ pub struct TimestampHit {
 pub struct LogReader(pub(crate) Arc<ArcSwap<LogView>>);
 
 impl LogReader {
-    /// The log as it is now.
+    /// Returns the latest snapshot that the log's writer has published.
     pub fn view(&self) -> Arc<LogView> {
         self.0.load_full()
     }
@@ -294,7 +297,8 @@ impl LogView {
         self.log_end
     }
 
-    /// The last stable offset. Invariant R7: every transaction that began below it has ended with a marker below `high_watermark`.
+    /// The last stable offset (LSO). Invariant R7: every transaction that began below the LSO has a commit or abort marker below
+    /// `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let first = self.transactions.first_unstable;
         first.map_or(high_watermark, |first| {
@@ -302,7 +306,7 @@ impl LogView {
         })
     }
 
-    /// Whether the producer has a transaction open in this epoch.
+    /// Whether producer `id` has an open transaction in this log with the producer epoch `epoch`.
     pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.transactions.is_open(id, epoch)
     }
@@ -310,7 +314,7 @@ impl LogView {
     /// The aborted transactions that overlap `range`, which was read from this view at `offset`.
     ///
     /// # Errors
-    /// A damaged segment.
+    /// The range's segment is damaged or cannot be read.
     pub fn aborted_in(
         &self,
         offset: Offset,
@@ -341,7 +345,7 @@ impl LogView {
     /// The offset after the last batch of `range`, or `None` if the range is empty. `range` must come from this view.
     ///
     /// # Errors
-    /// A damaged segment.
+    /// The range's segment is damaged or cannot be read.
     pub fn offset_after(&self, range: &FileRange) -> Result<Option<Offset>, ReadError> {
         let at = range.segment.as_ref().map(|it| self.segment_at(it.base()));
         let Some((at, segment)) = at.and_then(|at| Some((at, self.visible_segment(at)?))) else {
@@ -358,7 +362,7 @@ impl LogView {
     /// Calls `visit` for each batch header in `range`, until `visit` returns false. `range` must come from this view.
     ///
     /// # Errors
-    /// A damaged segment.
+    /// The range's segment is damaged or cannot be read.
     pub fn walk_headers(
         &self,
         range: &FileRange,
@@ -399,8 +403,8 @@ impl LogView {
         (0..self.segments.len()).map(|at| self.size_of(at)).sum()
     }
 
-    /// The number of bytes from the batch that holds `offset` to the end of the log. It reads the disk only if `offset` is in the middle of
-    /// a segment.
+    /// The number of bytes from the batch that holds `offset` to the end of the log. This method reads the disk only if `offset` is in the
+    /// middle of a segment. If that read fails, the whole segment is counted.
     pub fn size_from(&self, offset: Offset) -> u64 {
         let sizes = self.segments.iter().enumerate().map(|(at, segment)| {
             if segment.base() >= offset {
@@ -420,7 +424,8 @@ impl LogView {
             .map_or(self.log_end, |segment| segment.base())
     }
 
-    /// Bytes from the batch that holds `offset` to the end of its segment; `None` if there is no such batch.
+    /// The number of bytes from the batch that holds `offset` to the end of that batch's segment. Returns `None` if the segment has no
+    /// batch at or after `offset`, or cannot be read.
     pub fn bytes_since(&self, offset: Offset) -> Option<u64> {
         let segment = self.visible_segment(self.segment_at(offset))?;
         let (position, _) = segment.first_batch_reaching(offset).ok()??;
@@ -442,11 +447,11 @@ impl LogView {
         })
     }
 
-    /// Opens all segment files before they are renamed or removed, so that readers of this view can continue. Those readers no longer use
-    /// the index files.
+    /// Opens each segment's `.log` file before the file is renamed or removed, so that readers of this view can keep reading. The index
+    /// files are not kept open, so later lookups in these segments do not use them.
     pub(crate) fn pin_files_before_rename(&self) {
         for segment in self.segments.iter() {
-            // If a file cannot be opened, its readers get a retriable error.
+            // Ignore a failure to open the file. Reads of this segment then fail with a retriable error.
             let _ = segment.file();
             segment.prepare_for_unlink(PathState::Lost);
             segment.disown_index_files();
@@ -464,7 +469,7 @@ impl LogView {
         }
     }
 
-    /// The index of the segment that holds `offset`, which is the last segment whose base offset is at most `offset`.
+    /// The position in `segments` of the last segment whose base offset is at most `offset`. Returns 0 if there is no such segment.
     pub(crate) fn segment_at(&self, offset: Offset) -> usize {
         self.segments
             .partition_point(|segment| segment.base() <= offset)
@@ -477,13 +482,13 @@ impl LogView {
             .map_or(self.log_end, |next| next.base())
     }
 
-    /// The leader epoch of the record at `offset`, if the log knows of one.
+    /// The leader epoch of the record at `offset`, or `None` if the leader epoch cache does not cover `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// Returns where `epoch` ends, or where the closest lower epoch ends if the log does not have `epoch`. Returns `None` if `epoch` is
-    /// above all epochs of the log.
+    /// Returns the end offset of the leader epoch `epoch`. If the log does not have `epoch`, returns the end offset of the closest lower
+    /// epoch. Returns `None` if `epoch` is above all epochs of the log.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.epochs.end_offset_for(epoch, self.log_end)
     }
@@ -494,13 +499,14 @@ impl LogView {
     /// false.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or a damaged segment, which is also marked as suspect.
+    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or `ReadError::Segment` if the segment is damaged or cannot be read. A damaged
+    /// segment is also marked for repair.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
         self.find_range(offset, limits, true)
     }
 
-    /// Like [`LogView::read`], but reads only batch headers and verifies nothing. If [`FileRange::is_checked`] is false for the result, the
-    /// caller must call `read` before it serves the bytes.
+    /// Like [`LogView::read`], but reads only batch headers and verifies no CRCs. If [`FileRange::is_checked`] is false for the result, the
+    /// caller must repeat the lookup with `read` before sending the bytes to a client.
     ///
     /// # Errors
     /// As [`LogView::read`].
@@ -561,7 +567,8 @@ impl LogView {
                 is_at_tail: true,
             });
         }
-        // If no batch reaches `offset`, the segment is corrupt. Even after compaction, its last batch ends where the next segment begins.
+        // If all batches end below `offset`, the segment is corrupt. Even after compaction, a segment's last batch ends at the next
+        // segment's base offset.
         let found = segment.first_batch_reaching(offset)?;
         let (position, header) = found.ok_or(ScanError::Corrupt {
             position: segment.size,
@@ -573,7 +580,7 @@ impl LogView {
         })
     }
 
-    /// The values against which the batches of segment number `at` are verified.
+    /// Returns the end offset and the leader epochs that the batches of `segment` must agree with. `at` is its position in `segments`.
     pub(crate) fn expected_contents<'a>(
         &'a self,
         at: usize,
@@ -588,10 +595,11 @@ impl LogView {
 
     /// Finds the first record whose timestamp is at least `timestamp`. Ignores records below the log start offset.
     ///
-    /// `work_max` limits the decompression work for each batch, in the unit of [`crate::validate::check`].
+    /// `work_max` is the CPU budget for decompressing each batch. One unit is about the cost of decompressing one byte of LZ4.
     ///
     /// # Errors
-    /// [`ReadError::Longer`], lost records, a damaged segment, or a batch that cannot be decoded.
+    /// [`ReadError::Longer`] if a batch exceeds the budget. The search also fails if it reaches lost records, a damaged or unreadable
+    /// segment, or a batch that cannot be decoded.
     pub fn offset_for_timestamp(
         &self,
         timestamp: WallMillis,
@@ -605,7 +613,8 @@ impl LogView {
             else {
                 continue;
             };
-            // The segment may have no matching record despite its maximum timestamp. The search then continues in the next segment.
+            // The segment's maximum timestamp is high enough, but its matching records may all be below the log start offset. The search
+            // then continues in the next segment.
             let hit = self.find_timestamp_in_segment(at, timestamp.min(max.timestamp), work_max)?;
             if hit.is_some() {
                 return Ok(hit);
@@ -619,7 +628,7 @@ impl LogView {
     /// Only batch headers are read, so within a batch the result is interpolated between the base and the maximum timestamp.
     ///
     /// # Errors
-    /// A damaged segment.
+    /// A segment is damaged or cannot be read.
     pub fn timestamp_near(&self, offset: Offset) -> Result<Option<WallMillis>, ReadError> {
         let mut offset = offset.max(self.log_start);
         for segment in (self.segment_at(offset)..).map_while(|at| self.visible_segment(at)) {
@@ -635,11 +644,11 @@ impl LogView {
         Ok(None)
     }
 
-    /// The first offset in `range` that may hold a record for an application: markers and aborted transactions are skipped.
-    /// The search gives up after a thousand batches, and returns the offset that it has reached.
+    /// The first offset in `range` that may hold a record for a `read_committed` consumer. Skips empty batches, transaction markers and
+    /// aborted transactions. After skipping 1,000 batches, the search stops and returns the offset that it has reached.
     ///
     /// # Errors
-    /// A damaged segment.
+    /// A segment is damaged or cannot be read.
     pub fn first_record_in(
         &self,
         range: std::ops::Range<Offset>,
@@ -679,8 +688,8 @@ impl LogView {
     /// As [`LogView::offset_for_timestamp`].
     pub fn max_timestamp(&self, work_max: usize) -> Result<Option<TimestampHit>, ReadError> {
         let mut best: Option<(usize, WallMillis)> = None;
-        // Go from the newest segment to the oldest. Only the oldest may need a scan, and in this order it is scanned only if it can hold
-        // the result.
+        // Go from the newest segment to the oldest. The oldest segment may contain records below the log start offset, and may then need a
+        // full scan. Visiting it last avoids that scan if a newer segment has a higher timestamp.
         for at in (self.segment_at(self.log_start)..self.segments.len()).rev() {
             self.fail_if_hole(at)?;
             let beats_best = |timestamp| best.is_none_or(|(_, best)| best <= timestamp);
@@ -697,8 +706,8 @@ impl LogView {
         })
     }
 
-    /// The highest timestamp in segment number `at`, ignoring records below the log start offset. Scans the whole segment only if the
-    /// record with its maximum timestamp is one of those.
+    /// The highest timestamp in segment number `at`, ignoring records below the log start offset. The segment's stored maximum is used,
+    /// unless that maximum belongs to an ignored record. In that case the remaining batches are scanned.
     fn max_readable_timestamp(
         &self,
         at: usize,
@@ -841,8 +850,8 @@ fn interpolate_timestamp(header: &BatchHeader, offset: Offset) -> Option<WallMil
     ))
 }
 
-/// Returns the whole batches that fit `limits`, beginning at the byte position `start`. The caller passes the offset `upper_bound` only if
-/// it lies within this segment.
+/// Returns the range of whole batches that begins at the byte position `start` and fits `limits`. `upper_bound` is the offset at which the
+/// read must stop, or `None` if the read may continue to the end of this segment.
 fn range_from(
     visible: VisibleSegment<'_>,
     start: u64,

@@ -1,13 +1,15 @@
-//! The write-ahead log of a directory, which makes small appends to many logs durable with one sync (decision 0055).
+//! The write-ahead log of a data directory. It makes small appends to many partition logs durable with one sync (decision 0055).
 //!
-//! Appends always go to their segments. A flush copies the new bytes into an *entry* of the current file and syncs that file instead
-//! of the segment. [`upkeep`] later syncs the segments and removes the file. After a crash, [`replay`] writes the entries back.
+//! An append is always written to its segment. A flush then copies the new bytes into an *entry* of the current write-ahead file, and
+//! syncs that file instead of the segment. [`upkeep`] later syncs the segments and removes the write-ahead file. After a crash, [`replay`]
+//! copies the entries back into the segments.
 //!
-//! - An entry only extends a segment whose name, earlier bytes and leader epochs are durable ([`LogShared::extension`]).
-//! - A file is removed only after the segments of all its entries are synced.
-//! - While a file may exist, the journal has a version that earlier releases refuse.
-//! - Invariant S12: code that truncates, replaces or hands over a log's segments calls [`release`] first, so a replay restores no removed
-//!   record.
+//! - A segment gets an entry only if its directory entry, earlier bytes and leader epochs are already durable ([`LogShared::extension`]).
+//! - A write-ahead file is removed only after every segment with an entry in that file has been synced.
+//! - While a write-ahead file may exist, the partition journal has a higher format version. Releases that cannot replay the file
+//!   therefore refuse to open the directory.
+//! - Invariant S12: code that truncates, replaces or hands over a log's segments first calls [`release`] to remove the log's entries.
+//!   Otherwise a replay could restore removed records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,11 +33,14 @@ use coverage::Coverage;
 use file::Writer;
 pub(crate) use format::FILE_BYTES_MAX;
 
-/// The largest flush that uses the write-ahead log. Above this size, writing the bytes twice costs more than the shared sync saves.
+/// A log's flush uses the write-ahead log only for up to this many bytes. For more bytes, writing them twice costs more than sharing a sync
+/// with other logs saves.
 pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
-/// The approximate size limit of one write to the write-ahead log. It bounds the buffer, and how long the first log waits for its sync.
+/// The approximate size limit of one write to the write-ahead log. A write combines entries from many partition logs, so this limit bounds
+/// both the write buffer and the time that those logs wait for the sync.
 pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
-/// If at least this many logs need a flush and no write-ahead file exists, creating one is faster than syncing each log's segment.
+/// If at least this many logs need a flush and there is no current write-ahead file, the flush creates the file itself. That is faster than
+/// syncing each log's segment. With fewer logs, the file is created in the background.
 const LOGS_TO_CREATE_FILE_INLINE: usize = 16;
 
 #[derive(Debug)]
@@ -45,23 +50,24 @@ pub(crate) struct WriteAhead {
     /// Whether the cluster's feature level allows a write-ahead log.
     is_allowed: AtomicBool,
     is_upkeep_posted: AtomicBool,
-    /// The current and old files. This lock is held during syncs, so a data-plane thread must never wait for it.
+    /// The directory's write-ahead files. This lock is held during syncs, so a thread that serves requests must never wait for it.
     files: Mutex<Files>,
 }
 
 #[derive(Debug, Default)]
 struct Files {
     current: Option<Current>,
-    /// The files that take no more entries and are still to be removed.
+    /// Earlier write-ahead files, which get no more entries. Each file is removed once its segments have been synced.
     old: Vec<Coverage>,
-    /// Whether a new file should be created, because a flush found the current one missing or nearly full.
+    /// Whether `upkeep` should create a write-ahead file. A flush sets this if there is no current file or the current file is nearly full.
     is_new_wanted: bool,
-    /// Whether a warning about a lack of space or descriptors was logged since the last file was created.
+    /// Whether a warning about a lack of disk space or descriptors was logged since the last write-ahead file was created. This flag
+    /// prevents repeated warnings.
     has_warned: bool,
     created: u64,
 }
 
-/// The file that takes new entries.
+/// The write-ahead file to which new entries are appended.
 #[derive(Debug)]
 struct Current {
     writer: Writer,
@@ -69,7 +75,7 @@ struct Current {
     first_entry_at: Option<MonoMillis>,
 }
 
-/// A log that waits for a flush, and the bytes that are not yet durable.
+/// A log that is waiting for a flush, and the byte range of its segment that the flush must make durable.
 pub(crate) type Waiting = (Arc<LogShared>, Extension);
 
 impl WriteAhead {
@@ -98,19 +104,21 @@ impl Files {
         self.old.extend(self.current.take().map(|it| it.coverage));
     }
 
-    /// Syncs a few of the segments that have entries in an old file, and removes the file once all of them are synced.
+    /// Syncs a few of the segments that have entries in the last file of `old`. Removes that write-ahead file once all its segments are
+    /// synced.
     fn advance_old_file_removal(&mut self, directory: &Directory) -> Result<(), Fault> {
         let Some(old) = self.old.last_mut() else {
             return Ok(());
         };
         old.sync_some(directory);
-        // Keep the file if the directory is offline. After any failed sync, a segment may look synced although its bytes are lost
-        // (invariant S7).
+        // Keep the write-ahead file if a failure has taken the data directory offline. After a failed sync, a segment may look synced
+        // although its bytes are lost (invariant S7).
         if let Some(failure) = directory.failure() {
             return Err(Fault::Call(failure.source.kind().into()));
         }
         if old.is_synced() {
-            // Once the file is gone, only the journal's recovery points show that its records were durable, so sync them first.
+            // Sync the partition journal first. Once the write-ahead file is gone, the recovery points in the journal are the only evidence
+            // that the file's records were durable.
             directory.journal.sync().map_err(Fault::Sync)?;
             file::remove(&*directory.fs, &directory.path, old.name)?;
             self.old.pop();
@@ -142,8 +150,8 @@ pub(crate) fn allow(directory: &Directory, is_allowed: bool) {
     }
 }
 
-/// Makes the logs' new bytes durable with one sync. Returns the logs that are now durable, and the logs that must sync their own segment
-/// instead. On the I/O thread only.
+/// Copies the unflushed bytes of the `waiting` logs into the write-ahead log, and syncs it once. Returns two lists: the logs whose bytes
+/// are now durable, and the logs that must sync their own segment instead. Call this only on the data directory's I/O thread.
 pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiting>, Vec<Waiting>) {
     if waiting.is_empty() || directory.is_offline() {
         return (Vec::new(), waiting);
@@ -164,7 +172,7 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
         .into_iter()
         .partition(|(log, extension)| current.add(directory, log, extension));
     if let Err(fault) = current.writer.commit() {
-        // A temporary error is ignored. The bytes are already in the segments, so the logs can sync those instead.
+        // Do not report a temporary error, such as a full disk. The bytes are also in the segments, so each log can sync its segment.
         if !fault.is_passing() {
             directory.handle(fault);
         }
@@ -179,7 +187,8 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
 }
 
 impl Current {
-    /// Adds a log's unflushed batches to the next write. Returns false if they do not fit or cannot be read.
+    /// Queues a log's unflushed batches for the next write to this file. Returns false if the batches do not fit in the file, cannot be
+    /// read from the segment, or fail their CRC check.
     fn add(&mut self, directory: &Directory, log: &Arc<LogShared>, extension: &Extension) -> bool {
         if extension.bytes.is_empty() {
             return true;
@@ -187,7 +196,7 @@ impl Current {
         if !self.writer.add(log.key, extension) {
             return false;
         }
-        // Register the segment before the write, because a write that fails may still leave the entry in the file.
+        // Add the segment to `coverage` before the entry is written, because even a failed write may leave the entry in the file.
         self.coverage.add(log, extension);
         if self.first_entry_at.is_none() {
             self.first_entry_at = Some(directory.now());
@@ -197,15 +206,15 @@ impl Current {
     }
 }
 
-/// Durably removes all entries of a log from the write-ahead log. Even if this fails with a temporary error, the records of those entries
-/// are synced in the log's segments.
+/// Durably removes the write-ahead entries of the log `key`. If the log has any, this syncs the segments of all entries and removes all
+/// write-ahead files. The segments are synced even if the removal then fails with a temporary error.
 ///
-/// While the log has entries, only the I/O thread and its helper threads may call this. They must call it before they sync the log.
+/// If the log has entries, call this only on the I/O thread or one of its helper threads, and before syncing the log.
 pub(crate) fn release(directory: &Directory, key: LogKey) -> Result<(), Fault> {
     release_up_to(directory, key, Offset::MAX)
 }
 
-/// Like [`release`], for the log's segments up to the one at `last_base`.
+/// Like [`release`], but does nothing unless the log has an entry for a segment whose base offset is at most `last_base`.
 pub(crate) fn release_up_to(
     directory: &Directory,
     key: LogKey,
@@ -218,7 +227,8 @@ pub(crate) fn release_up_to(
     files.drain(directory)
 }
 
-/// Removes the write-ahead log of a stopping directory, and resets the journal's version so that earlier releases accept it.
+/// Removes the write-ahead files when the data directory shuts down. Then lowers the partition journal's format version, so that releases
+/// without a write-ahead log can open the directory.
 pub(crate) fn remove(directory: &Directory) -> Result<(), Fault> {
     directory.write_ahead.files.lock().drain(directory)?;
     directory.journal.announce_write_ahead(false)

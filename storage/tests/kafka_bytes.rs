@@ -1,7 +1,7 @@
 //! Compatibility tests with bytes that Kafka 4.4.0's own classes wrote. ottla must read them and, where possible, write the same bytes.
 //!
-//! The batches are those of `MemoryRecordsBuilder`, the snapshot is `ProducerStateManager`'s, the
-//! indexes are `OffsetIndex`'s and `TimeIndex`'s.
+//! `MemoryRecordsBuilder` wrote the batches, `ProducerStateManager` wrote the producer snapshot, and `OffsetIndex` and `TimeIndex` wrote
+//! the indexes.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail by panicking")]
 
@@ -83,7 +83,7 @@ fn stamp() -> ProducerStamp {
 const WORDS: &[u8] = b"the same words, the same words, the same words, the same words";
 const HEADERS: &[(&[u8], Option<&[u8]>)] = &[(b"h", Some(b"a")), (b"h", None), (b"", Some(b""))];
 
-/// The records that went into every one of the data batches.
+/// The three records that Kafka encoded in each of this file's batch constants, except `MARKER`.
 fn records() -> [NewRecord<'static>; 3] {
     let key = Some(b"key-1".as_slice());
     let value = Some(b"value-1".as_slice());
@@ -162,7 +162,7 @@ fn batches_are_written_as_the_java_client_writes_them() {
         view.header().attributes().timestamp_type(),
         TimestampType::LogAppendTime
     );
-    // Compressors may produce different bytes, so the batches cannot be compared byte for byte.
+    // Two compressors may encode the same input differently, so compare the compressed batches by their decompressed records.
     for (text, codec) in [GZIP, SNAPPY, LZ4, ZSTD]
         .into_iter()
         .zip(&Compression::ALL[1..])

@@ -1,8 +1,8 @@
 //! Reads the batches of a segment, and verifies their CRCs, offsets and leader epochs (invariant S9).
 //!
-//! The CRC covers neither a batch's base offset nor its leader epoch. The base offset is confirmed by the neighbouring batches, or
-//! by the offset index where compaction has left a gap. The epoch is confirmed by the log's epochs. A batch is fully confirmed
-//! only once the next one has been read, or [`CheckedReader::finish`] has succeeded.
+//! The CRC covers neither a batch's base offset nor its leader epoch. The reader checks the base offset against the neighbouring batches,
+//! and against the offset index where compaction has left a gap. It checks the epoch against the log's leader epoch cache. A batch is
+//! therefore fully verified only after the next batch has been read, or after [`CheckedReader::finish`] has succeeded.
 
 use super::reader::BatchReader;
 use super::scan::ScanError;
@@ -26,8 +26,8 @@ pub(crate) struct Expected<'a> {
 /// A byte position in a segment at which a batch is known to begin, together with an offset against which to verify that batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Anchor {
-    /// The batch's byte position, and the offset after the previous batch. For the segment's first batch, that is the segment's base
-    /// offset.
+    /// The batch's byte position, and the previous batch's last offset plus one. The segment's first batch has no previous batch, so it
+    /// uses the segment's base offset.
     After(u64, Offset),
     /// The batch's entry in the offset index, which holds its byte position and its last offset.
     Indexed(OffsetEntry),
@@ -41,7 +41,7 @@ impl Anchor {
         }
     }
 
-    /// An offset that is higher than the offsets of all earlier batches. For `Indexed`, it is the last offset of the anchor's own batch.
+    /// An offset above the offsets of all batches before the anchor. For `Indexed`, this is the last offset of the batch at the anchor.
     pub(crate) fn offset(self) -> Offset {
         match self {
             Self::After(_, offset) | Self::Indexed(OffsetEntry { offset, .. }) => offset,
@@ -52,7 +52,8 @@ impl Anchor {
 /// Looks up entries of a segment's offset index by file position. The positions must be requested in ascending order.
 pub(crate) struct IndexCursor<'a> {
     segment: VisibleSegment<'a>,
-    /// The index and the number of its next entry. The index is opened lazily, because most reads find no offset gap.
+    /// The opened offset index, and the number of the next entry to examine. `None` until the first lookup, because most reads find no
+    /// offset gap and never need the index.
     open: Option<(Box<dyn Entries + 'a>, usize)>,
 }
 
@@ -91,7 +92,7 @@ pub(crate) struct CheckedReader<'a> {
 struct OrderChecker<'a> {
     expected: Expected<'a>,
     next: Anchor,
-    /// The position and the last offset of the batch that was read last.
+    /// The byte position and the last offset of the most recently read batch.
     previous: Option<(u64, Offset)>,
     index: IndexCursor<'a>,
 }
@@ -144,8 +145,8 @@ impl<'a> CheckedReader<'a> {
         Ok(header.is_some())
     }
 
-    /// Verifies the offsets of the last batch read against the next header or the segment's end. If an offset gap precedes that batch, this
-    /// may be the only check of its base offset.
+    /// Verifies the offsets of the most recently read batch against the next batch's header, or against the segment's end offset. For a
+    /// batch that follows an offset gap, this may be the only check of the base offset.
     pub(crate) fn finish(&mut self) -> Result<(), ScanError> {
         let position = self.batches.position();
         let is_right = if self.batches.is_at_end() {
@@ -189,8 +190,8 @@ impl OrderChecker<'_> {
             && (epoch.is_none() || epoch == header.leader_epoch())
     }
 
-    /// Whether the next batch may have the base offset `base`. An offset gap could be caused by a corrupt base offset in the previous
-    /// batch, so a gap is rejected if the offset index contradicts that batch.
+    /// Whether the next batch may have the base offset `base`. A corrupt base offset in the previous batch can look like an offset gap. A
+    /// gap is therefore rejected if the offset index has a different last offset for the previous batch.
     fn may_follow(&mut self, base: Offset) -> bool {
         let next = self.next.offset();
         base == next

@@ -1,4 +1,4 @@
-//! The log file of a segment. Its descriptor may be closed while nobody uses it, and is opened again by the next call.
+//! The `.log` file of a segment. The file may be closed while it is idle, to save descriptors. The next read or write reopens it.
 //!
 //! - Invariant S7: a file with writes that no sync has covered keeps its descriptor. The kernel records a failed write-back in the inode,
 //!   and it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
@@ -22,8 +22,8 @@ use crate::fs::{File, FileStat, OpenMode};
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// A `FileRange` of at least this size always holds a descriptor, because it is sent with `sendfile`. That takes few descriptors, because
-/// only a few such ranges fit in a response.
+/// A `FileRange` of at least this size keeps its file open, because `sendfile` needs a descriptor. Only a few ranges this large fit in
+/// a fetch response, so they use few descriptors.
 const SENDFILE_BYTES_MIN: u64 = 64 << 10;
 /// The `Arc` count of a `SegmentFile` that no `FileRange` refers to. One reference is the segment's, and the other is the caller's.
 const REFERENCES_WITHOUT_RANGES: usize = 2;
@@ -35,7 +35,7 @@ pub(crate) struct SegmentFile {
     home: Arc<SegmentDir>,
     /// This lock is held to clone, open or close the descriptor, but never during a read, a write or a sync.
     state: Mutex<State>,
-    /// Whether there were writes that no sync has covered.
+    /// Whether the file has writes that still need a sync. The file is not closed while this flag is set.
     unsynced: AtomicBool,
 }
 
@@ -52,7 +52,7 @@ struct State {
 /// Whether the segment's path still refers to this file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PathState {
-    /// The path refers to this file, and `prepare_for_unlink` is called before that changes.
+    /// The path refers to this file. The log calls `prepare_for_unlink` before it renames or removes the file.
     #[default]
     Kept,
     /// The file may be renamed or removed at any time, because the segment has left its log or the log was closed.
@@ -124,7 +124,7 @@ impl SegmentFile {
         }
     }
 
-    /// The descriptor, if the file is open. It is not closed while the caller holds it.
+    /// Returns the descriptor if the file is open. The file stays open while the caller holds the returned `Arc`.
     pub(super) fn descriptor_if_open(&self) -> Option<Arc<dyn File>> {
         self.lock().open.clone()
     }
@@ -140,8 +140,8 @@ impl SegmentFile {
         state.open.clone()
     }
 
-    /// Returns the descriptor, and opens the file if necessary. Readers may exceed the limit on open files, because their files can be
-    /// closed again without a sync.
+    /// Returns the descriptor, and opens the file if necessary. This call may exceed the data directory's limit on open files. That is
+    /// harmless for reads, because a file that was only read can be closed again without a sync.
     pub(super) fn get_or_open(&self) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.use_if_open() {
             return Ok(file);
@@ -169,8 +169,8 @@ impl SegmentFile {
         Ok((self.open(&mut state, mode)?, is_new))
     }
 
-    /// Returns the file handle for a `FileRange` of `len` bytes. A small range keeps a descriptor only if plenty are available, because a
-    /// response may have more small ranges than the process has descriptors. Otherwise it reopens the file when needed.
+    /// Returns the file handle for a `FileRange` of `len` bytes. A fetch response may have more small ranges than the process has
+    /// descriptors. So when descriptors are scarce, a small range gets a handle that holds no descriptor and reopens the file on demand.
     pub(super) fn handle_for_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
         // Clone the `Arc` before opening the file. A concurrent `prepare_for_unlink` then either sees the extra reference and keeps the
         // file open, or finishes before `get_or_open` checks the file.
@@ -222,8 +222,8 @@ impl SegmentFile {
         }
     }
 
-    /// Records that the file may be renamed or removed. If a `FileRange` refers to the file, opens it first, unless too many files are
-    /// open. If opening fails, the state is at least `PathState::Unguarded`, and the call may be repeated.
+    /// Records that the file may be renamed or removed. If a `FileRange` refers to the file, opens the file first so that the range stays
+    /// readable, unless too many files are open. After an error the file is marked as `PathState::Unguarded`, and the caller may retry.
     pub(crate) fn prepare_for_unlink(self: Arc<Self>, name: PathState) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(PathState::Unguarded);
@@ -240,9 +240,10 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Closes the descriptor if nothing needs it, and returns whether it did. If the file has unsynced writes, requests a flush instead.
+    /// Closes the file if it is idle, and returns true if this call closed it. A file with unsynced writes stays open, and a flush of
+    /// its log is requested instead.
     ///
-    /// With `spares_used`, a file that was used since the last call is left alone.
+    /// If `spares_used` is true, a file that was used since the previous call also stays open.
     pub(super) fn close_if_idle(self: Arc<Self>, spares_used: bool) -> bool {
         // If another thread holds the lock, the file is in use.
         let Some(mut state) = self.state.try_lock() else {
@@ -287,7 +288,8 @@ impl SegmentFile {
         self.unsynced.load(Ordering::Acquire)
     }
 
-    /// Truncates the file to `size`. A file with another hard link is replaced by a shorter copy instead. On the I/O thread only.
+    /// Truncates the file to `size` bytes without changing the contents seen through any other hard link. If the file has such a link, the
+    /// segment's path gets a truncated copy. Call this only on the data directory's I/O thread.
     pub(crate) fn cut(&self, size: u64) -> Result<(), Fault> {
         let file = self.get_or_open().map_err(Fault::of_call)?;
         let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));

@@ -14,7 +14,7 @@ use super::{FileKind, Segment};
 use crate::fs::{File, OpenMode};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 
-/// The number of entries that a lookup reads at once. They fit in one 4 KiB page.
+/// The number of index entries that a lookup reads at once. This many entries fit in one 4 KiB page.
 const LOOKUP_BLOCK_ENTRIES: usize = 340;
 /// The number of entries that are read at once while a whole file is verified.
 const VERIFY_BLOCK_ENTRIES: usize = 64 * LOOKUP_BLOCK_ENTRIES;
@@ -22,9 +22,10 @@ const VERIFY_BLOCK_ENTRIES: usize = 64 * LOOKUP_BLOCK_ENTRIES;
 /// The results of verifying a segment's index files.
 #[derive(Debug, Default)]
 pub(super) struct IndexChecks {
-    /// Whether the offset index has been verified. Once is enough, because each entry that is used is also checked against its batch.
+    /// Whether the offset index file has passed verification. Later lookups do not verify the file again, because readers check each
+    /// entry that they use against the batch that the entry points to.
     are_offsets_good: AtomicBool,
-    /// Whether one of the files is missing or damaged. Neither is used until both are rebuilt.
+    /// Whether the offset index or the time index was found missing or damaged. Lookups then ignore both files until they are rebuilt.
     pub(super) is_bad: AtomicBool,
 }
 
@@ -84,8 +85,8 @@ impl<'a> IndexFiles<'a> {
             let is_good = is_known_good || file.is_intact(crc()?, is_good_end)?;
             Ok((file, is_good))
         });
-        // The file's name may have passed to another segment, such as a compacted copy. Checking that after opening the file guarantees
-        // that the opened file belongs to this segment.
+        // Another segment, such as a compacted copy, may now own the index file at this path. This check comes after the `open` call, so
+        // passing it proves that the opened file belongs to this segment.
         if self.segment.has_disowned_index_files() {
             return None;
         }
@@ -141,7 +142,7 @@ struct EntryFile<E> {
 /// The most recently read block of entries.
 #[derive(Default)]
 struct Block {
-    /// The number of the block's first entry.
+    /// The number of entries that precede this block in the index file.
     first: usize,
     bytes: Vec<u8>,
 }
@@ -205,10 +206,10 @@ mod tests {
     use super::*;
     use crate::fs::{Fs as _, StdFs};
 
-    /// Regression: the next lookup took the cache's previous contents for the block that could not be read.
+    /// Invariant S8: a failed read of an index block leaves the block cache empty. Otherwise the next lookup would decode stale bytes.
     #[test]
     fn s8_a_block_that_could_not_be_read_is_not_cached() {
-        // Every read of a directory fails.
+        // Open a directory in place of the index file, so that every read fails.
         let dir = tempfile::tempdir().unwrap();
         let index = EntryFile::<OffsetEntry> {
             file: StdFs.open(dir.path(), OpenMode::Read).unwrap(),

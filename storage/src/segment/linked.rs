@@ -1,7 +1,8 @@
 //! Avoids modifying a segment file that has a hard link outside its log, as after an import from Kafka (decision 0038).
 //!
-//! Only sealed segments are linked, and repairs and the cleaner always write new files. So the file must first be copied in only two cases:
-//! when a truncation shortens it, and when recovery shortens it or makes it the active segment.
+//! Such a file is replaced by a copy before it is modified. That happens in two cases: when a truncation shortens the file, and when
+//! recovery shortens the file or makes it the active segment. Appends need no copy, because only sealed segments are linked. Repairs and
+//! the log cleaner need no copy, because they write new files.
 
 use std::io;
 use std::path::Path;
@@ -13,14 +14,14 @@ use crate::directory::Fault;
 use crate::fs::{File, Fs, OpenMode};
 use crate::log::aside::copy_bytes;
 
-/// Whether an open segment file has hard links outside its log.
+/// Whether an open segment file has a hard link other than the segment's own path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HardLinks {
-    /// The file has no link outside the log.
+    /// The file has no hard link other than the segment's own path, so it may be modified in place.
     Own,
-    /// The file is in the log, and has another link elsewhere.
+    /// The segment's path refers to the file, and so does at least one other hard link.
     Shared,
-    /// The segment's path no longer refers to the file, and the remaining link may be outside the log.
+    /// The segment's path no longer refers to the file, but another path does. That path may belong to another program, such as Kafka.
     Others,
 }
 
@@ -52,7 +53,7 @@ pub(crate) fn replace_with_copy(
     let placed = copy_bytes(file, 0..size, &*copy)
         .and_then(|()| fs.rename(&temporary, path).map_err(Fault::of_call));
     if placed.is_err() {
-        // Remove the partial copy, so that it does not keep the disk full. If that fails, the next opening of the log removes it.
+        // Remove the partial copy to free its disk space. If the removal fails, the copy is removed when the log is next opened.
         let _ = fs.remove(&temporary);
     }
     placed.map(|()| copy)

@@ -1,11 +1,11 @@
-//! Limits the number of segment files that a directory's logs keep open.
+//! Limits the number of segment files that the logs of one data directory keep open.
 //!
-//! - Below the *eviction threshold*, which is two thirds of the limit, no file is closed. Above it, a thread that opens a file first visits
-//!   a few other files in round-robin order, and closes those that were not used since their previous visit. Using an open file never
-//!   involves this table.
+//! - Idle files are closed only once the number of open files reaches the *eviction threshold*, which is two thirds of the limit. A thread
+//!   that opens a file then first visits a few open files in round-robin order. It closes each file that has not been used since the
+//!   previous visit to that file. Reading or writing a file that is already open does not involve this module.
 //! - An idle file with unsynced writes is flushed, and closed at a later visit. The last third of the limit leaves time for such flushes.
 //!   At the limit, a writer that needs another descriptor gets an error until a flush has completed.
-//! - Readers are never refused. They exceed the limit by a few percent at most, plus the large ranges that are being sent.
+//! - A read may open a file even at the limit. Reads exceed the limit by a few percent, plus the files that `sendfile` is using.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,14 +15,14 @@ use ottla_platform::sync::Mutex;
 
 use super::file::SegmentFile;
 
-/// The maximum number of open files that are examined for closing before another file is opened. A file that was written to is closed only
-/// at the third such visit. The number of open files therefore exceeds the eviction threshold by a fraction of 3 / `EVICTION_VISITS_MAX`,
-/// even if the disk keeps up.
+/// The maximum number of open files that one call of `make_room` visits and tries to close. Closing a file that was written to takes three
+/// visits: the first marks it as idle, the second requests a flush, and the third closes it. So even with a fast disk, the number of open
+/// files exceeds the eviction threshold by a fraction of 3 / `EVICTION_VISITS_MAX`, or about 5 %.
 const EVICTION_VISITS_MAX: usize = 64;
 /// While fewer than this many files are open, a file may be kept open (*pinned*) for a reader, however low the limit on open files is.
 const PIN_LIMIT_MIN: usize = 16;
 
-/// Lets a node watch and change how many descriptors a directory's segments use. No call waits for the disk.
+/// A handle for counting and limiting the open segment files of one data directory. Its methods do no disk I/O.
 #[derive(Clone, Debug)]
 pub struct SegmentFiles(pub(crate) Arc<OpenFiles>);
 
@@ -49,7 +49,8 @@ pub(crate) struct OpenFiles {
     limit: AtomicUsize,
     count: AtomicUsize,
     log_count: AtomicUsize,
-    /// The open files in round-robin order. The queue may also hold stale entries for files that have been dropped.
+    /// The open files, in the order in which `make_room` will try to close them. Entries of files that have been dropped are removed
+    /// lazily.
     eviction_queue: Mutex<VecDeque<Weak<SegmentFile>>>,
 }
 
@@ -82,8 +83,8 @@ impl OpenFiles {
         self.count() < self.limit() / 3
     }
 
-    /// Whether another file may be pinned, that is, kept open for as long as a reader needs it. Pinned files must leave descriptors for
-    /// writers.
+    /// Whether another file may be pinned, that is, kept open for as long as a reader needs it. Pinning normally stops at five sixths of
+    /// the limit on open files, so that descriptors remain for writers.
     pub(super) fn can_pin(&self) -> bool {
         let limit = self.limit();
         self.count() < PIN_LIMIT_MIN.max(limit - limit / 6)
@@ -118,13 +119,13 @@ impl OpenFiles {
         self.log_count.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Removes the next file to visit from the queue.
+    /// Pops the next file that `make_room` should try to close. Skips the entries of files that have been dropped.
     fn next_eviction_candidate(&self) -> Option<Arc<SegmentFile>> {
         let mut turns = self.eviction_queue.lock();
         std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())
     }
 
-    /// Closes idle files if too many are open. Returns whether another one fits below the limit.
+    /// Tries to close idle files if the eviction threshold is reached. Returns whether the number of open files is now below the limit.
     pub(super) fn make_room(&self) -> bool {
         for _ in 0..EVICTION_VISITS_MAX.min(self.count()) {
             if self.count() < self.eviction_threshold() {

@@ -7,8 +7,8 @@ use crate::crc::Crc32c;
 use crate::fs::{File, read_direct_at};
 use crate::segment::scan::ScanError;
 
-/// The buffer grows to hold a batch of up to this size without a prior check. A larger batch has its CRC verified first, because its length
-/// may be corrupt.
+/// The largest batch for which the read buffer grows before the batch's CRC is verified. For a larger batch the CRC is verified first, so
+/// that a corrupt length field cannot cause a huge allocation.
 const UNCHECKED_BYTES_MAX: usize = 16 << 20;
 
 /// Reads the batches in the first `size` bytes of a file.
@@ -23,7 +23,7 @@ pub(crate) struct BatchReader<'a> {
     start: usize,
     end: usize,
     capacity: usize,
-    /// The bytes read from the file since the last call of `take_bytes_read`.
+    /// The number of bytes read from the file since the last call of `take_bytes_read`.
     bytes_read: u64,
     /// Whether the file was opened to bypass the page cache.
     is_direct: bool,
@@ -49,7 +49,7 @@ impl<'a> BatchReader<'a> {
         self.is_direct = true;
     }
 
-    /// Where the next batch begins.
+    /// The byte position in the file at which the next batch begins.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
@@ -98,7 +98,8 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Checks the next batch like [`Self::next`], but piece by piece, so that the buffer never grows. Returns its header.
+    /// Verifies the next batch like [`Self::next`], but returns only the batch's header. A large batch is read in pieces, so the buffer
+    /// does not grow beyond its configured capacity.
     pub(crate) fn skip(&mut self) -> Result<Option<BatchHeader>, ScanError> {
         if self.is_at_end() || self.buffered_batch_size().is_some() {
             return Ok(self.next()?.map(|batch| *batch.header()));
@@ -256,7 +257,7 @@ mod tests {
         for at in [3, 9, 16, 40, 200, 9000, 90_000, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x40;
-            // The CRC does not cover the base offset and the leader epoch.
+            // Bytes 0 to 7 hold the base offset. The CRC does not cover them, so this reader cannot detect damage there.
             if at > 7 {
                 assert!(read_base_offsets(&path, &damaged).is_err(), "byte {at}");
             }

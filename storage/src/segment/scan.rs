@@ -8,7 +8,7 @@ use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::fs::File;
 use crate::time::WallMillis;
 
-/// The size of one read. It is one page, which is also the usual distance between two index entries.
+/// The number of bytes that a header scan reads at once. One 4 KiB page is also the usual distance between two indexed batches.
 const CHUNK_BYTES: usize = 4096;
 
 /// Why a scan of a segment failed.
@@ -31,7 +31,7 @@ pub enum ScanError {
 }
 
 impl ScanError {
-    /// Whether the file is damaged, too short or missing. Other errors are failures of the disk or of the process.
+    /// Whether this error means that the segment file is corrupt, too short or missing. Returns false for other I/O errors, such as `EIO`.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Corrupt { .. } => true,
@@ -43,7 +43,7 @@ impl ScanError {
     }
 }
 
-/// The headers of the batches in `position..end` of a file.
+/// Iterates over the headers of the batches in the byte range `position..end` of a segment file.
 #[derive(Debug)]
 pub(crate) struct HeaderScan<'a> {
     file: &'a dyn File,

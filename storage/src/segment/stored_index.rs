@@ -1,4 +1,4 @@
-//! Lookups in a segment's indexes, whether those are still in memory or already in files.
+//! Lookups in a segment's offset index and time index. The same code serves indexes in memory and indexes in files.
 //!
 //! A corrupt index never causes a panic. A lookup then returns `None`, or a wrong position that the caller detects when it reads the log.
 
@@ -15,12 +15,12 @@ pub(crate) trait Entries {
     fn time_count(&self) -> usize;
     fn time_at(&self, at: usize) -> Option<TimeEntry>;
 
-    /// The last entry at or below `offset`.
+    /// The last entry of the offset index whose offset is at or below `offset`.
     fn floor(&self, offset: Offset) -> Option<OffsetEntry> {
         index::floor(self.offset_count(), |at| self.offset_at(at), offset)
     }
 
-    /// The last entry whose position is at or below `position`.
+    /// The last entry of the offset index whose byte position is at or below `position`.
     fn floor_position(&self, position: u64) -> Option<OffsetEntry> {
         let is_below = |at| {
             let entry = self.offset_at(at);
@@ -30,7 +30,7 @@ pub(crate) trait Entries {
         self.offset_at(above.checked_sub(1)?)
     }
 
-    /// The last entry below `timestamp`.
+    /// The last entry of the time index whose timestamp is below `timestamp`.
     fn last_before(&self, timestamp: WallMillis) -> Option<TimeEntry> {
         index::last_before(self.time_count(), |at| self.time_at(at), timestamp)
     }
@@ -63,7 +63,7 @@ pub(crate) trait Entries {
     }
 }
 
-/// An in-memory snapshot of a segment's indexes, taken when a view was published or when the segment was sealed.
+/// An in-memory snapshot of a segment's indexes. It is taken when the log publishes a `LogView` for readers, or seals the segment.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredIndex {
     offsets: OffsetIndexSnapshot,

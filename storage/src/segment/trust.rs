@@ -1,9 +1,9 @@
-//! Tracks which bytes of a segment this process has recently written or verified. Only those may be served without a new check
-//! (invariant S9).
+//! Tracks which bytes of a segment this process has recently written or verified. These bytes are *trusted*: a fetch may return them
+//! without verifying their CRCs again (invariant S9).
 //!
 //! Being in the page cache does not prove that bytes are intact, because read-ahead caches damaged pages too. Recent use is better
-//! evidence: a page that was used a few seconds ago is very unlikely to have been evicted and read from the disk again. A caller that does
-//! notice a disk read revokes all trust in the segment.
+//! evidence: a page that was used a few seconds ago is very unlikely to have been evicted and read from the disk again. If a reader
+//! finds that trusted bytes have left the page cache, it revokes the trust in the whole segment.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,18 +15,19 @@ use arc_swap::ArcSwapOption;
 use crate::ids::Offset;
 use crate::time::MonoMillis;
 
-/// How long after they were written or verified bytes may be served without another check.
+/// For this long after bytes were written or verified, a fetch may return them without verifying their CRCs again.
 const TRUST_PERIOD: Duration = Duration::from_secs(10);
 
-/// The time at which some bytes were known to be intact. The stamp becomes invalid when `Trust::revoke` raises the segment's count above
-/// `revocations`.
+/// The time at which a range of a segment was known to be intact. `revocations` is the number of `Trust::revoke` calls for the segment up
+/// to that time, so a later call invalidates the stamp.
 #[derive(Clone, Copy, Debug)]
 struct TrustStamp {
     at: MonoMillis,
     revocations: u64,
 }
 
-/// Tracks the most recently verified bytes of one segment, and how often trust in the segment has been revoked.
+/// Remembers the most recently verified byte range of one segment, so that reads of that range can skip the CRC check. Incrementing
+/// `revocations` makes reads verify the segment's bytes again.
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     revocations: AtomicU64,
@@ -41,9 +42,9 @@ pub(crate) struct VerifiedRange {
     pub(crate) offsets: Range<Offset>,
 }
 
-/// Tracks which bytes of the active segment were written recently, using two marks, the older one first. All bytes after a mark were
-/// written no earlier than the mark's time. Once the newer mark is `TRUST_PERIOD / 2` old or revoked, the next write adds a mark and drops
-/// the older one.
+/// Tracks which bytes of the active segment were written recently. It holds up to two marks, oldest first. A mark is a byte position and a
+/// time: all bytes after the position were written at that time or later. When the newest mark is `TRUST_PERIOD / 2` old or has been
+/// revoked, the next write adds a mark and drops the oldest mark.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecentWrites([Option<WriteMark>; 2]);
 
@@ -104,7 +105,8 @@ impl RecentWrites {
         }
     }
 
-    /// Whether all bytes from `position` on were written so recently that they need no verification.
+    /// Whether the bytes from `position` on are known to have been written within `TRUST_PERIOD`, with no `Trust::revoke` call since.
+    /// A fetch may return such bytes without verifying their CRCs.
     pub(crate) fn covers(&self, trust: &Trust, position: u64, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
         marks.any(|mark| {
@@ -112,7 +114,8 @@ impl RecentWrites {
         })
     }
 
-    /// Whether all records from `offset` on were written so recently that they need no verification.
+    /// Whether the records from `offset` on are known to have been written within `TRUST_PERIOD`, with no `Trust::revoke` call since.
+    /// A fetch may return such records without verifying their CRCs.
     pub(crate) fn covers_offset(&self, trust: &Trust, offset: Offset, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
         marks.any(|mark| {

@@ -1,4 +1,4 @@
-//! A segment as one view sees it, with the size and the index that it had when the view was published.
+//! A segment as seen through a `LogView`, which is a reader's snapshot of the log. Appends after the snapshot are not visible.
 //!
 //! Invariant S8: an index only provides a position at or before the target of a search. If the index is damaged or missing, the search
 //! scans the segment from its start.
@@ -17,12 +17,12 @@ use crate::index::{IndexLimits, SegmentIndex};
 use crate::time::WallMillis;
 use crate::view::ReadError;
 
-/// The part of a segment that one view of the log can read, which is its first `size` bytes.
+/// The first `size` bytes of a segment. They are the bytes that existed when the reader's `LogView` snapshot was taken.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VisibleSegment<'a> {
     pub(crate) segment: &'a Arc<Segment>,
     pub(crate) size: u64,
-    /// The view's snapshot of the index, if this is the view's active segment.
+    /// For the active segment, the snapshot of its indexes that the `LogView` holds. `None` for a sealed segment.
     pub(crate) index: Option<&'a StoredIndex>,
 }
 
@@ -36,7 +36,7 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect.
+    /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect (in need of repair).
     pub(crate) fn read_error(&self, source: ScanError) -> ReadError {
         self.segment.mark_suspect_if_damaged(&source);
         ReadError::Segment {
@@ -107,8 +107,8 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// Converts a byte `position`, which must be a batch boundary, into the offset that follows the preceding batch. For position 0,
-    /// returns the segment's base offset.
+    /// Returns the last offset, plus one, of the batch that ends at the byte `position`. `position` must be a batch boundary. For position
+    /// 0, returns the segment's base offset.
     pub(crate) fn end_before(&self, position: u64) -> Result<Offset, ScanError> {
         let floor = position
             .checked_sub(1)
@@ -148,7 +148,7 @@ impl<'a> VisibleSegment<'a> {
         Ok(None)
     }
 
-    /// The starting point of a search for `timestamp`. All records before that point are older.
+    /// Returns the batch boundary at which to start a search for `timestamp`. All records before the boundary have lower timestamps.
     pub(crate) fn anchor_before(&self, timestamp: WallMillis) -> Anchor {
         let early = self.search_index(|index| index.last_before(timestamp));
         early.map_or_else(|| self.start(), |early| self.anchor(early.offset))

@@ -16,7 +16,7 @@ pub enum ValidateError {
     /// A message set in a format from before Kafka 0.11 (`INVALID_RECORD`).
     #[error("message format {magic} is not accepted, only record batches")]
     OldMagic {
-        /// 0 or 1.
+        /// The message format version: 0 or 1.
         magic: i8,
     },
     /// The batch's length or magic byte is invalid (`CORRUPT_MESSAGE`).
@@ -41,7 +41,7 @@ pub enum ValidateError {
     TooLarge {
         /// The batch's size.
         size: usize,
-        /// The limit.
+        /// The value of `max.message.bytes`.
         size_max: usize,
     },
     /// The batch exceeds `segment.bytes` (`RECORD_LIST_TOO_LARGE`).
@@ -49,7 +49,7 @@ pub enum ValidateError {
     LargerThanSegment {
         /// The batch's size.
         size: usize,
-        /// The limit.
+        /// The value of `segment.bytes`.
         size_max: usize,
     },
     /// The batch's contents do not match its CRC (`CORRUPT_MESSAGE`).
@@ -65,12 +65,12 @@ pub enum ValidateError {
     /// The record count does not match the offset range, or the batch is empty (`INVALID_RECORD`).
     #[error("the batch claims {count} records and a last offset delta of {last_offset_delta}")]
     OffsetRange {
-        /// The claimed number of records.
+        /// The record count in the batch header.
         count: i32,
-        /// The claimed last offset delta.
+        /// The last offset delta in the batch header.
         last_offset_delta: i32,
     },
-    /// A control batch (`INVALID_RECORD`).
+    /// The client sent a control batch, which only a broker may write (`INVALID_RECORD`).
     #[error("clients may not write control records")]
     ControlBatch,
     /// A transactional batch without a producer id (`INVALID_RECORD`).
@@ -106,7 +106,7 @@ pub enum ValidateError {
     /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`).
     #[error("the records decompress to more than {size_max} bytes")]
     DecompressedTooLarge {
-        /// The limit.
+        /// The maximum decompressed size of a batch's records, in bytes.
         size_max: usize,
     },
     /// The records cannot be decoded, or one of them exceeds the size limit (`INVALID_RECORD`).
@@ -115,13 +115,13 @@ pub enum ValidateError {
     /// Some records are invalid, but not because of their timestamps (`INVALID_RECORD`).
     #[error("{} records are invalid", records.len())]
     InvalidRecords {
-        /// The first invalid records, up to a limit, in batch order.
+        /// The invalid records, in batch order. A long list is truncated.
         records: Vec<RejectedRecord>,
     },
     /// At least one timestamp is out of range (`INVALID_TIMESTAMP`). `records` is empty if only the header was checked.
     #[error("timestamps out of range in {} records", records.len())]
     InvalidTimestamps {
-        /// The first records that are invalid for any reason, up to a limit, in batch order.
+        /// The invalid records in batch order, including records with an error other than a bad timestamp. A long list is truncated.
         records: Vec<RejectedRecord>,
     },
     /// Recompressing the batch with the topic's codec failed (`UNKNOWN_SERVER_ERROR`).
@@ -156,7 +156,7 @@ pub enum RejectReason {
     /// The record's offset delta differs from its index in the batch.
     #[error("offset delta {delta} is not the record's index")]
     OffsetDelta {
-        /// The record's delta.
+        /// The record's offset delta.
         delta: i32,
     },
     /// The timestamp differs from the leader's clock by more than the topic allows.

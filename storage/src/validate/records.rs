@@ -13,11 +13,11 @@ use crate::time::WallMillis;
 
 /// The maximum number of invalid records that are reported. Without a limit, a small request could cause a very large response.
 const RECORD_ERRORS_MAX: usize = 1000;
-/// The typical compression ratio of clients' batches, which is used to estimate the work in advance.
+/// The typical compression ratio of clients' batches. It is used to estimate the CPU cost of validating a batch before decompressing it.
 const TYPICAL_COMPRESSION_RATIO: usize = 4;
 
-/// Checks every record, and recompresses the batch from the codec `source` to `target` if they differ. Returns `Check::Longer` if that
-/// takes more than `work_left`.
+/// Checks every record of `batch`. If the codecs `source` and `target` differ, also recompresses the batch with `target`. Returns
+/// `Check::Longer` if the estimated or the actual cost exceeds the CPU budget `work_left`.
 pub(super) fn check(
     batch: &BatchView<'_>,
     (source, target): (Compression, Compression),
@@ -77,7 +77,7 @@ pub(super) fn check(
     Ok(Check::Passed(Checked { max_timestamp }, rewritten))
 }
 
-/// The results for the records checked so far.
+/// Collects the highest timestamp and the invalid records while the records of one batch are checked.
 #[derive(Debug)]
 struct RecordFindings {
     max_timestamp: WallMillis,
@@ -108,7 +108,7 @@ impl RecordFindings {
         }
     }
 
-    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `NONE` if no record has one.
+    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `WallMillis::NONE` if no record has a timestamp.
     fn into_result(self) -> Result<WallMillis, ValidateError> {
         match self.rejected {
             records if self.is_time_wrong => Err(ValidateError::InvalidTimestamps { records }),
@@ -143,7 +143,7 @@ pub(super) fn is_time_in_range(timestamp: WallMillis, policy: &Policy, now: Wall
         && timestamp.millis_since(now) <= rules.after_ms_max
 }
 
-/// Recompresses the records with another codec. Their uncompressed bytes do not change.
+/// A writer that takes a batch's uncompressed records and compresses them with the topic's codec.
 struct Recompressor {
     codec: Compression,
     packer: Compressor,
@@ -170,7 +170,7 @@ impl Recompressor {
 }
 
 impl Write for Recompressor {
-    /// Fails as soon as the output exceeds the size limit, so that an oversized batch is never buffered in full.
+    /// Fails if earlier writes have made the output larger than `max.message.bytes`. This bounds the memory that an oversized batch uses.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.packer.output_size() > self.size_max {
             return Err(io::ErrorKind::FileTooLarge.into());

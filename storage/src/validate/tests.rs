@@ -1,4 +1,4 @@
-//! Tests that each validation rule fails with its own error, and that an accepted batch is valid in a log.
+//! Tests that breaking each validation rule gives that rule's error, and that an accepted batch also passes the log's own checks.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -312,8 +312,8 @@ fn log_append_time_is_stamped_without_a_copy() {
     );
 }
 
-/// Some clients send compressed batches with -1 as the maximum timestamp. Unless it is corrected, timestamp lookups skip those batches, and
-/// retention cannot tell their age.
+/// Some clients send compressed batches with -1 as the maximum timestamp. The broker must compute the real maximum. Otherwise timestamp
+/// lookups would skip such a batch, and retention would not know the batch's age.
 #[test]
 fn a_missing_max_timestamp_is_computed_even_in_a_compressed_batch() {
     for codec in Compression::ALL {
@@ -371,7 +371,7 @@ fn invalid_compressed_data_is_refused() {
     }
 }
 
-/// Truncated compressed data can make consumers fail, even if the cut is in or after the last record.
+/// Truncated compressed data can make consumers fail, even if only the end of the last record or the codec's trailer is missing.
 #[test]
 fn a_compressed_section_that_is_cut_anywhere_is_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
@@ -390,7 +390,7 @@ fn a_compressed_section_that_is_cut_anywhere_is_refused() {
     }
 }
 
-/// Java clients cannot read LZ4 data with linked blocks or several frames, although both are valid LZ4.
+/// The LZ4 format allows linked blocks and multiple frames, but Java clients can read neither.
 #[test]
 fn lz4_that_java_does_not_read_is_refused() {
     use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
@@ -421,13 +421,13 @@ fn lz4_that_java_does_not_read_is_refused() {
         pack(BlockMode::Independent, &[one, other]),
     ] {
         assert_refused!(batch.clone(), ValidateError::Decompress(_));
-        // An existing log may hold such a batch, so the broker must still be able to read it.
+        // Producers may not send this batch, but an existing log may already contain it. The broker must therefore be able to read it.
         let stored = BatchView::parse(&batch).unwrap();
         assert_eq!(stored.records(1 << 20).unwrap().body(), body);
     }
 }
 
-/// The limit applies to each record, not to the sum of all records.
+/// `max.decompressed.message.bytes` limits each record of a compressed batch, not the total size of the records.
 #[test]
 fn the_decompressed_size_of_each_record_is_limited() {
     let size = valid_batch()[HEADER_SIZE..].len() / 3 - 1;
@@ -545,8 +545,8 @@ fn a_batch_that_exceeds_the_size_limit_after_recompression_is_refused() {
 }
 
 proptest! {
-    /// A batch with a valid CRC but corrupt contents never causes a panic. If it passes full validation, followers and recovery accept it
-    /// too.
+    /// Validating a batch with a correct CRC but corrupt contents does not panic. If validation accepts the batch, then the batch also
+    /// passes the `LogOrder` check that followers and recovery use.
     #[test]
     fn an_accepted_batch_is_valid_in_a_log(
         damage in vec((21..200_usize, any::<u8>()), 0..6),

@@ -1,4 +1,5 @@
-//! Reports the holes and suspect segments of a view, and implements the scrub, which finds damage before a reader does.
+//! Reports a log's damage: its *holes* (ranges of lost offsets) and its *suspect* segments (segments that failed an integrity check).
+//! Also implements the *scrub*, a background pass that verifies logs in order to find damage before a consumer does.
 
 use std::io;
 use std::ops::Range;
@@ -19,12 +20,12 @@ use crate::segment::{FileKind, Segment};
 pub struct Scrubbed {
     /// The offset at which the next step continues, or `None` at the end of the log.
     pub next: Option<Offset>,
-    /// The bytes that were read.
+    /// The number of bytes that this step verified.
     pub bytes: u64,
-    /// Whether the segment or one of its indexes failed a check. A damaged segment is marked as suspect, and the next step continues after
-    /// it.
+    /// Whether this step found damage in the segment or in its index files. A damaged segment is marked for repair, and the next step
+    /// starts at the following segment.
     pub is_damaged: bool,
-    /// Whether the rest of a segment was left out, because it cannot be read at the moment.
+    /// Whether the rest of the segment was skipped because of a read error that is not known to be damage.
     pub is_unread: bool,
 }
 
@@ -49,20 +50,20 @@ impl LogView {
         })
     }
 
-    /// Whether a segment has failed an integrity check, so that the log must be repaired by salvaging its intact batches.
+    /// Whether a segment has failed an integrity check and awaits repair. The repair copies the intact batches into new segments.
     pub fn is_suspect(&self) -> bool {
         self.segments.iter().any(|segment| segment.is_suspect())
     }
 
-    /// Makes later reads verify their bytes, even if those were recently written or verified.
+    /// Makes later reads of this log verify CRCs again, even for bytes that were recently written or verified.
     pub fn distrust(&self) {
         self.segments
             .iter()
             .for_each(|segment| segment.trust.revoke());
     }
 
-    /// Verifies about `bytes_max` bytes of one segment, from the batch that holds `from` on. It reads the disk and not the page
-    /// cache, where the file system allows that. Damage is reported as it is for any other read.
+    /// Verifies about `bytes_max` bytes of one segment, starting at the batch that holds the offset `from`. The reads bypass the page
+    /// cache if the file system supports direct I/O. A segment that is found damaged is marked for repair.
     pub fn scrub(&self, from: Offset, bytes_max: u64) -> Scrubbed {
         let from = from.max(self.log_start);
         let at = self.segment_at(from);
@@ -76,8 +77,8 @@ impl LogView {
             .visible_segment(at)
             .filter(|segment| from < self.log_end && !segment.segment.is_hole());
         if let Some(segment) = segment {
-            // Report damage only while the I/O thread has no jobs pending for this log. Until they finish, the segment's paths may refer to
-            // other files.
+            // Report damage only if the I/O thread has no pending jobs for this log. A pending job may rename or replace the segment's
+            // files, which would look like damage.
             let is_settled = || segment.segment.home().jobs.load(Ordering::Acquire) == 0;
             let was_settled = is_settled();
             let is_first_step = from <= segment.base().max(self.log_start);
@@ -111,8 +112,8 @@ impl LogView {
         scrubbed
     }
 
-    /// Whether the segment belongs to a closed log that is so small that no index was written for it. The view of a closed log ends with an
-    /// extra empty segment, which is not counted.
+    /// Whether `segment` has no index files because its log is closed and was too small to need them. The segment count excludes the
+    /// empty segment that `view_of_closed_log` appends to the view.
     fn was_closed_without_index(&self, segment: &Segment) -> bool {
         let count = self.segments.len().saturating_sub(1);
         let name = FileKind::OffsetIndex.name(segment.base());
@@ -123,8 +124,8 @@ impl LogView {
     }
 }
 
-/// Verifies batches from `anchor` on, until it has passed the offset `through` and read `bytes_max` bytes, or the segment ends. Returns
-/// where it stopped.
+/// Verifies a segment's batches, starting at `anchor`. Stops once the offset `through` has been passed and at least `bytes_max` bytes have
+/// been verified, or at the end of the segment. Returns the boundary after the last verified batch.
 fn verify_on_disk(
     expected: Expected<'_>,
     anchor: Anchor,
@@ -156,8 +157,8 @@ fn verify_on_disk(
     Ok(reader.next_anchor())
 }
 
-/// Verifies the segment's offset index and time index against their checksums. If one is missing or damaged, requests a rebuild and returns
-/// false.
+/// Verifies the segment's offset index and time index against their checksums. If either file is missing or damaged, requests a rebuild of
+/// the indexes and returns false.
 fn check_indexes(segment: &Segment) -> bool {
     [FileKind::OffsetIndex, FileKind::TimeIndex]
         .into_iter()

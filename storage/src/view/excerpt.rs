@@ -1,7 +1,7 @@
-//! Excerpts: parts of a log that can be stored elsewhere and read without the log (docs/formats/remote-objects.md).
+//! An *excerpt* is a part of a log that can be uploaded to an object store and read without the log (docs/formats/remote-objects.md).
 //!
-//! An excerpt holds whole batches of one segment, and every aborted transaction that the log knew to overlap them. That list is
-//! complete if the batches were below the last stable offset.
+//! An excerpt holds whole batches of one segment, and a list of the aborted transactions that overlap these batches. The list is
+//! complete if the batches were below the last stable offset when the excerpt was created.
 
 use std::io;
 use std::ops::Range;
@@ -27,7 +27,7 @@ const VERSION_AND_MAGIC: [u8; 6] = *b"\0\x01OTCK";
 pub struct Excerpt {
     /// The batches, followed by their aborted transactions and a trailer.
     pub bytes: Vec<u8>,
-    /// The size of the batches alone.
+    /// The number of bytes at the start of `bytes` that hold the batches.
     pub records_bytes: u64,
     /// The offset after the last batch.
     pub end: Offset,
@@ -35,12 +35,12 @@ pub struct Excerpt {
     pub max_timestamp: WallMillis,
 }
 
-/// The size and age of a segment, for retention decisions. The size may exclude the segment's first batches.
+/// The size and age of a segment, for retention decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentOutline {
     /// The offset after the segment's last batch.
     pub end: Offset,
-    /// The size in bytes.
+    /// The segment's size in bytes. If the caller asked for the log from a given offset on, batches before that offset are not counted.
     pub bytes: u64,
     /// The segment's highest timestamp, or the time of its last write if no record has a timestamp.
     pub newest: WallMillis,
@@ -64,10 +64,11 @@ fn split_excerpt(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 impl LogView {
-    /// Reads and verifies the first batches in `offsets`, up to `bytes_max` bytes but at least one batch.
+    /// Copies the first batches in `offsets` into an `Excerpt`, and verifies their CRCs. Takes up to `bytes_max` bytes from one segment,
+    /// but at least one batch.
     ///
     /// # Errors
-    /// As [`LogView::read`].
+    /// Fails like [`LogView::read`], or with `ReadError::Records` if `offsets` contains no whole batch or a copied batch is corrupt.
     pub fn excerpt(&self, offsets: Range<Offset>, bytes_max: u64) -> Result<Excerpt, ReadError> {
         let base = offsets.start;
         let range = self.read(
@@ -114,8 +115,8 @@ impl LogView {
         })
     }
 
-    /// Creates a view of a log that consists of one excerpt and begins at `start`. `file` must hold `bytes`. Reads from this view are not
-    /// verified, so the caller must ensure that the file is intact (invariant S9).
+    /// Creates a view for reading the encoded `Excerpt` in `bytes` like a log whose start offset is `start`. Reads go to `file`, which
+    /// must contain a copy of `bytes`. They verify no CRCs, so the caller must ensure that the file is intact (invariant S9).
     ///
     /// # Errors
     /// The bytes are not an excerpt.
@@ -180,7 +181,7 @@ impl LogView {
         Some((bytes, segments))
     }
 
-    /// Whether compaction has removed any record in `offsets`. Holes caused by damage do not count. Only batch headers are read.
+    /// Whether compaction has removed any record in `offsets`. Records lost to disk damage do not count. Only batch headers are read.
     ///
     /// # Errors
     /// A segment cannot be read.
@@ -220,7 +221,7 @@ impl LogView {
         starts.map(move |start| self.locate(start, limits))
     }
 
-    /// This view without the records below `start`.
+    /// Returns a copy of this view whose log start offset is `start`, clamped to the range from the log start to the log end.
     #[must_use]
     pub fn starting_at(&self, start: Offset) -> Self {
         Self {
@@ -229,7 +230,7 @@ impl LogView {
         }
     }
 
-    /// Describes the segments that hold records at or above `from`. The size of the first segment is counted only from that offset on.
+    /// Returns the size and age of each segment that holds records at or above `from`. Batches below `from` do not count towards a size.
     ///
     /// # Errors
     /// A segment cannot be read.
@@ -271,8 +272,8 @@ impl LogView {
         Ok(outlines)
     }
 
-    /// Returns handles to the segment files from the offset `from` on. While the caller holds them, this view can read those records even
-    /// if the segments are deleted or compacted, unless too many files are open at that time.
+    /// Returns handles to the files of the segments from the offset `from` on. While the caller holds the handles, this view can read
+    /// these segments even after they are deleted or compacted. The exception is a segment that is deleted while too many files are open.
     pub fn pin(&self, from: Offset) -> Vec<Arc<dyn File>> {
         let segments = self.segments.iter().skip(self.segment_at(from));
         segments.map(|segment| segment.file_handle() as _).collect()

@@ -6,10 +6,10 @@ use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::trust::VerifiedRange;
 
-/// The size of one read. It is small enough for the bytes to stay in the CPU cache until their CRC has been computed.
+/// The maximum size of one read during verification. It is small enough for the bytes to stay in the CPU cache until they are checksummed.
 const CHUNK_BYTES: u64 = 256 << 10;
 
-/// The batch at which a read begins, according to headers that are not verified.
+/// The byte position and base offset of the batch at which a read begins. They may come from batch headers that are not verified yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadStart {
     pub(super) position: u64,
@@ -18,7 +18,8 @@ pub(super) struct ReadStart {
 }
 
 impl LogView {
-    /// Whether this process has recently written all records from `offset` on, so that they are very likely in the page cache. Does no I/O.
+    /// Whether the records from `offset` on are in the active segment and are known to have been written in the last few seconds. Such
+    /// records are very likely in the page cache. Does no I/O.
     pub fn is_lately_written(&self, offset: Offset) -> bool {
         let Some(segment) = self.active_segment().filter(|it| it.base() <= offset) else {
             return false;
@@ -31,8 +32,8 @@ impl LogView {
         })
     }
 
-    /// Whether `range`, which was located for `offset`, is known to be intact. If it is not trusted yet and `verifies` is set, reads and
-    /// verifies it.
+    /// Returns whether `range`, the result of a lookup of `offset`, is known to be intact. Recently written or verified bytes count as
+    /// intact. Other bytes are read and verified if `verifies` is true; if `verifies` is false, the result for them is false.
     pub(super) fn check_range(
         &self,
         expected: Expected<'_>,
@@ -47,8 +48,8 @@ impl LogView {
             // There is nothing to verify. The first batch exceeds the reader's size limit, so a later read will fetch it.
             return Ok(true);
         }
-        // If the range is empty here, the first batch's header says that the batch is not entirely below the reader's upper bound. Verify
-        // that batch anyway, because a corrupt header would block the reader forever.
+        // An empty range here means that the first batch reaches the read's upper bound, according to the batch's header. Verify that batch
+        // anyway (hence `max(1)`), because a corrupt header would make every later read at this offset empty too.
         let end = start.position + range.len.max(1);
         let segment = expected.segment;
         let (trust, now) = (&segment.segment.trust, segment.segment.home().now());
@@ -82,7 +83,7 @@ impl LogView {
     }
 }
 
-/// Verifies the batches between `from` and the byte position `end`. Fails unless one of them begins at the byte position `start`.
+/// Verifies the batches between `from` and the byte position `end`. Also fails if no verified batch begins at the byte position `start`.
 fn verify_batches(
     expected: Expected<'_>,
     from: Anchor,

@@ -13,7 +13,8 @@ use crate::journal::LogKey;
 use crate::log::{Extension, LogShared};
 use crate::segment::file::SegmentFile;
 
-/// The most segments that one step syncs. It is lower than the limit for flushes, because acknowledgements wait while a step runs.
+/// The maximum number of segments that are synced in one background step. It is low because the step blocks the I/O thread, which delays
+/// flushes and therefore acknowledgements to producers.
 const STEP_SEGMENTS_MAX: usize = 32;
 const STEP_BYTES_MAX: u64 = 1 << 20;
 
@@ -30,7 +31,8 @@ pub(super) struct Coverage {
 struct CoveredSegment {
     log: Weak<LogShared>,
     base: Offset,
-    /// The segment's file. It needs its sync even if the segment has left the log, because a crash may still undo that removal.
+    /// The segment's `.log` file. It must be synced even if the segment has been removed from the log, because a crash may undo the
+    /// removal.
     file: Arc<SegmentFile>,
 }
 
@@ -60,12 +62,13 @@ impl Coverage {
             .is_some_and(|first| *first <= last_base)
     }
 
-    /// Whether a sync was attempted for every segment. The syncs have succeeded only if the directory is still online.
+    /// Whether no segment is left to sync. This does not imply success: a failed sync takes the data directory offline, so the caller
+    /// must check that too.
     pub(super) fn is_synced(&self) -> bool {
         self.unsynced.is_empty()
     }
 
-    /// Syncs the next few segments. A failure takes the directory offline.
+    /// Syncs the next few segments that have entries in this write-ahead file. A failed sync takes the data directory offline.
     pub(super) fn sync_some(&mut self, directory: &Directory) {
         let step = self.take_segments_to_sync();
         let attempt = |call: &dyn Fn() -> Result<(), Fault>| {

@@ -1,4 +1,5 @@
-//! Creates, writes and removes one file of the write-ahead log. An empty marker file accompanies it, so that its loss can be detected.
+//! Creates, writes and removes one `.wal` file of the write-ahead log. Each `.wal` file has an empty `.live` marker file next to it. A
+//! marker without its `.wal` file shows that the `.wal` file was lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::log::files::ignore_missing;
 /// A small write that extends the file is padded with zeros, to a length of `size_max / PADDING_DIVISOR`. The following syncs then
 /// need not update the file size or allocate blocks, which would take several disk operations.
 const PADDING_DIVISOR: u64 = 128;
-/// A write is padded only if at least this many writes of its size fit into the padded length.
+/// A write to the write-ahead file is padded with zeros only if the padded length is at least this many times the write's own length.
 const WRITES_PER_PADDING_MIN: u64 = 8;
 
 #[derive(Debug)]
@@ -23,16 +24,16 @@ pub(super) struct Writer {
     file: Arc<dyn File>,
     size_max: u64,
     size: u64,
-    /// The position after the last entry. The end mark is stored there, and the next write overwrites it.
+    /// The byte position after the last entry. An end mark is stored at this position, and the next write overwrites the mark.
     end: u64,
-    /// The entries for the next commit.
+    /// The encoded entries that the next call of `commit` will write.
     pending: Vec<u8>,
     /// A buffer for the batches of one entry, which is reused to save allocations.
     batches: Vec<u8>,
 }
 
 impl Writer {
-    /// Creates a durable file without entries. After an error, the caller must [`remove`] the partly created file.
+    /// Creates and syncs a write-ahead file without entries, and its `.live` marker. After an error, the caller must [`remove`] both.
     pub(super) fn create(
         fs: &dyn Fs,
         dir: &Path,
@@ -59,7 +60,8 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Whether it is time to create the next file. The remaining space takes the entries that arrive until that file is ready.
+    /// Whether the file is at least seven eighths full, so that the next write-ahead file should be created. The last eighth holds the
+    /// entries that arrive in the meantime.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.end >= self.size_max / 8 * 7
     }
@@ -74,8 +76,8 @@ impl Writer {
         let position = extension.bytes.start;
         self.batches.resize(len, 0);
         let read = read_exact_at(&*extension.file, &mut self.batches, position.into());
-        // Check the CRCs, because the kernel may return older bytes after a failed write-back. Refusing the entry makes the log sync its
-        // own segment, which reports that failure.
+        // Check the CRCs, because the kernel may return stale bytes after a failed write-back. Returning false makes the log sync its own
+        // segment, and that sync reports the write-back error.
         if read.is_err() || !are_intact(&self.batches) {
             return false;
         }

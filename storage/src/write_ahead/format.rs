@@ -1,6 +1,6 @@
-//! The names and the bytes of the write-ahead log's files (docs/formats/write-ahead-log.md).
+//! The naming scheme and the binary format of write-ahead files (docs/formats/write-ahead-log.md).
 //!
-//! Any bytes decode without a panic, and damage costs only the entries that it touches.
+//! Decoding does not panic on any input. It skips a damaged entry, and continues at the next intact entry.
 
 use uuid::Uuid;
 
@@ -14,14 +14,16 @@ const FORMAT: FileFormat = FileFormat {
     version: 1,
 };
 pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
-/// The size of the end mark, which consists of the tag, a checksum and a length. Every entry starts with the same three fields.
+/// The size of the end mark that follows a write-ahead file's last entry. The mark consists of the file's random tag, a checksum and a
+/// length. Every entry also starts with these three fields.
 pub(super) const END_MARK_BYTES: usize = 16;
-/// The bytes of an entry before its batches.
+/// The size of an entry's header, which precedes the entry's batches.
 pub(super) const ENTRY_HEAD_BYTES: usize = 64;
 
 const NAME_PREFIX: &str = "write-ahead-";
 
-/// The common name of a write-ahead file (`.wal`) and of the empty marker (`.live`) that shows that the file must exist.
+/// The name, without extension, of a write-ahead file (`.wal`) and of its empty marker file (`.live`). The marker lets recovery detect
+/// that the `.wal` file is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FileName {
     number: u64,
@@ -37,7 +39,7 @@ impl FileName {
         Self { number, tag }
     }
 
-    /// Parses the name of a file or of a marker.
+    /// Parses the name of a `.wal` file or of its `.live` marker. Returns `None` for any other name.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (stem, _) = text.strip_prefix(NAME_PREFIX)?.split_once('.')?;
         let (number, tag) = stem.split_once('-')?;
@@ -62,7 +64,7 @@ impl FileName {
     }
 }
 
-/// A copy of some batches, with the segment and the position that they belong to.
+/// An entry of a write-ahead file: a copy of consecutive batches, with the log, segment and byte position at which they were appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
     pub(super) key: LogKey,
@@ -136,7 +138,8 @@ fn encode_frame(name: FileName, body: &[&[u8]], out: &mut Vec<u8>) {
     out[crc_at..checked_from].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The body of the entry or end mark at the start of `bytes`, if that is intact.
+/// Decodes the entry or end mark at the start of `bytes`, and returns its body, which is empty for an end mark. Returns `None` if the tag,
+/// the length or the checksum is wrong.
 fn decode_frame(name: FileName, bytes: &[u8]) -> Option<&[u8]> {
     let mut cursor = Cursor::new(bytes.strip_prefix(&name.tag.to_be_bytes())?);
     let crc = cursor.u32()?;
@@ -147,15 +150,15 @@ fn decode_frame(name: FileName, bytes: &[u8]) -> Option<&[u8]> {
     (crc32fast::hash(checked) == crc).then_some(body)
 }
 
-/// The decoded contents of a file.
+/// The decoded contents of a write-ahead file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Contents<'a> {
     pub(super) entries: Vec<Entry<'a>>,
-    /// False if entries may be missing.
+    /// False if the file is damaged or truncated, so that `entries` may be incomplete.
     pub(super) is_intact: bool,
 }
 
-/// Finds every intact entry. It fails only for a file of a later version.
+/// Decodes the intact entries of a write-ahead file, and skips damaged bytes. Fails only if the file has a newer format version.
 pub(super) fn decode(name: FileName, bytes: &[u8]) -> Result<Contents<'_>, DecodeError> {
     let mut is_intact = match FORMAT.decode_header(bytes) {
         Ok(_) => true,

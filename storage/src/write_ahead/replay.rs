@@ -1,9 +1,9 @@
 //! Replays the write-ahead log after a crash, by writing its entries back into their segments.
 //!
-//! A replay only puts bytes where they were before, so it can be repeated. The scan of each log comes afterwards, and finds the
-//! log's end as it does without a write-ahead log.
+//! A replay writes each batch to the position at which it was first appended, so repeating a replay is harmless. Afterwards, normal log
+//! recovery scans each log to find its end.
 //!
-//! Entries below a log's recovery point are replayed too, because that point is only an estimate if the journal was damaged.
+//! Entries below a log's recovery point are replayed too. If the partition journal was damaged, the recovery point is only an estimate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,25 +21,26 @@ use crate::journal::{JournalError, LogKey, LogState};
 use crate::log_dir::names::log_dir_name;
 use crate::segment::FileKind;
 
-/// The state of each log according to the journal.
+/// The state of each log, as recorded in the data directory's partition journal.
 pub(crate) type States = BTreeMap<LogKey, LogState>;
 
-/// The files of the write-ahead log in a directory that is not being written to.
+/// The write-ahead files that were found in a data directory. Nothing may append to them while this value is in use.
 #[derive(Debug)]
 pub(crate) struct WriteAheadFiles<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
     names: BTreeSet<FileName>,
-    /// The files that have a `.live` marker. The others were being created or removed, so no acknowledged record relies on them.
+    /// The write-ahead files that have a `.live` marker. A file without a marker was being created or removed, so no acknowledged record
+    /// depends on that file.
     marked: BTreeSet<FileName>,
 }
 
-/// The entries that one file has for one segment, in the order of their positions.
+/// The entries of one write-ahead file that belong to one segment, sorted by their byte position in the segment.
 struct SegmentEntries<'a> {
     segment: PathBuf,
     log_dir: PathBuf,
     base: Offset,
-    /// Whether the journal lists this segment as the log's active segment, and as not empty.
+    /// Whether the partition journal records this segment as the log's active segment, with a size above zero.
     is_active: bool,
     entries: &'a [Entry<'a>],
 }
@@ -49,11 +50,11 @@ struct SegmentEntries<'a> {
 pub(crate) struct Comparison {
     /// Whether a replay would change a segment.
     pub(crate) needs_replay: bool,
-    /// The files that are damaged or missing.
+    /// The paths of the write-ahead files that are damaged or missing.
     pub(crate) damaged: Vec<PathBuf>,
 }
 
-/// Replays and removes the write-ahead log at startup. `listing` holds the entries of the data directory.
+/// Replays and removes the write-ahead log at startup. `listing` is the list of files in the data directory.
 pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<(), JournalError> {
     let leftovers = WriteAheadFiles::among(&*directory.fs, &directory.path, listing);
     if leftovers.names.is_empty() {
@@ -84,7 +85,8 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
     finish().map_err(|fault| failed_at(&directory.path)(into_io_error(fault)))
 }
 
-/// Marks all dirty logs as possibly incomplete (in doubt), because a lost entry may have held the last records of any of them.
+/// Marks every log that was not closed cleanly as *in doubt*, which means that it may lack its last records. There is no way to tell which
+/// logs had entries in the damaged part of a write-ahead file.
 fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
     let mut dirty = directory.journal.logs();
     dirty.retain(|(_, state)| state.is_dirty);
@@ -96,13 +98,14 @@ fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Resul
     directory.doubts.raise(dirty.iter().map(|(key, _)| *key))
 }
 
-/// Whether the journal confirms that the entry is still part of the log. An empty active segment confirms nothing, because that is the
-/// state which a truncation records.
+/// Whether `entry` belongs to the active segment that the partition journal records in `state`. Returns false if that segment is recorded
+/// as empty: a truncation records an empty active segment, and may have removed the entry's records.
 fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
     state.active_base == entry.base && state.active_size > 0
 }
 
-/// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as damage (invariant S10).
+/// Returns the log's state after `entry` is replayed. For an entry of the active segment, the recovery point is raised to the entry's end
+/// offset. Log recovery then treats missing records below that offset as damage (invariant S10).
 fn state_after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
@@ -137,7 +140,7 @@ impl<'a> WriteAheadFiles<'a> {
         }
     }
 
-    /// Compares the entries with their segments, and changes nothing.
+    /// Checks whether the segments already contain the bytes of the write-ahead entries. Modifies no file.
     pub(crate) fn compare(&self, states: &States) -> Result<Comparison, JournalError> {
         let mut needs_replay = false;
         let damaged = self.for_each_file(states, &mut |patches| {
@@ -152,7 +155,8 @@ impl<'a> WriteAheadFiles<'a> {
         })
     }
 
-    /// Writes the entries into their segments. The next start updates the journal and removes the write-ahead log's files.
+    /// Writes the write-ahead entries into their segments. The partition journal and the write-ahead files stay unchanged until the data
+    /// directory is next opened.
     pub(crate) fn copy_to_segments(&self, states: &States) -> Result<(), JournalError> {
         self.for_each_file(states, &mut |patches| {
             self.apply(patches, Threads::OnDemand)
@@ -160,7 +164,8 @@ impl<'a> WriteAheadFiles<'a> {
         Ok(())
     }
 
-    /// Passes the entries of each file to `each`, with one file in memory at a time. Returns the files that are damaged.
+    /// Reads the write-ahead files one at a time, and calls `each` with that file's entries, grouped by segment. Returns the paths of the
+    /// files that have a `.live` marker but are damaged or missing.
     fn for_each_file(
         &self,
         states: &States,
@@ -180,7 +185,7 @@ impl<'a> WriteAheadFiles<'a> {
         Ok(damaged)
     }
 
-    /// Reads a whole file. A missing file reads as empty, and so decodes as damaged.
+    /// Reads a whole write-ahead file. Returns no bytes for a missing file, which `format::decode` then reports as not intact.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let Some(file) = open_if_exists(self.fs, path, OpenMode::Read)? else {
             return Ok(Vec::new());
@@ -230,7 +235,8 @@ impl<'a> WriteAheadFiles<'a> {
 }
 
 impl SegmentEntries<'_> {
-    /// Writes the entries to the segment even if it seems to have them: after a failed sync, they may be only in the page cache.
+    /// Writes the entries to the segment file and syncs the file. This is done even if reading the segment would return the same bytes,
+    /// because after a failed sync those bytes may exist only in the page cache.
     fn apply(&self, fs: &dyn Fs) -> Result<(), Fault> {
         let found =
             open_if_exists(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;
@@ -245,8 +251,8 @@ impl SegmentEntries<'_> {
         file.sync().map_err(Fault::Sync)
     }
 
-    /// Whether a missing segment was lost, rather than deleted by retention. Retention always leaves the file of a later segment, even
-    /// if the journal has no record of the deletion.
+    /// Whether this segment's missing file was lost, rather than deleted by retention. It counts as lost if the partition journal records
+    /// it as the active segment and no later segment exists. The journal may miss a deletion, but retention always leaves a later segment.
     fn should_exist(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -257,7 +263,7 @@ impl SegmentEntries<'_> {
         Ok(self.is_active && !has_later)
     }
 
-    /// Creates an empty file for a segment that the disk has lost. The recovery scan marks the offsets that no entry restores as missing.
+    /// Creates an empty file in place of a lost segment file. Log recovery later reports any offsets that the replay did not restore.
     fn recreate(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, Fault> {
         fs.create_dir(&self.log_dir).map_err(Fault::of_call)?;
         let created = fs.open(&self.segment, OpenMode::Create);
@@ -282,8 +288,8 @@ impl SegmentEntries<'_> {
     }
 }
 
-/// Converts a fault to an I/O error. A failed sync loses its error kind, so that the caller cannot retry it like a full disk
-/// (invariant S7).
+/// Converts a `Fault` to an I/O error. A failed sync gets the kind `Other`, because a sync must never be retried (invariant S7). If it kept
+/// the kind `StorageFull`, the caller would retry it.
 fn into_io_error(fault: Fault) -> io::Error {
     match fault {
         Fault::Sync(source) => io::Error::other(source),
@@ -304,6 +310,7 @@ mod tests {
     use crate::directory::is_full;
     use crate::ids::LogId;
 
+    /// Invariant S7: a failed sync is never retried, so a sync that fails for lack of space must not be classified as a full disk.
     #[test]
     fn s7_a_sync_that_finds_no_space_is_not_retried_like_a_write() {
         let no_space = || io::ErrorKind::StorageFull.into();
@@ -322,7 +329,7 @@ mod tests {
             high_watermark: 18.into(),
             batches: &[0; 100],
         };
-        // The last column has the recovery point and the high watermark afterwards.
+        // `expected` holds the recovery point and the high watermark after the replay.
         for (case, recovery_point, active_base, active_size, expected) in [
             ("not synced", 15, 10, 500, (20, 18)),
             ("synced", 25, 10, 900, (25, 18)),

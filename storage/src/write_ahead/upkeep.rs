@@ -1,6 +1,6 @@
-//! Creates the write-ahead log's next file and retires the old one, in short jobs between the flushes.
+//! Creates new write-ahead files and removes old write-ahead files. The work runs on the I/O thread, in short jobs between flushes.
 //!
-//! No file is created while an old one is left, so there are never more than two.
+//! The current file is replaced only after all older files have been removed, so at most two write-ahead files exist.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,8 @@ use crate::directory::{Directory, Fault, RETRY_AFTER};
 
 /// A write-ahead file is replaced this long after its first entry, so that it does not keep copies of records that retention has deleted.
 pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
-/// A file is created only if the disk has room for this many files, so that the last free space is left for the segments.
+/// A write-ahead file is created only if the free disk space is at least this many times the file's maximum size. This leaves the last free
+/// space to the segments.
 const FREE_SPACE_IN_FILES_MIN: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,11 +25,12 @@ const FREE_SPACE_IN_FILES_MIN: u64 = 4;
 struct UpkeepState {
     is_allowed: bool,
     is_disk_full: bool,
-    /// The journal's format version says that a write-ahead log may exist.
+    /// Whether the partition journal has the higher format version, which signals that write-ahead files may exist.
     is_announced: bool,
     has_current: bool,
     has_old: bool,
-    /// The current file is missing, nearly full or too old.
+    /// Whether a new write-ahead file is needed: a flush found the current file missing or nearly full, or the file has reached its
+    /// maximum age.
     is_new_due: bool,
 }
 
@@ -76,7 +78,7 @@ pub(crate) fn wake(directory: &Directory) {
     }
 }
 
-/// Returns true if the caller must post [`run`], and false if that job is already pending.
+/// Marks the job [`run`] as queued. Returns true if the caller must now queue the job, and false if the job was already queued.
 fn try_mark_posted(directory: &Directory) -> bool {
     let is_posted = &directory.write_ahead.is_upkeep_posted;
     !is_posted.swap(true, Ordering::AcqRel)
@@ -84,14 +86,16 @@ fn try_mark_posted(directory: &Directory) -> bool {
 
 fn run(directory: &Arc<Directory>) {
     let write_ahead = &directory.write_ahead;
-    // Unlike a store, a swap makes this thread see the changes of every caller that found the job already posted.
+    // Use a swap, not a store, for its `Acquire` ordering. A thread that found this job already queued relies on the job to see the
+    // changes that the thread made before it called `wake`.
     write_ahead.is_upkeep_posted.swap(false, Ordering::AcqRel);
     if !directory.is_offline() {
         step(directory, &mut write_ahead.files.lock());
     }
 }
 
-/// Runs the step that is due, if there is one, and schedules the next.
+/// Runs the next maintenance step that the write-ahead log needs, such as creating or removing a file. After a successful step, queues a
+/// job for the following step. After a temporary error, schedules a retry.
 pub(super) fn step(directory: &Directory, files: &mut Files) {
     let Some(step) = UpkeepState::of(directory, files).next_step() else {
         return;
@@ -111,7 +115,8 @@ pub(super) fn step(directory: &Directory, files: &mut Files) {
     if fault.is_passing() && try_mark_posted(directory) {
         directory.after(RETRY_AFTER, run);
     }
-    // Flushes also work without a write-ahead log, so a lack of space for its next file is no reason to refuse appends.
+    // Flushes also work without a write-ahead log. So if there is no space or descriptor for a new write-ahead file, only log a warning.
+    // Passing the fault to `directory.handle` could make the directory reject appends.
     let is_tolerable = fault.is_passing() && step == Step::ReplaceCurrent;
     if !is_tolerable {
         directory.handle(fault);

@@ -1,4 +1,4 @@
-//! The cost of a roll or a deletion does not grow with the number of segments or producers.
+//! Tests that rolling or deleting a segment does not get more expensive as a log accumulates segments and producers.
 
 use std::io;
 use std::path::Path;
@@ -92,14 +92,15 @@ pub fn roll(bench: &Bench, log: &mut PartitionLog, count: u32) {
     }
 }
 
-/// Whether a release below feature level 21 can read the file `checksums`. Its last line must be the checksum of all other lines.
+/// Whether the log's `checksums` file has the format used before feature level 21. In that format, the last line is the CRC of all the
+/// preceding lines.
 fn has_old_checksum_format(disk: &SimDisk) -> bool {
     let bytes = disk.read(&file("checksums")).unwrap();
     let (body, own) = bytes.split_at(bytes.len() - 9);
     own == format!("{:08x}\n", crc32fast::hash(body)).as_bytes()
 }
 
-/// From feature level 21 on (`has_cheap_rolls`), a roll appends to the checksum file. Below that level, it rewrites the whole file.
+/// From feature level 21 on (`has_cheap_rolls`), a segment roll appends to the `checksums` file. At lower levels, a roll rewrites the file.
 #[test]
 fn a_cheap_roll_does_not_rewrite_the_checksum_file() {
     for has_cheap_rolls in [true, false] {
@@ -187,7 +188,8 @@ fn reopen_after_kill(disk: &SimDisk) -> PartitionLog {
     started(&killed).1
 }
 
-/// From feature level 21 on (`has_cheap_rolls`), a roll may skip the producer snapshot. Below that level, every roll writes one.
+/// From feature level 21 on (`has_cheap_rolls`), a segment roll may skip the producer snapshot. At lower levels, every roll writes a
+/// snapshot, so the snapshots of many producers can be larger than the log.
 #[test]
 fn snapshots_take_less_room_than_the_log() {
     for has_cheap_rolls in [true, false] {
@@ -233,7 +235,8 @@ fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
     }
 }
 
-/// Regression: the roll after the deletion skipped its snapshot, although all earlier snapshots were below the new log start.
+/// Regression: deleting all records rolls the log, and that roll skipped its producer snapshot. All earlier snapshots were below the new
+/// log start offset, so a restart lost the producer state.
 #[test]
 fn the_producers_outlast_a_kill_after_all_records_were_deleted() {
     let disk = SimDisk::new();

@@ -253,7 +253,8 @@ fn a_segment_rolls_by_size_and_age() {
     );
 }
 
-/// KAFKA-6264: an index stores offsets in 31 bits relative to its segment's base, but a compacted log can have larger gaps.
+/// KAFKA-6264: an index stores each offset in 31 bits, relative to the segment's base offset. An offset gap in a compacted log can exceed
+/// that range.
 #[test]
 fn a_batch_beyond_31_bits_begins_a_segment() {
     let bench = bench();
@@ -265,7 +266,7 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
     assert_eq!(log.view().active_base(), offset(2));
     assert_eq!(log.log_end(), far.next());
     assert_eq!(contents(&log).len(), 3);
-    // A mirror of a Kafka cluster can receive gaps that no single segment can span.
+    // A mirror of a Kafka cluster can receive a batch after an offset gap that is several times a segment's 31-bit offset range.
     let farther = Offset::from_wire(9_000_000_000).unwrap();
     log.append_as_follower(
         &placed_batch(farther, epoch(2), &["farther"]),
@@ -276,8 +277,8 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
     assert_eq!(contents(&log).len(), 4);
 }
 
-/// Regression: an index too small for any entry made every empty segment look full. The follower rolled forever while holding its lock,
-/// which stalled all replication to its broker.
+/// Regression: if the index size limit was too small for one entry, even an empty segment counted as full. The follower then rolled
+/// segments forever while holding a lock, which stalled all replication to that broker.
 #[test]
 fn a_follower_appends_even_if_the_index_fits_no_entry() {
     let bench = bench();
@@ -299,8 +300,8 @@ fn a_follower_appends_even_if_the_index_fits_no_entry() {
     assert_eq!(contents(&log).len(), 5);
 }
 
-/// A read must report that more data is available. Otherwise a fetch whose minimum size exceeds the segment or its own size limit would
-/// wait for bytes that already exist.
+/// A read that stops at the end of a segment or at its size limit must report that more data follows. Otherwise a fetch that has not
+/// reached `fetch.min.bytes` would wait for records that already exist.
 #[test]
 fn a_read_reports_whether_more_data_follows() {
     let bench = bench();
@@ -486,7 +487,8 @@ fn a_follower_copies_the_leaders_records_and_epochs() {
     }
 }
 
-/// S2, S3 and S4 on a follower: an invalid batch is rejected, and the batches before it stay in the log.
+/// Invariants S2, S3 and S4: a follower rejects a batch with overlapping offsets, an older leader epoch or a wrong CRC. The valid batches
+/// before the rejected batch stay in the log.
 #[test]
 fn a_follower_rejects_a_bad_offset_epoch_or_crc() {
     let bench = bench();
@@ -550,8 +552,8 @@ fn a_log_start_within_a_segment_hides_records_and_survives_reopening() {
     assert_eq!(contents(&log).first().unwrap().0, 7);
 }
 
-/// KAFKA-10706: elections without a record leave epochs at the log end. A truncation to that offset must remove them, or the follower would
-/// fetch with the same epoch forever.
+/// KAFKA-10706: a leader epoch in which nothing was written starts at the log end offset. A truncation to the log end offset must remove
+/// such an epoch. Otherwise the follower would keep fetching with an epoch that the leader reports as diverging.
 #[test]
 fn a_truncation_to_the_log_end_removes_epochs_without_records() {
     let bench = bench();
@@ -567,7 +569,7 @@ fn a_truncation_to_the_log_end_removes_epochs_without_records() {
     assert_eq!(contents(&log).len(), 1);
 }
 
-/// KAFKA-7415: a leader epoch is remembered although nothing was ever written in it.
+/// KAFKA-7415: the leader epoch cache keeps an epoch even if no record was written in that epoch.
 #[test]
 fn a_leader_epoch_without_records_survives_a_clean_close() {
     let bench = bench();
@@ -580,7 +582,8 @@ fn a_leader_epoch_without_records_survives_a_clean_close() {
     assert_eq!(log.view().last_epoch(), Some(epoch(3)));
 }
 
-/// Regression: a tiered partition whose records had all been uploaded stored a retried batch a second time after a restart.
+/// Regression: after a restart, a tiered partition with no records left on its local disk did not recognise a producer's retry, and stored
+/// the batch twice.
 #[test]
 fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
     let (bench, config) = (bench(), small_config());

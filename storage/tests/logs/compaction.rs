@@ -82,7 +82,7 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
                 >= at
         );
     }
-    // A second round is due only after new appends. It then merges the small segments.
+    // A second cleaning round is due only after new appends. That round merges the segments that the first round has shrunk.
     assert!(!compacted(&bench, key(0)).is_due(&compacted(&bench, key(0)).dirtiness().unwrap()));
     fill(&mut log);
     settle(&mut log, &bench);
@@ -107,7 +107,7 @@ fn a_record_without_a_key_is_removed() {
     assert_eq!(offsets_of(&records(&log), "a"), [4]);
 }
 
-/// Regression (invariant N2): no tombstone was ever removed while the node's clock was behind that of the majority.
+/// Regression (invariant N2): the cleaner never removed a tombstone while this node's clock was behind the clocks of most other nodes.
 #[test]
 fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     let (_disk, bench, mut log) = open(&config());
@@ -123,7 +123,8 @@ fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     }
 }
 
-/// KIP-534: the first round that processes a tombstone writes a delete horizon into its batch. A round after that time removes it.
+/// KIP-534: the first cleaning round that sees a tombstone writes a time, the delete horizon, into the tombstone's batch. A round that runs
+/// after the delete horizon removes the tombstone.
 #[test]
 fn a_tombstone_is_kept_until_its_delete_horizon() {
     let (_disk, bench, mut log) = open(&config());
@@ -161,7 +162,7 @@ fn a_tombstone_is_kept_until_its_delete_horizon() {
     );
     assert_eq!(timestamps(&log), before, "records keep their timestamps");
 
-    // A round before the horizon keeps the tombstone, and does not move the horizon.
+    // A cleaning round before the delete horizon keeps the tombstone, and does not postpone the horizon.
     bench
         .clock
         .advance(DELETE_RETENTION.saturating_sub(Duration::from_secs(70)));
@@ -267,7 +268,7 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
     }
 }
 
-/// Like `fill`, but in the leader epoch `leader`.
+/// Appends filler records with the leader epoch `leader` until the log rolls to a new segment.
 fn fill_in_epoch(log: &mut PartitionLog, leader: u16) {
     let base = log.view().active_base();
     while log.view().active_base() == base {
@@ -310,7 +311,7 @@ fn a_producer_keeps_its_sequence_after_its_records_are_compacted_away() {
         own.map(|(h, _)| (h.base_offset().get(), h.record_count()))
             .collect()
     };
-    // The log's first batch is kept because it is the first of its leader epoch.
+    // Two emptied batches remain. Offset 0 is the first batch of its leader epoch, and offset 2 is the producer's latest batch.
     assert_eq!(of_9(&log), [(0, 0), (2, 0)]);
     bench.close(log);
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
@@ -335,8 +336,8 @@ fn a_producer_keeps_its_sequence_after_its_records_are_compacted_away() {
     .unwrap();
 }
 
-/// A producer's latest batch may be uncommitted, and be truncated later. The cleaner must therefore keep its last committed batch, so that
-/// the producer can continue from that sequence number.
+/// A producer's latest batch may be above the high watermark, and may later be truncated. The cleaner must therefore also keep the header
+/// of the producer's last batch below the high watermark, so that the producer can continue from that batch's sequence number.
 #[test]
 fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     let (disk, bench, mut log) = open(&config());
@@ -359,7 +360,8 @@ fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     let committed = log.log_end();
     send(&mut log, 2);
     clean(&mut log, &bench);
-    // Remove the snapshots, so that only the batches describe the producers, as on a replica that has fetched the cleaned log.
+    // Remove the producer snapshots, so that the producer state must be rebuilt from the batches. A new follower that fetches the compacted
+    // log has to do the same.
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     for name in bench.files() {
         if name.ends_with(".snapshot") {
@@ -431,7 +433,7 @@ fn a_full_offset_map_splits_cleaning_into_several_rounds() {
     let superseded = (0..30).filter(|at| offsets_of(&found, &format!("key {at}")).len() > 1);
     assert_eq!(superseded.count(), 0);
 
-    // A batch with more keys than the map can hold is still cleaned. It only takes more rounds.
+    // A batch with more keys than the cleaner's offset map can hold is still compacted, over several cleaning rounds.
     let large: Vec<Keyed<'_>> = names[..40]
         .iter()
         .map(|name| (name.as_str(), Some("w")))
@@ -451,7 +453,7 @@ fn a_full_offset_map_splits_cleaning_into_several_rounds() {
     let found = records(&log);
     assert!((0..30).all(|at| offsets_of(&found, &format!("key {at}")).len() == 1));
 
-    // If the map cannot hold even one key, the round fails and leaves the log unchanged.
+    // If the offset map cannot hold even one key, the cleaning round fails and the log is marked as uncleanable.
     fill(&mut log);
     settle(&mut log, &bench);
     let none = CleanTools {
@@ -541,8 +543,8 @@ fn a_full_disk_fails_the_round_and_leaves_the_log_cleanable() {
     assert_eq!(latest(&records(&log)), latest(&before));
 }
 
-/// Regression: the cleaner synced a copy only at its end. For a large segment, that sync outlasted the timeout for a hung disk and took the
-/// directory offline.
+/// Regression: the cleaner synced the compacted copy of a segment only after writing all of it. For a large segment, that sync took so long
+/// that the disk was considered hung, and the data directory went offline.
 #[test]
 fn a_copy_is_synced_while_it_is_written() {
     let syncs = |dirty_bytes| {
@@ -576,7 +578,7 @@ fn a_copy_is_synced_while_it_is_written() {
     };
     let (at_the_end, _) = syncs(u64::MAX);
     let (often, written) = syncs(1000);
-    // The bound is loose, because each sync can be late by one I/O buffer of 512 bytes plus a batch.
+    // Expect only one sync per 2,000 bytes, although `dirty_bytes` is 1,000. Each sync can be late by a 512-byte I/O buffer plus a batch.
     assert!(
         often >= at_the_end + written / 2000,
         "{often} syncs, not {at_the_end}"
@@ -609,19 +611,20 @@ fn an_unchanged_segment_is_not_copied() {
     .unwrap();
     let after = batches(&log);
     assert_eq!(offsets_of(&records(&log), "key 21"), [new]);
-    // Of the first 60 batches, only the superseded one has changed.
+    // Of the first 60 batches, only the batch at offset 21, which held the old value of "key 21", has changed.
     let mut kept = before.iter().take(60);
     assert!(kept.all(|batch| after.contains(batch) != (batch.0.base_offset() == offset(21))));
-    // All reads are counted and throttled: the scan of the headers, the source of the copy, and the keys of the dirty part.
+    // `bytes_read` counts all three kinds of reads that the cleaner throttles: scanning batch headers, reading segments to copy them, and
+    // collecting the keys of uncompacted records.
     let size: usize = before.iter().map(|(_, bytes)| bytes.len()).sum();
     assert!(tools.counters.bytes_read() > 2 * u64::try_from(size).unwrap());
-    // The cleaner copies only the segment with the superseded batch, and the dirty segments that lose `filler` records.
+    // The cleaner copies only the segments that lose records: the segment with the old "key 21", and those with duplicate `filler` keys.
     assert!((1..=3).contains(&copies), "{copies} copies");
     let written = tools.counters.bytes_written();
     assert!(written < 3000, "{written} bytes written");
 }
 
-/// Invariant S5: a round does not change the ranges that readers hold, and an old view stays readable.
+/// Invariant S5: compaction does not change the bytes of a `FileRange` that a reader holds, and an earlier `LogView` stays readable.
 #[test]
 fn old_views_and_ranges_stay_readable_after_compaction() {
     let dir = tempfile::tempdir().unwrap();
@@ -663,7 +666,8 @@ fn old_views_and_ranges_stay_readable_after_compaction() {
     }
 }
 
-/// Regression: a round kept the replaced segments open until it finished, so cleaning a large log needed twice its disk space.
+/// Regression: the cleaner kept the files of replaced segments open until the whole log was compacted. A large log therefore needed twice
+/// its size in disk space.
 #[cfg(target_os = "linux")]
 #[test]
 fn replaced_segments_are_freed_during_the_round() {
@@ -715,7 +719,8 @@ fn a_truncation_aborts_a_round_and_lowers_the_cleaner_checkpoint() {
                 bench.dir.run_pending();
             }
         });
-        // With `at == 1`, the truncation comes before the round has begun. A later truncation aborts the round.
+        // With `at == 1`, the log is truncated before the cleaning round begins, so the round may succeed. With a higher `at`, a
+        // successful truncation must abort the round.
         assert!(is_cut || at > 2);
         let is_given_up = matches!(result, Err(CleanError::Aborted));
         assert!(is_given_up || !is_cut || at == 1, "{result:?}");
@@ -755,7 +760,7 @@ fn a_truncation_aborts_a_round_and_lowers_the_cleaner_checkpoint() {
     );
 }
 
-/// Truncation and retention must not touch the files while a cleaned copy is being swapped in.
+/// Truncation and retention must not touch a log's segment files while the cleaner is replacing them with compacted copies.
 #[test]
 fn a_truncation_is_refused_while_cleaned_segments_are_swapped_in() {
     let (_disk, bench, mut log) = open(&config());
@@ -795,7 +800,8 @@ fn size_limited_config() -> Arc<LogConfig> {
     })
 }
 
-/// With `compact,delete`, retention may delete even the latest record of a key. If it does so during a round, no other record is lost.
+/// With `cleanup.policy=compact,delete`, retention may delete even the latest record of a key. If retention deletes segments during a
+/// cleaning round, the round is aborted, and the next round keeps the latest value of every remaining key.
 #[test]
 fn compaction_and_retention_work_on_the_same_log() {
     let config = size_limited_config();
@@ -830,7 +836,8 @@ fn compaction_and_retention_work_on_the_same_log() {
     assert_eq!(offsets_of(&records(&log), "a").len(), 1);
 }
 
-/// Regression: retention deleted a file during a round. The cleaner mistook that for damage, and skipped the log until the next start.
+/// Regression: retention deleted a segment file while the cleaner was running. The cleaner mistook the missing file for damage, and skipped
+/// the log until the node restarted.
 #[test]
 fn retention_during_a_round_is_not_mistaken_for_damage() {
     let config = size_limited_config();
@@ -888,7 +895,8 @@ fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
     assert!(report.first_dirty.get() <= middle);
 }
 
-/// A follower that copies a compacted log gets the same log. If it truncates inside an offset gap, a later crash loses nothing.
+/// A follower that fetches a compacted log ends up with the leader's records and offsets. If the follower then truncates to an offset in a
+/// gap left by compaction, a later crash loses no records.
 #[test]
 fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
     let (_disk, bench, mut leader) = open(&config());
@@ -917,7 +925,8 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
             .unwrap();
         assert!(new_end.get() <= cut);
         bench.dir.run_pending();
-        // Also crash before the new segment has a file. Regression: a segment that started after a gap made the scan report lost records.
+        // Also test a crash before the truncation's new active segment has a file. Regression: if that segment began after an offset
+        // gap, recovery reported the gap as lost records.
         let early = disk.fork();
         early.crash(cut.unsigned_abs());
         let bench_of_early = start(Arc::new(early.mount()), Path::new(DATA)).unwrap();
@@ -947,7 +956,8 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
     }
 }
 
-/// Invariant S8: losing the indexes of a cleaned segment changes no answer. A timestamp lookup must not return an empty batch.
+/// Invariant S8: reads and timestamp lookups in a compacted log give the same results after the index files are deleted. A timestamp lookup
+/// must not return a batch that compaction has emptied.
 #[test]
 fn a_cleaned_log_answers_alike_without_its_indexes() {
     let (disk, bench, mut log) = open(&config());
@@ -1020,7 +1030,8 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     log.apply_retention(WallMillis::from_millis(1_100_002), log.log_end());
     assert_eq!(log.view().active_base(), offset(2));
     settle(&mut log, &bench);
-    // The journal must name the new active segment. The cleaner changes the old one, which would force a scan after a crash.
+    // The partition journal must record the new active segment. If it still recorded the previous segment, which the cleaner rewrites,
+    // recovery would find a size mismatch after a crash and scan the log.
     let state = bench.dir.log(key(0)).unwrap();
     assert_eq!((state.active_base, state.is_dirty), (offset(2), false));
     let due = compacted(&bench, key(0));
@@ -1028,7 +1039,7 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     clean(&mut log, &bench);
     assert_eq!(offsets_of(&records(&log), "a"), [1]);
 
-    // Regression: new records with old timestamps caused a roll and a round on every retention pass.
+    // Regression: newly appended records with old timestamps made every retention check roll the segment and trigger compaction.
     let mut bases = BTreeSet::new();
     for _ in 0..10 {
         let old = keyed(BatchBuilder::new(), &[("b", Some("old"))], 1000);
@@ -1041,7 +1052,7 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     bench.clock.advance(Duration::from_secs(101));
     log.apply_retention(bench.clock.wall(), log.log_end());
     assert_eq!(log.view().active_base(), log.log_end(), "they have now");
-    // After a restart the arrival times are unknown, so the timestamps are trusted.
+    // A reopened log does not know when its records were appended. It uses their timestamps instead, so the old record causes a roll.
     let old = keyed(BatchBuilder::new(), &[("b", Some("old"))], 1000);
     append(&mut log, epoch(1), old).unwrap();
     bench.close(log);

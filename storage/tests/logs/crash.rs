@@ -1,5 +1,5 @@
-//! Runs random histories with power failures on a simulated disk. The log must always reopen as a prefix of the appended records that
-//! includes all flushed records (invariants S6, S1), and must know its leader epochs (invariant R6).
+//! Runs random sequences of operations and power failures on a simulated disk. After each failure, the recovered log must be a prefix of
+//! the appended records, must include all flushed records (invariants S6, S1), and must have the right leader epochs (invariant R6).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,13 +13,14 @@ use ottla_storage::log_dir::LogDirOptions;
 
 use crate::support::*;
 
-/// The valid contents of the log after a crash: any of `histories`, cut anywhere at or above the flushed end.
+/// The contents that the log may have after a crash: a prefix of one of the `histories` that includes all offsets below `flushed`.
 struct Model {
-    /// The last history is the current one. The others are the states before truncations that may not be durable yet.
+    /// Lists of records, as offset and value. The last list is the log's current contents. Each earlier list is the contents before a
+    /// truncation that a crash may still undo.
     histories: Vec<Vec<(i64, String)>>,
     flushed: i64,
     log_start: i64,
-    /// The log end after the last truncation.
+    /// The log end offset after the latest truncation, or -1 if the log has not been truncated since it was recovered.
     last_cut: i64,
     appended: u64,
 }
@@ -44,8 +45,8 @@ impl Model {
         format!("value {}", self.appended)
     }
 
-    /// Drops the outdated histories once the last truncation is durable. It is durable if a later append was flushed, or if the journal
-    /// marks the log clean.
+    /// Records the log's flushed end offset. If the latest truncation is now durable, also drops the `histories` from before it. A
+    /// truncation is durable once later appends are flushed, or once the partition journal marks the log as clean (`is_clean`).
     fn note_flush(&mut self, log: &PartitionLog, is_clean: bool) {
         self.flushed = log.flushed_end().get();
         let is_all_flushed = self.flushed == log.log_end().get() && self.flushed > self.last_cut;
@@ -63,7 +64,7 @@ impl Model {
         }
     }
 
-    /// Checks the log after a crash, and makes its contents the model's new state.
+    /// Asserts that `found`, the log's records after a crash, is an outcome that the model allows. Then updates the model to that outcome.
     fn check_and_adopt(&mut self, found: &[(i64, String)], log: &PartitionLog, seed: u64) {
         let (start, end) = (log.log_start().get(), log.log_end().get());
         assert!(
@@ -79,7 +80,7 @@ impl Model {
             let is_same = found.iter().all(|record| wanted.next() == Some(record));
             is_same && wanted.next().is_none()
         };
-        // Keep every history that matches. A later crash may move the log start back, and reveal records in which they differ.
+        // Keep all matching histories, not just one. They may differ below the log start offset, and a later crash may lower that offset.
         let newest = self
             .histories
             .last()
@@ -166,9 +167,10 @@ fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Be
     }
 }
 
-/// One run of the process, which opens the log, performs random operations, and exits without a clean stop.
+/// Simulates one run of the broker. It recovers the log, performs random operations, and ends without a clean shutdown.
 fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16) {
-    // Every other history closes idle files, and leaves small logs without an index and a snapshot.
+    // With an odd seed, use the settings of a directory with very many logs. Idle files are closed, and small logs get no index files and
+    // no producer snapshot.
     let is_frugal = seed % 2 == 1;
     let tune = |options: &mut LogDirOptions| {
         options.tuning.write_ahead_file_bytes = 2000;
@@ -178,7 +180,7 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, 
     };
     let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), tune).unwrap();
     if seed % 4 >= 2 {
-        // Some runs use a lower feature level.
+        // The run with leader epoch 3 disables both features, as if the cluster's feature level had been lowered.
         bench.dir.allow_cheap_rolls(leader != 3);
         bench.dir.allow_write_ahead_log(leader != 3);
         bench.dir.treat_files_as_large();

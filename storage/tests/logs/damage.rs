@@ -1,6 +1,6 @@
 //! Tests with damaged files. Readers must get either the right batches or an error, and a repair must restore every record.
 //!
-//! These tests guard S9, S10 and S11.
+//! These tests check the invariants S9, S10 and S11.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -36,7 +36,8 @@ fn stamp(sequence: Option<i32>) -> ProducerStamp {
     }
 }
 
-/// Writes three segments in three leader epochs. Transactions are aborted and committed in turn, and most keys repeat.
+/// Fills three segments, over three leader epochs, with plain batches and transactions. The transactions alternate between abort and
+/// commit. Most keys repeat, so that compaction has records to remove.
 fn write_mixed_history(log: &mut PartitionLog) {
     for round in 0..7_u16 {
         let (leader, time) = (epoch(1 + round / 3), 1_000_000 + 10 * i64::from(round));
@@ -77,14 +78,14 @@ fn write_mixed_history(log: &mut PartitionLog) {
     log.note_high_watermark(log.log_end());
 }
 
-/// A cleanly stopped directory, and the query results of its undamaged log.
+/// The baseline for the damage tests: a disk with one intact log after a clean shutdown, and the results of querying that log.
 struct UndamagedLog {
     disk: SimDisk,
     config: Arc<LogConfig>,
     answers: QueryResults,
 }
 
-/// The results of every query that clients can make on a log.
+/// The results of reading a whole log, and of looking up its offsets by timestamp and by leader epoch.
 #[derive(Debug, PartialEq)]
 struct QueryResults {
     bounds: Range<Offset>,
@@ -184,7 +185,7 @@ impl UndamagedLog {
         }
     }
 
-    /// The files of the log and of the directory.
+    /// The paths of the files in the log's directory and in the data directory, except the `meta.properties` files.
     fn files(&self) -> Vec<PathBuf> {
         let fs = self.disk.mount();
         let of = |dir: PathBuf| {
@@ -199,7 +200,7 @@ impl UndamagedLog {
             .collect()
     }
 
-    /// A copy of the disk on which the file has other contents, or is missing.
+    /// Returns a copy of the disk on which the file at `path` contains `bytes`. If `bytes` is `None`, the file is removed.
     fn disk_with_file(&self, path: &Path, bytes: Option<Vec<u8>>) -> SimDisk {
         let disk = self.disk.fork();
         if let Some(bytes) = bytes {
@@ -218,7 +219,8 @@ impl UndamagedLog {
         (bench, log)
     }
 
-    /// Starts a directory on `disk`, reads the whole log, and salvages all damage that the reads find.
+    /// Opens the log on `disk` and reads all of it. While the reads find damage, runs `Repair::Salvage`, which keeps the intact batches
+    /// and marks the other offsets as lost. `what` names the test case in assertion messages.
     fn salvage(&self, disk: &SimDisk, what: &str) -> (Bench, PartitionLog) {
         let (bench, mut log) = self.start(disk);
         for _ in 0..4 {
@@ -258,7 +260,8 @@ impl UndamagedLog {
         }
     }
 
-    /// Refills the log's lost ranges, and checks that it then equals the original. Returns how many batches had been lost.
+    /// Opens the damaged log on `disk`, restores its lost batches from the undamaged log, and asserts that both logs then give the same
+    /// query results. Returns the number of batches that had been lost.
     fn repair_and_verify(&self, disk: &SimDisk, what: &str) -> usize {
         let (bench, mut log) = self.salvage(disk, what);
         let view = log.view();
@@ -299,6 +302,7 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
+/// Invariant S9: a read never returns damaged bytes. A flipped bit loses at most one batch in a segment file, and no batch in other files.
 #[test]
 fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_it() {
     for is_compacted in [false, true] {
@@ -320,8 +324,8 @@ fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_i
     }
 }
 
-/// No CRC covers these fields, and after compaction a wrong base offset can fall into a gap. An index that is rebuilt from the
-/// damaged file must not confirm the wrong offset.
+/// Invariant S9: a corrupt base offset or leader epoch is detected, although the batch's CRC covers neither field. In a compacted log, a
+/// wrong base offset can look valid by falling into an offset gap. An index rebuilt from the damaged segment must not hide the error.
 #[test]
 fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
     for (is_compacted, has_index) in [(false, true), (true, true), (false, false)] {
@@ -352,8 +356,8 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
     }
 }
 
-/// Regression: a zeroed sector ended inside a batch's base offset, which the CRC does not cover. The batch was then mistaken for the log's
-/// first batch.
+/// Invariant S9: a batch is never served at a wrong offset. Regression: a zeroed disk sector ended with a batch's base offset, which the
+/// CRC does not cover. The batch then seemed to be at offset 0.
 #[test]
 fn s9_zeros_that_reach_into_a_base_offset_do_not_move_the_batch() {
     for is_compacted in [false, true] {
@@ -373,6 +377,7 @@ fn s9_zeros_that_reach_into_a_base_offset_do_not_move_the_batch() {
     }
 }
 
+/// Invariant S10: records that are missing from a damaged segment file are reported as lost, and can be restored from another copy.
 #[test]
 fn s10_a_truncated_zeroed_or_missing_file_can_be_repaired() {
     for is_compacted in [false, true] {
@@ -398,6 +403,7 @@ fn s10_a_truncated_zeroed_or_missing_file_can_be_repaired() {
     }
 }
 
+/// Invariant S8: the `.txnindex` files and the `has-aborted-transactions` file can be rebuilt from the segments.
 #[test]
 fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
     let original = UndamagedLog::new(false);
@@ -417,6 +423,7 @@ fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
     );
 }
 
+/// Invariant S10: if a log's directory has disappeared, all its offsets are reported as lost. The log does not silently restart as empty.
 #[test]
 fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
     let original = UndamagedLog::new(false);
@@ -435,6 +442,7 @@ fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
     assert_eq!(query_all(&log.view()).unwrap(), original.answers);
 }
 
+/// Invariant S11: a flipped bit in the partition journal, or a truncated journal, does not change which records the log contains.
 #[test]
 fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
     let config = small_config();
@@ -466,7 +474,8 @@ fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
     }
 }
 
-/// Regression: the journal still assigned the directory to the deleted topic, so the recreated topic's log was treated as empty.
+/// Invariant S11: damage to the partition journal loses no records. Regression: a topic was deleted and recreated, but the damaged journal
+/// still had the old topic id for the log's directory. The new topic's log was treated as empty.
 #[test]
 fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
     let original = UndamagedLog::new(false);
@@ -487,7 +496,8 @@ fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
     );
 }
 
-/// After a crash, a journal that has lost its end looks like one with a torn tail.
+/// Invariant S11: the log keeps its records even if the partition journal has lost its last entries. After a crash, recovery cannot
+/// distinguish that loss from an unfinished write.
 #[test]
 fn s11_a_journal_that_has_lost_the_record_of_a_retention_deletes_nothing() {
     let config = small_config();
@@ -513,6 +523,7 @@ fn s11_a_journal_that_has_lost_the_record_of_a_retention_deletes_nothing() {
     }
 }
 
+/// Invariant S8: lookups give correct results despite a truncated time index, and the index can be rebuilt from the segment.
 #[test]
 fn s8_a_damaged_index_is_rebuilt_while_the_log_stays_open() {
     let original = UndamagedLog::new(false);
@@ -560,8 +571,8 @@ fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
     assert_eq!(query_all(&log.view()).unwrap(), expected);
 }
 
-/// Regression: a power failure lost the log's journal record, and its topic id was damaged. The leftover directory kept the replica offline
-/// forever.
+/// Regression: a power failure lost a log's entry in the partition journal, and the topic id in `partition.metadata` was damaged too. The
+/// log's directory could then not be identified, and kept the replica offline forever.
 #[test]
 fn a_log_with_an_unknown_topic_id_becomes_a_stray_and_is_recreated() {
     let original = UndamagedLog::new(false);
@@ -573,7 +584,8 @@ fn a_log_with_an_unknown_topic_id_becomes_a_stray_and_is_recreated() {
     assert!(names.iter().any(|name| name.ends_with("-stray")));
 }
 
-/// Regression: a power failure tore the journal and lost the first segment. The replica then reported those records as deleted.
+/// Invariant S11: losing the partition journal must not hide a loss of records. Regression: a power failure destroyed the journal and the
+/// log's first segment. The replica then reported that segment's records as deleted instead of lost.
 #[test]
 fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
     let original = UndamagedLog::new(false);
@@ -670,7 +682,8 @@ fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
     assert_eq!(query_all(&log.view()).unwrap(), original.answers);
 }
 
-/// Regression: the hole was split at the log start, so the batch that contains the log start fitted neither part and was always refused.
+/// Regression: a range of lost offsets (a hole) was split at the log start offset. The batch that spans the log start offset fitted in
+/// neither part, so the repair always rejected that batch.
 #[test]
 fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
     let mut original = UndamagedLog::new(false);
@@ -695,7 +708,7 @@ fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
     assert_eq!(found[0], original.answers.batches.remove(3));
 }
 
-/// The batch at offset 2 is the marker that aborts the record at offset 1.
+/// The test damages the batch at offset 2, which is the abort marker for the transactional record at offset 1.
 #[test]
 fn skipping_lost_offsets_recreates_their_abort_marker() {
     let original = UndamagedLog::new(false);
@@ -766,6 +779,7 @@ fn overwrite(fs: &dyn Fs, path: &Path, position: u64) {
     file.sync().unwrap();
 }
 
+/// Invariant S9: a read verifies CRCs unless this process wrote or verified the same bytes within the last 10 seconds.
 #[test]
 fn s9_only_bytes_that_were_lately_written_or_verified_go_unchecked() {
     let (_disk, bench, mut log) = open(&small_config());

@@ -1,4 +1,5 @@
-//! Tests of a data directory: its ownership checks, the faults that it survives, and the faults that take it offline.
+//! Tests of a data directory: the checks that it belongs to this node and cluster, the disk faults that it survives, and the disk faults
+//! that take it offline.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -64,7 +65,7 @@ fn a_directory_of_another_node_cluster_or_version_is_refused() {
     );
 }
 
-/// A first start can crash at any step. The next start must still recognise the directory as ottla's.
+/// A node can crash at any step while it initialises a new data directory. The next start must accept the partly initialised directory.
 #[test]
 fn an_interrupted_first_start_can_be_repeated() {
     let first_start = |disk: &SimDisk| {
@@ -234,7 +235,8 @@ fn a_recovery_scan_is_retried_after_a_full_disk() {
     assert!(bench.create(key(0), &config).is_ok());
 }
 
-/// Regression: a quorum recovery read only the checkpoint, and chose a lower leader epoch than the log had. The replica went offline.
+/// Regression: recovery of a lost metadata quorum read a log's leader epoch only from `leader-epoch-checkpoint`. It then assigned an epoch
+/// below the epoch of the log's last batch, which took the replica offline.
 #[test]
 fn a_stopped_directory_knows_an_epoch_that_only_the_batches_have() {
     let disk = SimDisk::new();
@@ -262,7 +264,8 @@ fn a_stopped_directory_knows_an_epoch_that_only_the_journal_has() {
     assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(500)));
 }
 
-/// Regression: a batch's CRC does not cover its epoch. Damage raised an epoch so far that a quorum recovery could not choose a higher one.
+/// Regression: a batch's CRC does not cover its leader epoch. Disk damage made one epoch so large that recovery of a lost metadata quorum
+/// could not assign a higher epoch.
 #[test]
 fn a_stopped_directory_ignores_the_damaged_epoch_of_a_synced_batch() {
     let disk = SimDisk::new();
@@ -286,7 +289,8 @@ fn stopped_log(disk: &SimDisk) -> StoredLog {
     stopped.logs().unwrap().remove(0)
 }
 
-/// Regression: a log whose close failed was not scanned until the next start, so a deleted and restored topic lacked a replica.
+/// Regression: if closing a log failed, the log could not be opened until a restart had run its recovery scan. A topic that was deleted and
+/// then restored therefore lacked a replica.
 #[test]
 fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     let disk = SimDisk::new();
@@ -309,8 +313,8 @@ fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     assert_eq!(contents(&log), written);
 }
 
-/// Regression: a truncation that hit a full disk was retried after its log was deleted. The retry took the directory offline, or removed
-/// files of the next log with that name.
+/// Regression: a truncation failed on a full disk, and was retried after its log had been deleted. The retry took the data directory
+/// offline, or removed files of a new log with the same topic name and partition.
 #[test]
 fn a_truncation_is_not_retried_after_its_log_is_deleted() {
     let disk = SimDisk::new();
@@ -318,7 +322,7 @@ fn a_truncation_is_not_retried_after_its_log_is_deleted() {
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);
     bench.settle();
-    // Find the amount of free space that is just enough for the journal record.
+    // Raise the free space until the truncation's record just fits in the partition journal. The truncation's later writes then fail.
     let takes = |space| {
         disk.limit_space(Some(space));
         log.truncate_to(offset(31), arrival().now).is_ok()
@@ -335,8 +339,8 @@ fn a_truncation_is_not_retried_after_its_log_is_deleted() {
     assert!(bench.dir.failure().is_none());
 }
 
-/// Regression: closing a log applied a file's pending cuts in any order. An older cut extended the file with zeros, which were served as
-/// records after the next start.
+/// While a reader holds a segment file, truncations of the file are deferred. Regression: closing the log applied them in arbitrary order.
+/// An earlier truncation, to a larger size, then extended the file with zeros, which were served as records after a restart.
 #[test]
 fn a_file_that_was_cut_several_times_ends_at_the_last_cut() {
     let disk = SimDisk::new();
@@ -454,7 +458,7 @@ fn many_logs_flush_with_one_sync_of_the_journal() {
     }
     let before = disk.counts().file_syncs;
     bench.dir.run_pending();
-    // Each log syncs its segment, its epochs and its checksums. The journal is synced once.
+    // Each of the 10 logs syncs three files: its segment, its leader epoch checkpoint and `checksums`. The partition journal adds one sync.
     assert_eq!(disk.counts().file_syncs - before, 31);
     assert!(logs.iter().all(|log| log.flushed_end() == offset(1)));
 }
@@ -502,8 +506,8 @@ fn a_deleted_log_is_gone_at_once_and_its_files_later() {
     assert!(*stray.lock().unwrap() && names()[0].ends_with("-stray"));
 }
 
-/// Regression: a removal was not retried when its journal record hit a full disk. The next start then set aside the directory with the
-/// log's name, which by then belonged to a recreated topic.
+/// Regression: the deletion of a log was not retried if its record in the partition journal did not fit on the disk. The journal kept the
+/// old log, so the next start renamed that log's directory as a stray. By then the directory belonged to a recreated topic.
 #[test]
 fn a_removal_is_retried_after_a_full_disk_and_spares_a_recreated_topic() {
     let disk = SimDisk::new();
@@ -540,8 +544,8 @@ fn a_removal_is_retried_after_a_full_disk_and_spares_a_recreated_topic() {
     assert!(bench.create(anew, &config).is_ok());
 }
 
-/// Regression: a retried removal had no descriptor to check the directory's topic id. It renamed the log of a recreated topic over the old
-/// log, which took the data directory offline.
+/// Regression: the retry of a log deletion had no file descriptor to read the topic id in the log's directory. By then that directory
+/// belonged to a recreated topic. The retry tried to rename it to the old log's `-delete` name, which took the data directory offline.
 #[test]
 fn a_retried_removal_spares_a_new_log_with_the_same_name() {
     let config = small_config();
@@ -608,8 +612,8 @@ fn a_log_whose_removal_waits_is_not_opened() {
     assert_eq!(contents(&log).len(), 1);
 }
 
-/// Regression: a replica came back and left again before the files of its first deletion were removed. The `-delete` name was still taken,
-/// and the failed rename took the data directory offline.
+/// Regression: a replica was deleted, recreated and deleted again before the files of the first deletion were removed. The `-delete`
+/// directory still existed, so the second rename failed and took the data directory offline.
 #[test]
 fn a_log_is_deleted_again_before_the_files_of_its_first_deletion_are_gone() {
     let root = tempfile::tempdir().unwrap();
@@ -632,7 +636,7 @@ fn a_log_is_deleted_again_before_the_files_of_its_first_deletion_are_gone() {
     let dirs = names.iter().filter(|entry| entry.is_dir);
     let mut dirs: Vec<_> = dirs.map(|entry| entry.name.as_str()).collect();
     dirs.sort_unstable();
-    // Both strays are kept, because an operator may need either.
+    // Both `-stray` directories are kept, because an operator may need the records in either.
     assert!(
         matches!(dirs[..], [one, other] if one.ends_with("-stray") && other.ends_with("-stray.2")),
         "{dirs:?}"
@@ -747,7 +751,7 @@ fn a_log_without_a_leader_keeps_its_high_watermark() {
     }
 }
 
-/// KAFKA-13403: a deletion can remove files that another job expects. That must not count as a disk failure.
+/// KAFKA-13403: a background job may find that the files it should remove are already gone. That must not count as a disk failure.
 #[test]
 fn an_already_deleted_file_is_not_a_disk_failure() {
     let root = tempfile::tempdir().unwrap();
@@ -774,7 +778,7 @@ fn an_already_deleted_file_is_not_a_disk_failure() {
     delete(key(0), Some(log));
     bench.settle();
     assert!(bench.dir.failure().is_none(), "{:?}", bench.dir.failure());
-    // A directory that somebody else removed.
+    // Delete a log whose directory has already been removed from outside ottla.
     let log = bench.create(key(1), &config).unwrap();
     bench.close(log);
     StdFs.remove(&root.path().join("orders-1")).unwrap();
@@ -803,7 +807,8 @@ fn startup_removes_only_delete_directories_that_ottla_named() {
     assert_eq!(dirs, ["old-delete", "orders-1-delete"]);
 }
 
-/// Regression: the power failed between a removal's rename and its journal record. The replica could then never return to this node.
+/// Regression: the power failed after a log's directory was renamed for removal, but before the partition journal recorded the removal. The
+/// log then counted as missing, and the replica could never be assigned to this node again.
 #[test]
 fn a_log_renamed_for_removal_is_not_reported_missing() {
     for suffix in ["-delete", "-stray", "-stray.2"] {
@@ -949,7 +954,8 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Removes logs during a recovery scan, as the broker does when the metadata shows that their topic was replaced.
+/// An event listener that removes all logs when the first recovery scan reports its result. A broker removes logs during recovery if the
+/// cluster metadata shows that their topic was recreated.
 #[derive(Debug, Default)]
 struct RemovesLogsDuringScan {
     dir: OnceLock<Weak<LogDir>>,
@@ -977,7 +983,7 @@ impl LogEvents for RemovesLogsDuringScan {
     }
 }
 
-/// Removing a log during its scan must not look like a broken disk.
+/// Removing a log while its recovery scan is running must not take the data directory offline.
 #[test]
 fn a_removal_waits_for_a_running_recovery_scan() {
     let disk = SimDisk::new();
@@ -1003,7 +1009,7 @@ fn a_removal_waits_for_a_running_recovery_scan() {
     events.dir.set(Arc::downgrade(&dir)).unwrap();
     assert_eq!(dir.unrecovered().len(), 3);
     dir.recover(&config).unwrap();
-    // The first log was being scanned, so its removal has to wait. The others were removed, and never scanned.
+    // The first log was being scanned, so its removal has to wait. The other two logs were removed before their scans began.
     let heard = events.heard.lock().unwrap().clone();
     assert!(
         matches!(heard[..], [LogEvent::Recovered { .. }]),
@@ -1016,8 +1022,8 @@ fn a_removal_waits_for_a_running_recovery_scan() {
     assert_eq!(dir.log_count(), 0);
 }
 
-/// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not the later ones. The log reported the
-/// missing records as deleted, so an incomplete replica joined the ISR.
+/// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not the later segments. The log treated the
+/// missing records as deleted by retention, so an incomplete replica joined the ISR.
 #[test]
 fn a_log_that_lost_its_beginning_is_set_aside_unless_the_journal_is_lost_too() {
     let config = small_config();

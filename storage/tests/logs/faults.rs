@@ -1,4 +1,4 @@
-//! Tests that the directory distinguishes a broken disk from a temporary lack of descriptors or space.
+//! Tests that a data directory distinguishes a broken disk from a temporary lack of file descriptors or disk space.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +37,8 @@ impl FaultBench {
         self.bench.create(key(0), &self.config).unwrap()
     }
 
-    /// Runs the I/O thread's work for a while without descriptors, and then with them. The directory must stay online.
+    /// Runs the pending I/O jobs for three simulated seconds with no file descriptors available, and for three more with descriptors.
+    /// Then asserts that the data directory is still online.
     fn run_without_then_with_descriptors(&self) {
         for is_spent in [true, false] {
             self.disk.spend_descriptors(is_spent);
@@ -62,7 +63,7 @@ impl FaultBench {
     }
 }
 
-/// Regression: the directory went offline, and a node without another data directory exited.
+/// Regression: an append that found no free file descriptor took the data directory offline. A node with no other data directory exited.
 #[test]
 fn an_append_without_descriptors_fails_and_the_next_one_is_taken() {
     let poor = FaultBench::new();
@@ -147,8 +148,8 @@ fn file_jobs_are_retried_after_running_out_of_descriptors() {
     assert!(!names.iter().any(|entry| entry.is_dir), "{names:?}");
 }
 
-/// Regression: a follower that had no descriptor to open the segment for a truncation stayed offline until the next start. The same
-/// happened if the truncation's journal record hit a full disk.
+/// Regression: if a truncation found no free file descriptor for the segment, the follower replica stayed offline until the node restarted.
+/// The replica also stayed offline if the truncation's record in the partition journal did not fit on the disk.
 #[test]
 fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
     let poor = FaultBench::new();
@@ -186,7 +187,8 @@ fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
     assert_eq!(append_many(&mut log, 1)[0].0, 3);
 }
 
-/// Regression: the next flush forgot the failed cut and marked the log clean. The truncated records were served after the next start.
+/// Regression: shortening a segment file failed on a full disk, but the next flush still marked the log as clean. After a restart, the
+/// truncated records were served again.
 #[test]
 fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
     let poor = FaultBench::new();
@@ -206,8 +208,8 @@ fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
     assert_eq!(contents(&log), expected[..3]);
 }
 
-/// Regression: retention retried the removal of a segment after the follower had restarted its log. The retry deleted the new segment,
-/// which had the same name.
+/// Regression: retention retried the removal of a segment file after a follower had emptied its log with `restart_at`. The log's new
+/// segment had the same file name, so the retry deleted the new segment.
 #[test]
 fn a_log_restart_waits_for_pending_retention_retries() {
     let poor = FaultBench::new();
@@ -239,7 +241,7 @@ fn a_log_restart_waits_for_pending_retention_retries() {
     assert_eq!(contents(&poor.create()).len(), 3);
 }
 
-/// Regression: a directory whose reads all failed stayed online, so clients retried on it forever.
+/// Regression: a data directory stayed online although every read from its disk failed, so clients retried their fetches forever.
 #[test]
 fn a_read_that_fails_takes_the_directory_offline() {
     let poor = FaultBench::new();
@@ -255,7 +257,8 @@ fn a_read_that_fails_takes_the_directory_offline() {
     assert!(poor.bench.dir.failure().is_some());
 }
 
-/// Regression: damage in one partition took the whole directory offline, if a truncation found it while rebuilding the producer state.
+/// Regression: a truncation found a corrupt batch while it rebuilt the producer state. That took the whole data directory offline, although
+/// only one partition was damaged.
 #[test]
 fn damage_found_by_a_truncation_leaves_the_directory_online() {
     let poor = FaultBench::new();
@@ -292,7 +295,7 @@ fn a_log_that_is_closed_with_file_work_left_is_scanned_when_it_opens() {
     poor.bench.close(log);
     let mut log = poor.create();
     assert!(!poor.bench.dir.was_salvaged(key(0)), "nothing is damaged");
-    // As after a crash, the unfinished truncation may be undone.
+    // The truncation had not finished when the log was closed, so the truncated records may be back, as they may be after a crash.
     assert!(log.log_end() >= offset(3));
     expected.retain(|(at, _)| *at < log.log_end().get());
     expected.extend(append_many(&mut log, 3));

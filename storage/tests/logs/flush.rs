@@ -1,4 +1,4 @@
-//! Tests of flushes that overlap with writes, of slow flushes, and of work on groups of logs.
+//! Tests of flushes that overlap with writes, of slow flushes, and of the I/O thread creating, flushing or closing many logs together.
 
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
@@ -13,7 +13,7 @@ use ottla_storage::log::{LogConfig, PartitionLog};
 
 use crate::support::*;
 
-/// Starts a directory on `disk`, and opens log 0.
+/// Starts a data directory on `disk`, runs recovery, and opens the log of partition 0.
 fn open(disk: &SimDisk, config: &Arc<LogConfig>) -> (Arc<Bench>, PartitionLog) {
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
     bench.recover(config);
@@ -85,8 +85,8 @@ fn a_watched_read_gets_a_grace_period_for_queued_reads() {
     assert_eq!([2, 5].map(age_after), [0, 3]);
 }
 
-/// On a saturated disk, one flush covers several segments, each with its own jobs. If only one job ran per flush, the jobs would pile up
-/// until appends were refused or the disk was full.
+/// On a saturated disk, a log rolls several times during one flush, and each roll queues jobs for the I/O thread. If that thread ran only
+/// one job between two flushes, the jobs would pile up until appends were refused or the disk was full.
 #[test]
 fn jobs_catch_up_after_a_long_flush() {
     let disk = SimDisk::new();
@@ -96,7 +96,7 @@ fn jobs_catch_up_after_a_long_flush() {
     let clock = Arc::clone(&bench.clock);
     disk.during_next_sync(move || clock.advance(Duration::from_secs(1)));
     bench.dir.run_pending();
-    // The job of each sealed segment requests a flush, and a single flush serves all those requests.
+    // Sealing a segment requests a flush. One flush serves the requests of all the sealed segments, so there are two flushes in total.
     let sealed = bench
         .files()
         .into_iter()
@@ -105,7 +105,8 @@ fn jobs_catch_up_after_a_long_flush() {
     assert_eq!(bench.events.of(key(0)).len(), 2);
 }
 
-/// If a power failure undoes the truncation, the restored records must still have their leader epochs.
+/// A flush may run before a pending truncation has shortened the segment file. If a power failure then undoes the truncation, the leader
+/// epoch cache must still cover the restored records.
 #[test]
 fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
     for seed in 0..200 {
@@ -144,7 +145,7 @@ fn many_logs(disk: &SimDisk, count: u32, bytes: usize) -> (Arc<Bench>, Vec<Parti
     (Arc::new(bench), logs)
 }
 
-/// The end of each of the first `count` logs after a power cut.
+/// Simulates a power failure, runs recovery, and returns the log end offsets of the partitions `0..count`.
 fn ends_after_power_cut(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
     disk.crash(seed);
     let (bench, config) = (
@@ -162,7 +163,7 @@ fn ends_after_power_cut(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
     (0..count).map(end).collect()
 }
 
-/// How many write-backs have started when `work` makes its first sync.
+/// Runs `work`, and returns how many asynchronous write-backs (`File::start_sync`) it started before its first blocking sync.
 fn started_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
     let (same_disk, (tell, counts)) = (disk.clone(), sync_channel(1));
     let before = disk.counts().started_syncs;
@@ -182,7 +183,8 @@ fn a_group_starts_all_writes_first_and_still_syncs_every_log() {
     assert_eq!(ends_after_power_cut(&disk, 10, 1), [2; 10]);
 }
 
-/// The first sync may have to wait for all the writes that were started. Too many of them would look like a disk that hangs.
+/// The I/O thread starts the write-back of a group of logs, and then syncs each log. The first sync may wait for the whole group's data. A
+/// group must therefore be small, or that wait would be mistaken for a hung disk.
 #[test]
 fn timed_flushes_run_in_groups_of_limited_size() {
     for (count, bytes, in_first_group) in [(70, 1, 64), (20, 1_000_000, 16)] {
@@ -194,12 +196,12 @@ fn timed_flushes_run_in_groups_of_limited_size() {
     }
 }
 
-/// If the log were queued twice, two threads could sync it at once and write the same temporary files.
+/// If a log were in the flush queue twice, two threads could flush it concurrently and overwrite each other's temporary files.
 #[test]
 fn a_timed_flush_does_not_queue_a_waiting_log_twice() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
-    // The log's timer is due long before any timer of the directory.
+    // Use a 5 ms flush timer for the log, so that advancing the clock fires none of the data directory's other timers.
     let mut config = LogConfig::default();
     config.flush.dirty_age = Duration::from_millis(5);
     let mut log = bench.create(key(0), &Arc::new(config)).unwrap();
@@ -216,7 +218,7 @@ fn a_timed_flush_does_not_queue_a_waiting_log_twice() {
         append_values(log, epoch(1), &["more"]);
         log.request_flush();
     };
-    // The first sync is that of the flush, and the second that of the timer.
+    // Append and request a flush during two syncs: first during the explicitly requested flush, then during the timer's flush.
     let same_disk = disk.clone();
     disk.during_next_sync(move || {
         write();
@@ -259,7 +261,8 @@ fn a_timed_flush_without_descriptors_is_retried_and_marks_the_log_clean() {
     }
 }
 
-/// S7 applies both to starting a write-back and to the sync itself, even for an error that would be temporary in a write.
+/// Invariant S7: a failed sync takes the data directory offline and is never retried. That also holds for a failure to start a write-back,
+/// and for an error that a write would treat as temporary.
 #[test]
 fn one_failure_in_a_group_fails_all_of_its_flushes() {
     let faults: [fn(&SimDisk); 2] = [SimDisk::fail_next_start_of_sync, |disk| {
@@ -281,7 +284,8 @@ fn one_failure_in_a_group_fails_all_of_its_flushes() {
     }
 }
 
-/// Invariant S7: two threads of a group may both need the journal, and the kernel reports a failure only to the first.
+/// Invariant S7: after one sync of the partition journal has failed, later syncs must fail too. Two flush threads may both sync the
+/// journal, and the kernel reports a write-back error only to the first thread.
 #[test]
 fn a_journal_whose_sync_failed_never_reports_success() {
     let disk = SimDisk::new();
@@ -294,7 +298,8 @@ fn a_journal_whose_sync_failed_never_reports_success() {
     assert!(!journal.is_synced(number));
 }
 
-/// Checks durability (invariant S6) with real threads. Syncs are blocked while the requests are posted, so that the requests form groups.
+/// Checks durability (invariant S6) with real threads. The test blocks syncs while it queues its requests, so that the I/O thread finds
+/// many requests waiting and handles them together.
 #[test]
 fn logs_that_are_made_flushed_and_closed_in_groups_survive_a_power_cut() {
     const LOGS: u32 = 100;

@@ -1,4 +1,4 @@
-//! Tests of moving a log to another directory. The log stays in use, and no crash during the move may lose it.
+//! Tests of moving a log to another data directory. The log stays in use during the move, and a crash at any step must lose no records.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::support::*;
 
-/// The two directories, on one disk.
+/// The source and the destination data directory of a log move. Both are on the same simulated disk.
 struct DirPair {
     from: Bench,
     to: Bench,
@@ -38,7 +38,8 @@ impl DirPair {
         future.unwrap().unwrap()
     }
 
-    /// Completes the move once the copy has caught up. Returns `None` if the power failed.
+    /// Closes `log`, completes its copy `future`, deletes the original, and opens the log in the destination directory. Returns `None` if
+    /// a step fails, as it does after a simulated power failure.
     fn finish_move(&self, log: PartitionLog, future: FutureLog) -> Option<PartitionLog> {
         let view = log.view();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
@@ -70,7 +71,7 @@ fn apply_random_operation(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) 
         0 => {
             let to = at(rng, log);
             log.truncate_to(to, bench.clock.wall()).unwrap();
-            // Finish the truncation's file work, so that the log accepts appends again.
+            // Let the I/O jobs of the truncation run, so that the log accepts appends again.
             bench.dir.run_pending();
             assert!(log.is_ready());
         }
@@ -119,7 +120,7 @@ fn a_log_that_is_in_use_moves_whole() {
         assert_eq!((log.log_start(), log.log_end()), bounds, "seed {seed}");
         assert_eq!(log.flushed_end(), bounds.1);
         assert_eq!(contents(&log), records, "seed {seed}");
-        // A log whose records are all deleted forgets its producers whenever it is opened, in its old directory too.
+        // Skip this check if all records are deleted. Such a log may lose its producer state on any reopening, even without a move.
         if bounds.0 < bounds.1 {
             assert_eq!(log.producers().encode(), producers, "seed {seed}");
         }
@@ -131,7 +132,8 @@ fn a_log_that_is_in_use_moves_whole() {
     }
 }
 
-/// The metadata names the old directory until the move is complete. If both directories have the log, the old one counts.
+/// The cluster metadata assigns the log to the source directory until the move is complete. So if both directories have the log after a
+/// crash, the test reads the log in the source directory.
 #[test]
 fn no_power_cut_during_a_move_costs_a_record() {
     let mut moved = 0;

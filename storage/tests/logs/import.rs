@@ -1,4 +1,4 @@
-//! Logs that were imported from Apache Kafka read as they did there, and no later work on them changes Kafka's files.
+//! Tests of importing a log from Apache Kafka. The imported log must have the same records, and ottla must never modify Kafka's files.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -19,7 +19,7 @@ use crate::support::{
     Bench, TOPIC, append_values, contents, epoch, key, offset, placed_batch, small_config, start,
 };
 
-/// The base offsets of Kafka's segments. Each has three batches of one record, so there is a gap before the last.
+/// The base offsets of the Kafka log's three segments. Each segment has three records, so the offsets 6 to 9 are a gap.
 const BASES: [u32; 3] = [0, 3, 10];
 
 struct ImportFixture {
@@ -159,7 +159,8 @@ fn a_truncation_leaves_kafkas_hard_linked_file_unchanged() {
     );
 }
 
-/// After the deletion the open file has only one hard link left, which is Kafka's, so it must not be shortened.
+/// A reader delays the shortening of a hard-linked segment file, and a second truncation then deletes the segment. The file's only
+/// remaining link is Kafka's, so the delayed shortening must be skipped.
 #[test]
 fn a_delayed_truncation_of_a_deleted_segment_spares_kafkas_file() {
     let site = ImportFixture::new();
@@ -175,7 +176,8 @@ fn a_delayed_truncation_of_a_deleted_segment_spares_kafkas_file() {
     site.assert_unchanged();
 }
 
-/// A crash in a truncation can leave a linked segment as the last one, or as one that overlaps the next.
+/// After a crash during a truncation, a segment that is hard-linked to Kafka's file may be the log's last segment, or may overlap the next
+/// segment. In both cases ottla must modify the segment, so recovery must copy the file first.
 #[test]
 fn recovery_copies_a_hard_linked_segment_before_changing_it() {
     for end in [6, 4] {
@@ -228,11 +230,12 @@ fn preallocated_zeros_are_not_an_old_format() {
     assert_eq!(site.import().unwrap().torn_bytes, 100);
 }
 
-/// A backup's first chunk may begin below the log's start, and its batches may be further apart than one segment can span.
+/// The first batches of a backup may lie below the log start offset. A backup may also have offset gaps too large for one segment.
 #[test]
 fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
     const FAR: u32 = 3_000_000_000;
-    // A repair can leave an empty filler batch that overlaps records in an earlier backup. Borrow one for offsets 6 to 9 from an import.
+    // A repair can replace lost offsets with an empty filler batch, which may overlap records that were already backed up. To get such a
+    // batch, import a Kafka log and take the filler for its gap at offsets 6 to 9.
     let imported = ImportFixture::new();
     imported.import().unwrap();
     let filler = fs::read(imported.file("data/orders-0", 6)).unwrap();

@@ -28,7 +28,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The log as a list of batches: base offset, leader epoch, values.
+/// The expected state of the log: its start offset, and for each batch the base offset, the leader epoch and the record values.
 #[derive(Debug, Default)]
 struct Model {
     start: i64,
@@ -49,7 +49,8 @@ impl Model {
             .collect()
     }
 
-    /// R6 and KIP-101: an epoch ends at the first batch of a later epoch.
+    /// The expected end offset of the leader epoch `epoch` (invariant R6, KIP-101). That is the base offset of the first batch with a later
+    /// epoch, or the log end offset if there is no such batch.
     fn end_of(&self, epoch: u16, latest: u16) -> i64 {
         let later = self.batches.iter().find(|(_, of, _)| *of > epoch);
         match later {

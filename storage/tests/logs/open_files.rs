@@ -1,4 +1,5 @@
-//! A directory with more logs than descriptors: which files are closed, and what their readers and writers notice.
+//! Tests of a data directory with more logs than it may have open files: which segment files it closes, and how that affects reads and
+//! writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::support::*;
 
 const OPEN_FILES_MAX: usize = 6;
 
-/// A directory that may have [`OPEN_FILES_MAX`] files open, and twice as many logs with one flushed record each.
+/// A data directory that is limited to [`OPEN_FILES_MAX`] open files. `others` holds twice that many logs, with one flushed record each.
 struct CrowdedDir {
     bench: Bench,
     others: Vec<PartitionLog>,
@@ -42,7 +43,7 @@ impl CrowdedDir {
         Self::new(Arc::new(disk.mount()), Path::new("/data"))
     }
 
-    /// Reads the other logs until every file that can be closed has been closed.
+    /// Reads every log in `others` twice. Opening their files makes the directory close the idle files of the log under test.
     fn evict_idle_files(&self) {
         for log in self.others.iter().chain(&self.others) {
             assert_eq!(contents(log).len(), 1);
@@ -50,7 +51,7 @@ impl CrowdedDir {
     }
 }
 
-/// How many descriptors of this process refer to segments below `dir`.
+/// Counts the file descriptors of this process that refer to segment files in `dir` or its subdirectories.
 fn open_segment_count(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
     let all = std::fs::read_dir("/proc/self/fd").unwrap();
@@ -59,7 +60,7 @@ fn open_segment_count(dir: &Path) -> usize {
         .count()
 }
 
-/// For each offset, a file range with the batch that contains it, and that range's current bytes.
+/// Reads one batch at each offset of the log. Returns each read's `FileRange`, with a copy of its bytes for later comparison.
 fn hold_all(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
     let view = log.view();
     let hold = |at| {
@@ -115,7 +116,7 @@ fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
     disk.spend_descriptors(true);
     assert_eq!(contents(&log), written);
     disk.spend_descriptors(false);
-    // This flush was requested only so that the idle file can be closed.
+    // `evict_idle_files` could not close the unsynced file, so it caused a flush request. Make that flush fail.
     disk.fail_next_syncs(1);
     crowd.bench.dir.run_pending();
     assert!(crowd.bench.dir.failure().is_some());
@@ -137,7 +138,7 @@ fn at_the_limit_writers_are_slowed_and_refused_until_a_flush_has_ended() {
         late.append_as_follower(&records, arrival().now),
         Err(FollowerAppendError::Write(WriteError::OutOfResources))
     ));
-    // Open files are written as before, and readers are not refused.
+    // At the limit, a log whose file is already open can still append without a pause, and any log can still be read.
     assert_eq!(busy[0].view().write_pause(1), Duration::ZERO);
     append_many(&mut busy[0], 1);
     assert_eq!(contents(&waiting[1]).len(), 1);
@@ -186,7 +187,7 @@ fn another_file_under_the_name_of_a_closed_one_is_damage() {
     assert!(view.is_suspect());
 }
 
-/// S5 also holds for a range whose file had no open descriptor when it was renamed or deleted.
+/// Invariant S5: the bytes of a `FileRange` do not change, even if its file is closed and then renamed or deleted.
 #[test]
 fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
     type Change = fn(PartitionLog, &Bench) -> Option<PartitionLog>;
@@ -261,7 +262,8 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
 
 const FIRST_SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
 
-/// Returns a log that was truncated after its first batch, and an older range, which prevents the file from being shortened.
+/// Returns a log that was truncated to its first batch, and a `FileRange` read before the truncation. The segment file is not shortened
+/// until that range is dropped.
 fn truncated_log_with_reader(crowd: &CrowdedDir) -> (PartitionLog, FileRange) {
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
@@ -328,7 +330,8 @@ fn a_file_lost_during_a_truncation_leaves_the_directory_online() {
     assert!(log.view().is_suspect());
 }
 
-/// A log that waits for its truncation must not keep a descriptor, or many of them would leave none for the truncations.
+/// A log must not hold a file descriptor while its truncation is queued for the I/O thread. Otherwise many queued truncations would use up
+/// the descriptors that they need to finish.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn more_logs_than_descriptors_are_truncated_at_once() {
@@ -397,16 +400,17 @@ fn a_small_log_among_many_is_closed_and_recovered_without_more_files() {
     let bench = start();
     assert_eq!(bench.files(), files);
     let mut log = bench.create(key(0), &config).unwrap();
-    // The producer is known from the records, so its repeated batch is not stored again.
+    // There is no producer snapshot, but recovery has rebuilt the producer state from the batches. The retry is therefore deduplicated.
     send(&mut log, 1);
     assert_eq!(log.log_end(), offset(2));
-    // Only a snapshot remembers the producers of deleted records.
+    // Once records are deleted, the producer state cannot be rebuilt from the batches, so closing the log must write a snapshot.
     log.advance_log_start(offset(2));
     bench.close(log);
     assert!(bench.files().iter().any(|name| name.ends_with(".snapshot")));
 }
 
-/// Regression: a stalled response with ranges of many deleted logs held a descriptor for each, which left none for writers.
+/// Regression: a fetch response to a stalled client referred to the files of many deleted logs. Each file stayed open, which left no file
+/// descriptors for appends.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn ranges_of_deleted_logs_leave_descriptors_for_writers() {

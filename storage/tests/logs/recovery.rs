@@ -17,7 +17,8 @@ fn file(name: &str) -> PathBuf {
     Path::new(DATA).join(format!("{TOPIC}-0")).join(name)
 }
 
-/// Invariant S6: however much of the last segment's unsynced tail is missing, the log opens as a prefix that includes all flushed records.
+/// Invariant S6: a crash may lose any part of the last segment's unsynced tail. The recovered log must be a prefix of the appended records,
+/// and must include all flushed records.
 #[test]
 fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     let disk = SimDisk::new();
@@ -79,7 +80,8 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     }
 }
 
-/// Regression: a damaged last record was mistaken for a torn tail. Its replica counted as complete, and was elected on its own.
+/// A log whose tail recovery cuts off is *in doubt*: it may lack acknowledged records. Regression: a damaged last record was mistaken for
+/// an unfinished write. The replica then counted as complete, and became the leader without a comparison with other replicas.
 #[test]
 fn a_log_that_may_have_been_longer_stays_in_doubt() {
     type Harm = fn(&mut Vec<u8>, usize);
@@ -102,7 +104,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
     append_many(&mut log, 1);
     flush(&mut log);
     disk.kill();
-    // A power failure loses the later recovery points, because the journal is not synced for them.
+    // Restore the earlier partition journal, as a power failure might. The journal is not synced when only a recovery point has advanced.
     disk.plant(&journal, outdated);
 
     let is_in_doubt = |disk: &SimDisk| {
@@ -136,7 +138,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
     assert_eq!(unnoticed, [""; 0]);
 }
 
-/// Invariant S8: indexes are only caches.
+/// Invariant S8: indexes and producer snapshots are derived from the segments, so losing them changes no result of a read or a lookup.
 #[test]
 fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
     let disk = SimDisk::new();
@@ -225,7 +227,7 @@ fn snapshot(count: i32) -> Vec<u8> {
         // Epoch, last sequence, last offset, offset delta.
         body.extend([0; 2 + 4 + 8 + 4]);
         body.extend(1_000_000_i64.to_be_bytes());
-        // The coordinator's epoch and the open transaction: none.
+        // The coordinator epoch and the first offset of the open transaction. Both are -1, which means none.
         body.extend([0xff; 4 + 8]);
     }
     let mut bytes = vec![0, 1];
@@ -234,8 +236,8 @@ fn snapshot(count: i32) -> Vec<u8> {
     bytes
 }
 
-/// Regression: a log whose snapshot exceeded 64 MiB could not be opened. Seventeen new producers per second reach that size in a day. The
-/// test also checks that a damaged snapshot of that size is skipped.
+/// Regression: a log whose producer snapshot exceeded 64 MiB could not be opened. With 17 new producers per second, a snapshot reaches that
+/// size in a day. The test also checks that a damaged snapshot of that size is skipped.
 #[test]
 fn a_snapshot_may_be_of_any_size() {
     let disk = SimDisk::new();
@@ -264,7 +266,7 @@ fn a_snapshot_may_be_of_any_size() {
     }
 }
 
-/// Regression: every stop left another snapshot behind, each as large as the whole producer state.
+/// Regression: each clean shutdown wrote a full producer snapshot, and the snapshots of earlier shutdowns were never removed.
 #[test]
 fn old_snapshots_do_not_pile_up() {
     let disk = SimDisk::new();
@@ -316,7 +318,7 @@ fn leftovers_of_a_crash_are_finished_or_removed() {
     assert!(!bench.files().iter().any(odd));
 }
 
-/// If a log that has lost synced records were shortened, it would reuse their offsets for other records.
+/// Recovery must not truncate the log at a damaged record that had been synced. New records would then reuse acknowledged offsets.
 #[test]
 fn a_log_that_lost_synced_records_keeps_its_end_and_reports_their_offsets() {
     let disk = SimDisk::new();
@@ -397,7 +399,8 @@ fn a_journal_cut_at_every_byte_still_opens_every_log() {
     }
 }
 
-/// A clean log that does not match its journal record is scanned. That can happen if an operator's copy of the files was incomplete.
+/// A cleanly closed log still gets a recovery scan if its active segment's size differs from the size in the partition journal. That can
+/// happen if an operator has copied only some of the files.
 #[test]
 fn a_clean_log_with_more_bytes_than_the_journal_says_is_scanned() {
     let disk = SimDisk::new();
@@ -423,7 +426,7 @@ fn a_clean_log_with_more_bytes_than_the_journal_says_is_scanned() {
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// Appends records in three leader epochs, whose boundaries lie inside segments. Calls `each` after every append.
+/// Appends 17 records in each of the leader epochs 1 to 3, so that the epoch changes in mid-segment. Calls `each` after every append.
 fn append_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut PartitionLog)) {
     for leader in 1..=3 {
         for _ in 0..17 {
@@ -440,8 +443,8 @@ fn epoch_ends(log: &PartitionLog) -> Vec<Option<EpochEnd>> {
         .collect()
 }
 
-/// Regression (invariant R6): a scan that began inside an epoch moved that epoch's start forward, if a later epoch existed. That also moved
-/// the end of the previous epoch, so a follower that had diverged below it was not told to truncate.
+/// Regression (invariant R6): a recovery scan that began in the middle of a leader epoch, other than the last epoch, recorded its starting
+/// point as that epoch's start offset. The previous epoch then seemed to end too late, so a diverged follower was not told to truncate.
 #[test]
 fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
     let disk = SimDisk::new();
@@ -462,7 +465,7 @@ fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
     });
 }
 
-/// Invariants S8 and R6: a log knows the epochs of its records, even if the checkpoint file is missing or damaged.
+/// Invariants S8 and R6: if `leader-epoch-checkpoint` is missing or damaged, the log rebuilds its leader epochs from the batch headers.
 #[test]
 fn epochs_that_were_lost_are_found_in_the_batches() {
     let disk = SimDisk::new();
@@ -535,7 +538,8 @@ fn the_leader_epoch_checkpoint_is_replaced_atomically() {
     );
 }
 
-/// KAFKA-6264: a segment whose offsets overflow its index, written by an older release or another broker, must not prevent a start.
+/// KAFKA-6264: an older release or another broker may have written a segment with offsets more than 2^31 above its base offset. The index
+/// cannot hold such offsets, but the log must still open.
 #[test]
 fn a_segment_with_offsets_beyond_31_bits_opens() {
     let disk = SimDisk::new();
@@ -571,8 +575,8 @@ fn a_segment_with_offsets_beyond_31_bits_opens() {
     }
 }
 
-/// If the recovery point moved before the sync, recovery would trust unsynced records. After a power failure it would report missing ones
-/// as lost, and accept damaged ones without a check.
+/// Recovery assumes that all records below the recovery point were synced. If the recovery point advanced without a sync, recovery after a
+/// power failure would report unsynced records as lost to damage, or accept torn records without checking them.
 #[test]
 fn only_a_flush_moves_the_recovery_point() {
     let disk = SimDisk::new();
@@ -583,7 +587,7 @@ fn only_a_flush_moves_the_recovery_point() {
     log.request_flush();
     bench.dir.run_pending();
     append_many(&mut log, 3);
-    // Writes the log's positions to the journal.
+    // Advancing the log start offset writes the log's state, including its recovery point, to the partition journal.
     log.advance_log_start(offset(1));
     let state = bench.dir.log(key(0)).unwrap();
     assert!(state.recovery_point <= offset(3), "{state:?}");

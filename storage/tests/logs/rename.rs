@@ -1,4 +1,5 @@
-//! A closed log is renamed when another log needs its name, and is renamed back when it is opened.
+//! Tests of two logs with the same topic name and partition, as after a topic is recreated. The closed log's directory is renamed to free
+//! the name, and is renamed back when that log is opened again.
 
 use std::path::Path;
 use std::sync::Arc;

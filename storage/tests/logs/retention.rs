@@ -15,7 +15,7 @@ use crate::support::*;
 
 const DATA: &str = "/data";
 
-/// The moment at which the records of the tests were written.
+/// The timestamp of the records that `append_many` writes.
 fn write_time() -> WallMillis {
     WallMillis::from_millis(1_000_000)
 }
@@ -43,7 +43,7 @@ fn retention_by_size(bytes: u64) -> RetentionConfig {
     }
 }
 
-/// The log files of log 0, and their sizes.
+/// The name and size of each `.log` file of partition 0, including files renamed to `.log.deleted`.
 fn log_files(bench: &Bench) -> Vec<(String, u64)> {
     let dir = Path::new(DATA).join(format!("{TOPIC}-0"));
     let size = |name: &String| {
@@ -55,7 +55,7 @@ fn log_files(bench: &Bench) -> Vec<(String, u64)> {
     files.map(|name| (name.clone(), size(&name))).collect()
 }
 
-/// The name and size of the only file of a fully expired log. The name records the log end.
+/// The name and size of the empty segment file that remains when all records have expired. The file is named after the log end offset.
 fn empty_segment_at(end: u32) -> (String, u64) {
     (format!("{end:020}.log"), 0)
 }
@@ -128,7 +128,7 @@ fn retention_bytes_0_keeps_nothing_and_1_keeps_the_last_segment() {
     }
 }
 
-/// Regression: retention applied only to open logs, and startup opens none.
+/// Regression: retention applied only to open logs. A restart opens no logs, so the records of an unused partition never expired.
 #[test]
 fn a_closed_log_expires_and_stays_closed() {
     for is_killed in [false, true] {
@@ -182,8 +182,8 @@ fn a_closed_log_expires_and_stays_closed() {
     }
 }
 
-/// Regression: only the journal recorded the end of a fully expired log. Without the journal, the log restarted at offset 0, and its
-/// consumers' committed offsets lay beyond its end.
+/// Regression: once all records of a log had expired, only the partition journal stored the log end offset. If the journal was lost, the
+/// log restarted at offset 0, below the offsets that consumers had committed.
 #[test]
 fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
     let config = config(retention_by_age(Duration::from_secs(100)));
@@ -216,7 +216,8 @@ fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
         let bench = start(Arc::new(fs), Path::new(DATA)).unwrap();
         bench.recover(&config);
         let mut log = bench.create(key(0), &config).unwrap();
-        // A follower's restarted log has no epochs, so its files look as if the crash had taken its first segments.
+        // A log that `restart_at` has emptied has no leader epochs. Without the journal, recovery cannot tell it from a log that lost its
+        // first segments in the crash, so it reports the offsets below 30 as lost.
         let start = offset(if is_begun_anew { 0 } else { 30 });
         assert_eq!((log.log_start(), log.log_end()), (start, offset(30)));
         assert_eq!(log.view().holes().count(), usize::from(is_begun_anew));
@@ -237,7 +238,7 @@ fn a_failed_retention_check_is_retried() {
         log.note_high_watermark(offset(30));
         bench.settle();
         bench.close(log);
-        // Without its indexes the age of a segment is read from its batches.
+        // Damage the indexes, so that retention must open each segment file and read the timestamps from the batches.
         let dir = Path::new(DATA).join(format!("{TOPIC}-0"));
         for name in bench.files() {
             if name.ends_with("index") {
@@ -261,8 +262,9 @@ fn a_failed_retention_check_is_retried() {
     assert!((5..40).contains(&refused), "{refused} looks met it");
 }
 
-/// Regression (invariant S6): retention removed the last segment before it was synced, and later records were reported as flushed. A power
-/// failure brought part of that segment back. Recovery found a gap after it, and discarded the flushed records.
+/// Regression (invariant S6): retention removed the active segment before that segment was synced. Records in the next segment were then
+/// flushed. After a power failure, part of the removed segment reappeared. Recovery found an offset gap between the two segments, and
+/// discarded the flushed records.
 #[test]
 fn records_flushed_after_an_expired_segment_survive_a_power_failure() {
     let config = config(retention_by_age(Duration::from_secs(100)));

@@ -1,4 +1,4 @@
-//! A log recognises a retry of any of a producer's last five batches, although a snapshot keeps only the last one.
+//! Tests that a log deduplicates a retry of any of a producer's last five batches, although a producer snapshot stores only the last batch.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +33,8 @@ fn send(log: &mut PartitionLog, id: i64, number: i32) -> Result<Prepared, Prepar
     append(log, epoch(1), batch).map(|(prepared, _)| prepared)
 }
 
-/// Writes seven batches of the producer over several segments, between other producers' batches, and returns their offsets.
+/// Appends seven batches from `PRODUCER`, interleaved with other batches and spread over several segments. Returns the base offsets of the
+/// seven batches.
 fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
     let mut offsets = Vec::new();
     for number in 0..7 {
@@ -46,7 +47,8 @@ fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
     offsets
 }
 
-/// The offset that the retry of a batch gets, or `None` if it is refused as out of order.
+/// Sends batch number `number` of `PRODUCER` again. Returns the original batch's base offset if the log detects the duplicate, or `None`
+/// if the log rejects the sequence number as out of order.
 fn retry(log: &mut PartitionLog, number: i32) -> Option<i64> {
     match send(log, PRODUCER, number) {
         Ok(Prepared::Duplicate { at }) => Some(at.base_offset.get()),
@@ -63,7 +65,8 @@ fn assert_knows_last_five(log: &mut PartitionLog, offsets: &[i64]) {
     }
 }
 
-/// Regression: retries of all but the last batch were rejected as out of order, so the client raised its epoch and wrote duplicates.
+/// Regression: after a restart, only a retry of a producer's last batch was recognised. Earlier batches were rejected as out of order, so
+/// the client bumped its producer epoch and wrote them again as duplicates.
 #[test]
 fn five_batches_are_recognised_after_a_stop_or_a_kill() {
     let disk = SimDisk::new();
@@ -114,7 +117,8 @@ fn the_duplicate_search_stops_at_the_log_start() {
     assert_eq!(retry(&mut log, 4), Some(offsets[4]));
 }
 
-/// Invariant X3: a producer of a mirror's source may have had the same id.
+/// Invariant X3: a local producer's batch is never treated as a retry of a batch that a mirror copied from another cluster. The two
+/// clusters may have assigned the same producer id to different producers.
 #[test]
 fn x3_the_duplicate_search_ignores_mirrored_batches() {
     let (bench, mut log) = started(&SimDisk::new());
@@ -138,8 +142,8 @@ fn is_duplicate(log: &mut PartitionLog, batch: &[u8]) -> bool {
     matches!(prepared, Prepared::Duplicate { .. })
 }
 
-/// Regression: producers expired by their record timestamps. A retried batch with old timestamps was stored twice if an expiry check ran
-/// between the two attempts.
+/// Regression: a producer's state expired based on its record timestamps instead of the time of the append. A batch with old timestamps was
+/// therefore stored twice if an expiry check ran between the first attempt and the retry.
 #[test]
 fn a_producer_expires_by_when_the_broker_saw_it() {
     let now = arrival().now.saturating_add(3 * DAY);
@@ -172,7 +176,8 @@ fn a_producer_expires_by_when_the_broker_saw_it() {
     }
 }
 
-/// This test uses real files, because simulated ones have no modification time.
+/// After a restart, a producer's last activity is estimated from file modification times. Simulated files have no modification time, so
+/// this test uses real files.
 #[test]
 fn an_old_batch_is_recognised_for_an_hour_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();

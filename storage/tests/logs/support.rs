@@ -1,4 +1,4 @@
-//! Helpers for the log tests: a manual clock, an event recorder, batch builders, and a directory without threads.
+//! Helpers for the log tests: a manual clock, an event recorder, batch builders, and a data directory whose I/O jobs the test runs itself.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,8 @@ pub const TOPIC: &str = "orders";
 #[derive(Debug, Default)]
 pub struct TestClock {
     millis: Mutex<u64>,
-    /// How far the confirmed time lags behind the wall clock. With `None`, the wall clock is fully trusted.
+    /// How far `Clock::confirmed`, the latest time that expiry may use, lags behind `Clock::wall`. With `None`, `confirmed`
+    /// returns `WallMillis::MAX`, so it delays nothing.
     pub lag: Mutex<Option<Duration>>,
 }
 
@@ -55,7 +56,7 @@ impl Clock for TestClock {
     }
 }
 
-/// Keeps every event.
+/// Records the events that a data directory and its logs emit, for tests to inspect.
 #[derive(Debug, Default)]
 pub struct Events {
     pub partition: Mutex<Vec<(LogKey, LogEvent)>>,
@@ -83,7 +84,8 @@ impl Events {
     }
 }
 
-/// A directory without threads, with its clock, event recorder and file system.
+/// A data directory under test, with its clock, event recorder and file system. By default the directory has no I/O thread, so the test
+/// runs queued jobs with `dir.run_pending()`.
 pub struct Bench {
     pub dir: LogDir,
     pub clock: Arc<TestClock>,
@@ -127,7 +129,7 @@ pub fn start_with(
 }
 
 impl Bench {
-    /// Scans all unrecovered logs.
+    /// Runs crash recovery on every log that needs it.
     pub fn recover(&self, config: &Arc<LogConfig>) {
         self.dir.recover(config).unwrap();
     }
@@ -140,7 +142,7 @@ impl Bench {
         receiver.recv().unwrap()
     }
 
-    /// The files of log 0.
+    /// The names of the files in the log directory of partition 0.
     pub fn files(&self) -> Vec<String> {
         let dir = self.dir.path().join(format!("{TOPIC}-0"));
         self.fs
@@ -156,7 +158,8 @@ impl Bench {
         self.dir.run_pending();
     }
 
-    /// Lets a minute pass, so that dirty logs are flushed and quiet ones marked clean.
+    /// Advances the clock by 61 seconds and runs the jobs that are due. This flushes logs with unsynced writes, and marks idle logs as
+    /// clean in the partition journal.
     pub fn settle(&self) {
         // Run the pending work first, as the I/O thread would do long before the minute is over.
         self.dir.run_pending();
@@ -165,7 +168,7 @@ impl Bench {
     }
 }
 
-/// Small segments and a dense index.
+/// A log configuration with 1,000-byte segments and an index entry every 150 bytes, so that a few appends cause a roll.
 pub fn small_config() -> Arc<LogConfig> {
     let segment = SegmentConfig {
         bytes: 1000,
@@ -201,7 +204,7 @@ pub fn producer_batch(id: i64, sequence: i32, values: &[&str], timestamp: i64) -
     fill(BatchBuilder::new().producer(stamp), values, timestamp)
 }
 
-/// A batch as a leader sends it to its followers.
+/// Builds a batch that already has its base offset and leader epoch, as a follower receives it from the leader.
 pub fn placed_batch(base: Offset, epoch: LeaderEpoch, values: &[&str]) -> Vec<u8> {
     fill(
         BatchBuilder::new().base_offset(base).leader_epoch(epoch),
@@ -231,7 +234,8 @@ pub fn arrival() -> Arrival {
     }
 }
 
-/// Prepares, writes and commits one batch of a client. Its transaction, if it has one, was verified just now.
+/// Appends one client batch as the leader with the epoch `leader`. A transactional batch is treated as already verified with the
+/// transaction coordinator.
 pub fn append(
     log: &mut PartitionLog,
     leader: LeaderEpoch,
@@ -277,7 +281,7 @@ pub fn limits(bytes_max: u64) -> ReadLimits {
     }
 }
 
-/// Appends numbered records, each in its own batch.
+/// Appends `count` batches of one record each, with the values "value 0", "value 1" and so on. Returns each record's offset and value.
 pub fn append_many(log: &mut PartitionLog, count: u32) -> Vec<(i64, String)> {
     let first = log.log_end().get();
     let values: Vec<_> = (0..count).map(|i| format!("value {i}")).collect();
@@ -287,7 +291,7 @@ pub fn append_many(log: &mut PartitionLog, count: u32) -> Vec<(i64, String)> {
     (first..).zip(values).collect()
 }
 
-/// Every (offset, value) of the log, read as a consumer reads.
+/// Returns the offset and value of every record in the log, using the same read path as a fetch.
 pub fn contents(log: &PartitionLog) -> Vec<(i64, String)> {
     let view = log.view();
     let mut found = Vec::new();

@@ -18,14 +18,16 @@ use crate::age::{Opens, roll, started_on};
 use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
 use crate::support::*;
 
-/// One batch of a producer.
+/// A batch that a test appends for a producer: records, or a transaction marker.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A transactional batch: producer epoch, sequence, protocol version, and the log end when its verification began.
+    /// A transactional batch. The fields are the producer epoch, the base sequence, the transaction protocol version, and the log end
+    /// offset when the leader began to verify the transaction with its coordinator (`None` if it did not).
     Data(i16, i32, TxnVersion, Option<u32>),
-    /// An idempotent batch.
+    /// An idempotent batch outside any transaction. The fields are the producer epoch and the base sequence.
     Plain(i16, i32),
-    /// A marker: producer epoch, coordinator epoch, protocol version, and whether it commits.
+    /// A transaction marker. The fields are the producer epoch, the coordinator epoch, the transaction protocol version, and true for a
+    /// commit or false for an abort.
     Marker(i16, i32, TxnVersion, bool),
 }
 
@@ -80,11 +82,12 @@ fn append_step(
     append_as(log, epoch(1), bytes, (origin, txn)).map(|(prepared, _)| prepared)
 }
 
+/// Invariant C4: a fenced producer cannot append. The table also covers sequence numbers, unverified transactions and stale coordinators.
 #[test]
 fn c4_a_leader_validates_transactional_batches_and_markers() {
     use Step::{Data, Marker, Plain};
     let begun = Data(5, 0, V1, Some(0));
-    // In each row, all steps but the last must succeed. The text is the expected outcome of the last step.
+    // In each row, all steps but the last must succeed. The row's string is the expected outcome of the last step.
     #[rustfmt::skip]
     let table: &[(&[Step], &str)] = &[
         (&[begun], "appended"),
@@ -99,13 +102,14 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
         (&[begun, Data(6, 1, V1, Some(1))], "out of order"),
         (&[begun, Plain(5, 1)], "outside of its transaction"),
         (&[Data(5, i32::MAX, V1, Some(0)), Data(5, 0, V1, None)], "appended"),
-        // A batch that was verified before the marker came, and one that was verified after it.
+        // A batch is rejected if its transaction was verified before the latest marker was appended, and accepted if verified afterwards.
         (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(0))], "not verified"),
         (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(1))], "appended"),
         (&[begun, Marker(5, 0, V1, false), Data(5, 1, V1, None)], "not verified"),
         (&[begun, Marker(5, 0, V1, false), Data(5, 0, V1, None)], "duplicate"),
         (&[begun, Marker(5, 0, V1, true), Plain(5, 1)], "appended"),
-        // In version 2, the marker's new epoch fences late batches, so the next transaction may be verified before the marker arrives.
+        // With transaction protocol version 2, a marker bumps the producer epoch, which fences late batches. The next transaction may
+        // therefore be verified before the marker arrives.
         (&[begun, Marker(6, 0, V2, false), Data(5, 1, V2, Some(2))], "old epoch"),
         (&[begun, Marker(6, 0, V2, true), Data(6, 0, V2, Some(1))], "appended"),
         (&[begun, Marker(6, 0, V2, true), Data(6, 1, V2, Some(2))], "out of order"),
@@ -140,7 +144,8 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
     }
 }
 
-/// A log forgets the offsets of its markers when it is closed, for example to move to another directory.
+/// A reopened log does not know the offsets of its transaction markers. It must therefore reject a batch whose transaction was verified at
+/// an earlier log end offset, because a marker may have ended the transaction since.
 #[test]
 fn a_verification_does_not_outlast_a_reopening() {
     let (_disk, bench, mut log) = open(&small_config());
@@ -151,6 +156,7 @@ fn a_verification_does_not_outlast_a_reopening() {
     assert!(append_step(&mut log, 1, Step::Data(5, 0, V1, Some(1)), "k").is_ok());
 }
 
+/// Invariant R7: the last stable offset passes a transaction only when the transaction's marker is below the high watermark.
 #[test]
 fn r7_a_transaction_is_stable_once_its_marker_is_committed() {
     let (_disk, _bench, mut log) = open(&small_config());
@@ -207,7 +213,8 @@ fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
     seen
 }
 
-/// The offsets of the committed records and the start of the first open transaction, computed from the batches without any index.
+/// Computes the expected results by scanning the batches and markers, without the transaction index. Returns the offsets of the committed
+/// records below the last stable offset, and the last stable offset itself.
 fn committed_by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
     let (view, mut open, mut committed) = (log.view(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
     let mut at = view.log_start();
@@ -254,8 +261,8 @@ fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
     append_step(log, id, step, &rng.below(30).to_string()).unwrap();
 }
 
-/// Runs one random history, and returns the number of successful cleaner rounds. With `has_cheap_rolls`, compaction is enabled only after
-/// the last restart, because a compacted log would never skip a producer snapshot.
+/// Runs one random sequence of operations and crashes, and returns the number of successful cleaning rounds. `has_cheap_rolls` lets a
+/// segment roll skip its producer snapshot. Compacted logs never skip a snapshot, so in that mode only the last run enables compaction.
 fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();
@@ -273,12 +280,12 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
         bench.recover(&config);
         let mut log = bench.create(key(0), &config).unwrap();
         if has_cheap_rolls {
-            // With these producers, a snapshot is written for about every fourth segment.
+            // Add 15 producers. They make the producer snapshot so large that only about every fourth roll writes a snapshot.
             for id in 10..25 {
                 append_step(&mut log, id, Step::Marker(0, 0, V1, true), "k").unwrap();
             }
         }
-        // Records that the cleaner has seen as committed must not be removed by a truncation or a crash.
+        // The test never truncates below `committed`. The cleaner may have processed those records, and assumes that they are permanent.
         let mut committed = log.log_end();
         for _ in 0..40 {
             log.note_high_watermark(log.log_end());
@@ -322,7 +329,7 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
                 4 if is_compacted => {
                     settle(&mut log, &bench);
                     committed = log.log_end();
-                    // A small map ends a round in the middle of a segment.
+                    // A small offset map fills up early, so that the cleaning round stops in the middle of a segment.
                     let map_bytes = if rng.chance(50) { 256 } else { 1 << 16 };
                     let report = clean_with(
                         &mut log,
@@ -350,7 +357,8 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
     cleaned
 }
 
-/// The index of aborted transactions agrees with the markers after any sequence of rolls, truncations, deletions, rounds and crashes.
+/// Invariants R7 and S8: the index of aborted transactions agrees with the log's markers after any sequence of rolls, truncations,
+/// deletions, compactions and crashes.
 #[test]
 fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     let seeds = std::env::var("OTTLA_SEEDS")
@@ -363,15 +371,15 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     }
 }
 
-/// Regression: a roll's job ran out of descriptors, and was retried after the next roll's job. The retry deleted the flag file for aborted
-/// transactions, so consumers got the aborted record after a restart.
+/// Invariant S8: aborted transactions are still known after a restart. Regression: the I/O job of one roll ran out of descriptors, and was
+/// retried after the job of the next roll. The retry deleted the `has-aborted-transactions` file, so consumers received an aborted record.
 #[test]
 fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
     let (disk, config) = (SimDisk::new(), config());
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &config).unwrap();
     let roll = |log: &mut PartitionLog, producer| {
-        // A little more than a segment holds.
+        // Fifteen batches are slightly more than one segment holds, so the log rolls.
         for sequence in 0..15 {
             append_step(log, producer, Step::Plain(0, sequence), "k").unwrap();
         }
@@ -394,7 +402,8 @@ fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
     assert_eq!(read_committed(&log, 1 << 20), expected);
 }
 
-/// Regression: the time lag of a fully caught-up consumer grew forever, because a marker followed its offset.
+/// Regression: a consumer had read every record, but a transaction marker followed its committed offset. The marker counted as unread, so
+/// the consumer's lag in seconds grew forever.
 #[test]
 fn markers_and_aborted_batches_do_not_count_as_unread_records() {
     use Step::{Data, Marker};
@@ -437,7 +446,7 @@ fn a_roll_reads_no_transaction_index_of_an_older_segment() {
     assert_eq!(count(".txnindex"), count(".log") - 1);
 }
 
-/// Small segments, of which retention keeps about two.
+/// A log configuration with 1,000-byte segments and a `retention.bytes` of 1,500, so that about two segments are kept.
 fn short_retention_config() -> Arc<LogConfig> {
     let retention = RetentionConfig {
         bytes: Some(1500),
@@ -449,8 +458,9 @@ fn short_retention_config() -> Arc<LogConfig> {
     })
 }
 
-/// Regression: writing a postponed snapshot deleted the flag file for aborted transactions before the new log start was durable. A power
-/// failure then brought the aborted record back as a committed one.
+/// Invariant R7: a `read_committed` consumer never receives an aborted record. Regression: retention wrote a producer snapshot that a roll
+/// had skipped, which deleted the `has-aborted-transactions` file before the new log start offset was durable. After a power failure, the
+/// aborted record was back in the log and looked committed.
 #[test]
 fn r7_a_power_cut_during_retention_forgets_no_abort_and_no_producer() {
     const PRODUCERS: usize = 150;

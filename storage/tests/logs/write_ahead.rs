@@ -1,4 +1,5 @@
-//! Tests of the write-ahead log: many logs share one sync, its files are bounded and get removed, and its records survive faults.
+//! Tests of the write-ahead log: many partition logs share one sync, write-ahead files are limited in size and get removed, and flushed
+//! records survive disk faults.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -21,7 +22,8 @@ const FILE_BYTES: usize = 64 << 10;
 /// The number of records that each log has in its synced segment when a test begins.
 const SYNCED: u32 = 2;
 
-/// Logs whose next flushes use the write-ahead log.
+/// A data directory with the write-ahead log enabled. Its logs already have a synced segment, so their next small flushes go to
+/// the write-ahead log.
 struct WalFixture {
     disk: SimDisk,
     bench: Bench,
@@ -54,7 +56,7 @@ fn position_of(text: &str, bytes: &[u8]) -> Option<usize> {
     windows.position(|it| it == text.as_bytes())
 }
 
-/// Starts at a feature level without the write-ahead log, and opens log 0.
+/// Starts the data directory on `disk` with the write-ahead log disabled, runs recovery, and opens the log of partition 0.
 fn restart(disk: &SimDisk) -> (Bench, PartitionLog) {
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = Arc::new(LogConfig::default());
@@ -63,7 +65,7 @@ fn restart(disk: &SimDisk) -> (Bench, PartitionLog) {
     (bench, log)
 }
 
-/// The values of the records after the first [`SYNCED`].
+/// The log's record values, without the first [`SYNCED`] records, which the fixture wrote.
 fn later_values(log: &PartitionLog) -> Vec<String> {
     let records = contents(log).into_iter().skip(SYNCED as usize);
     records.map(|(_, value)| value).collect()
@@ -96,7 +98,7 @@ impl WalFixture {
         }
     }
 
-    /// Appends a record to each log, flushes them, and returns the number of synced files.
+    /// Appends one record to each log and flushes all the logs. Returns the number of file syncs that this took.
     fn write(&mut self, value: &str) -> u64 {
         let before = self.disk.counts().file_syncs;
         self.append(value);
@@ -114,7 +116,7 @@ impl WalFixture {
     }
 }
 
-/// A disk on which three acknowledged records of log 0 are only in the write-ahead log.
+/// Returns a disk after a power failure. Three flushed records of partition 0 are in the write-ahead log, but missing from the segment.
 fn after_power_failure() -> SimDisk {
     let mut site = WalFixture::with_logs(1);
     for value in ["first", "second", "third"] {
@@ -219,8 +221,8 @@ fn a_log_that_is_set_aside_keeps_its_flushed_records() {
     }
 }
 
-/// Invariant S7: a failed sync is final, whether it is that of the write-ahead log or that of a segment with records in the write-ahead
-/// log.
+/// Invariant S7: a failed sync takes the data directory offline, and the write-ahead file is kept. The test fails the sync of a write-ahead
+/// file, and the sync of a segment that has entries in a write-ahead file.
 #[test]
 fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
     for is_retiring in [false, true] {
@@ -269,7 +271,8 @@ fn a_replay_that_finds_no_space_keeps_the_files() {
     assert_eq!(later_values(&restart(&disk).1).len(), 3);
 }
 
-/// Regression: after the write-ahead log was drained, the next flush synced every log's own segment again.
+/// Closing a log that has write-ahead entries removes all write-ahead files. Regression: the next flush then synced each log's segment,
+/// instead of creating a new write-ahead file and syncing that.
 #[test]
 fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
     let mut site = WalFixture::with_logs(100);
@@ -279,7 +282,8 @@ fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
     assert_eq!(site.write("after"), 2);
 }
 
-/// Regression: the cleaner drained the whole write-ahead log because of entries for the active segment, which it does not touch.
+/// Regression: the cleaner forced the removal of all write-ahead files if its log had any entries. That is unnecessary for entries of the
+/// active segment, which the cleaner does not modify.
 #[test]
 fn compacting_old_segments_needs_no_drain() {
     let mut site = WalFixture::with_logs(1);
@@ -296,12 +300,12 @@ fn compacting_old_segments_needs_no_drain() {
     assert!(site.wal_contains("active"));
 }
 
-/// Under load, entries go to a new file while the segments of the old one are still being synced.
+/// Under load, two write-ahead files exist at once: new entries go to the new file while the old file's segments are being synced.
 #[test]
 fn a_power_failure_with_two_files_loses_nothing() {
-    /// Copies of the disk taken while two write-ahead files existed, each with the flushed end of its logs.
+    /// Copies of the disk taken while two write-ahead files existed. Each copy comes with the offset up to which the logs were flushed.
     type Moments = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
-    /// Appends from a job of the directory, so that flushes come between its other jobs.
+    /// Appends to every log, and then queues itself as an I/O job. The flushes therefore interleave with the jobs that remove the old file.
     fn keep_writing(
         bench: Arc<Bench>,
         disk: SimDisk,
@@ -342,7 +346,8 @@ fn a_power_failure_with_two_files_loses_nothing() {
 
 #[test]
 fn a_replay_may_use_the_space_of_the_ballast() {
-    /// Lifts the space limit once the reserve file is deleted. The simulated disk does not count the bytes of a removed file as free.
+    /// Lifts the disk's space limit once `.ballast`, the file that reserves emergency space, has been deleted. The simulated disk does not
+    /// free the space of a removed file by itself.
     fn free_with_ballast(disk: SimDisk) {
         disk.clone().during_next_write(move || {
             if disk.read(&Path::new(DATA).join(".ballast")).is_some() {
@@ -359,7 +364,7 @@ fn a_replay_may_use_the_space_of_the_ballast() {
     assert_eq!(later_values(&restart(&disk).1).len(), 3);
 }
 
-/// Invariant S10: damage costs only the batches that it touches.
+/// Invariant S10: a damaged write-ahead entry loses only its own batches, and their offsets are reported as lost.
 #[test]
 fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     let disk = after_power_failure();
@@ -373,7 +378,8 @@ fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     assert_eq!(log.log_end(), offset(SYNCED + 3));
 }
 
-/// Regression: a replay discarded the entries of a lost segment, which were the last copy of their records.
+/// Regression: if a segment file was missing, the replay discarded that segment's write-ahead entries, although they held the only
+/// remaining copy of some records.
 #[test]
 fn a_lost_segment_gets_the_records_of_its_entries_back() {
     for lost in [segment(0).as_path(), segment(0).parent().unwrap()] {
@@ -386,7 +392,8 @@ fn a_lost_segment_gets_the_records_of_its_entries_back() {
     }
 }
 
-/// S10. The journal's record of a segment's first flush must be durable, because an empty segment looks like a truncation.
+/// Invariant S10: the log end offset survives the loss of a segment. For that, the partition journal must be synced at a segment's first
+/// flush. If the journal still recorded the segment as empty, the replay would assume a truncation and ignore the segment's entries.
 #[test]
 fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
     for seed in 0..10 {
@@ -439,7 +446,8 @@ fn no_damage_to_a_file_loses_a_record_in_silence() {
     }
 }
 
-/// S11. A rebuilt journal uses the log start as the recovery point, although the records below it were never synced in their segment.
+/// Invariant S11: a damaged partition journal loses no records. The rebuilt journal uses the log start offset as the recovery point. The
+/// records below that offset were never synced in the segment, so the replay must not skip their entries.
 #[test]
 fn entries_are_replayed_even_if_the_journal_is_damaged() {
     let mut site = WalFixture::with_logs(1);

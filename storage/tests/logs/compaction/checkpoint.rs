@@ -1,5 +1,5 @@
-//! The cleaner's checkpoint must never apply to another log, or to records that replaced the cleaned ones. A range that wrongly counts as
-//! clean would keep the records that its tombstones should delete.
+//! Tests of `cleaner-offset-checkpoint`, which records up to which offset each log is compacted. An entry must never apply to another log,
+//! or to records appended after a truncation. The cleaner would treat those records as compacted, and would keep values that they delete.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::support::*;
 
 use super::support::*;
 
-/// Writes 40 values of one key. A round keeps only the last, provided that it treats them as dirty.
+/// Appends 40 values for one key, and seals their segments. Compaction keeps only the last value, unless the cleaner's checkpoint wrongly
+/// says that these offsets are already compacted.
 fn write_one_key_repeatedly(log: &mut PartitionLog, bench: &Bench) {
     for round in 0..40 {
         put(log, &[("a", Some(&format!("value {round}")))]);
@@ -65,7 +66,8 @@ fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     assert_eq!(offsets_of(&records(&log), "a"), [39]);
 }
 
-/// A replica that is moved away and back has the same `LogKey` as before.
+/// A replica that is reassigned to another broker and back gets a new log with the same `LogKey`. The cleaner's checkpoint for the deleted
+/// log must not apply to the new log.
 #[test]
 fn a_replica_that_returns_is_compacted_from_its_start() {
     let (_disk, bench, mut log) = open(&config());
@@ -78,7 +80,7 @@ fn a_replica_that_returns_is_compacted_from_its_start() {
     assert_eq!(offsets_of(&records(&log), "a"), [39]);
 }
 
-/// Startup drops the checkpoint entry of a log that the journal does not list, because the log was lost or set aside.
+/// At startup, the cleaner's checkpoint drops the entry of any log that the partition journal does not list, such as a log that was lost.
 #[test]
 fn the_entry_of_an_unknown_log_is_dropped() {
     let (disk, bench, log) = open(&config());
@@ -91,8 +93,8 @@ fn the_entry_of_an_unknown_log_is_dropped() {
     assert_eq!(checkpoint(&disk), format!("0\n1\n{TOPIC} 0 0\n"));
 }
 
-/// Regression: a truncation updates the journal before the checkpoint. A crash in between left a cleaned offset above the log end, which
-/// was trusted once the log had grown past it.
+/// Regression: a truncation updates the partition journal before the cleaner's checkpoint. A crash between the two updates left the
+/// checkpointed offset above the log end. Once the log had grown past that offset, the new records below it counted as compacted.
 #[test]
 fn a_crash_during_truncation_marks_no_dirty_range_as_clean() {
     let mut cuts = 0;

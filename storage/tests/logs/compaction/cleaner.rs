@@ -1,4 +1,4 @@
-//! Tests of how the cleaner's threads choose the next log, and when they skip one.
+//! Tests of how the cleaner's threads choose the next log to compact, and when they skip a log.
 
 use std::fmt;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn sleep_millis(millis: u64) {
     thread::sleep(Duration::from_millis(millis));
 }
 
-/// Starts the cleaner over a directory, which has no threads of its own.
+/// Starts one cleaner thread for the data directory of `bench`. The directory has no I/O thread, so the test must run the directory's jobs.
 fn start_cleaner(bench: Bench) -> RunningCleaner {
     let config = CleanerConfig {
         threads: 1,
@@ -55,7 +55,8 @@ fn start_cleaner(bench: Bench) -> RunningCleaner {
 }
 
 impl RunningCleaner {
-    /// Does the work of the partition drivers and the I/O thread until `is_done`. Returns false after a timeout.
+    /// Answers the cleaner's requests to `logs` and runs the directory's I/O jobs, as a broker would, until `is_done` returns true. Returns
+    /// false if that has not happened after about 20 seconds.
     fn serve(
         &self,
         logs: &mut [&mut PartitionLog],
@@ -83,8 +84,8 @@ fn open_with_ballast() -> (SimDisk, Bench) {
     (disk, bench.unwrap())
 }
 
-/// Regression: the dirtiest log was retried forever although its copy did not fit on the disk, which starved all other logs. A copy could
-/// also use up the last free space, so that appends failed.
+/// Regression: the cleaner kept retrying the dirtiest log although the disk had no room for a compacted copy of its segments. No other log
+/// was compacted. Writing the copy could also use up the last free space, so that appends failed.
 #[test]
 fn a_log_too_large_to_copy_does_not_starve_the_others() {
     let (disk, bench) = open_with_ballast();
@@ -146,7 +147,7 @@ fn the_cleaner_skips_a_full_disk() {
     running.cleaner.stop();
 }
 
-/// Simulates a hung disk: the writer accepts cleaned copies, but their files are never swapped in.
+/// Simulates a hung disk. The log accepts the cleaner's compacted segments, but the I/O jobs that would rename their files never run.
 struct HungDisk<'a> {
     log: &'a mut PartitionLog,
     bench: &'a Bench,
@@ -175,7 +176,8 @@ impl Waiting for HungDisk<'_> {
     }
 }
 
-/// Regression: the cleaner's thread waited forever for a swap on a hung disk, so no log in any directory was cleaned.
+/// Regression: on a hung disk, the cleaner's thread waited forever for compacted segments to be renamed into place. That stopped compaction
+/// in all data directories.
 #[test]
 fn a_hung_disk_does_not_block_the_cleaner() {
     for goes_offline in [false, true] {
@@ -196,7 +198,7 @@ fn a_hung_disk_does_not_block_the_cleaner() {
         if goes_offline {
             assert!(hanging.pauses <= 2, "{} pauses", hanging.pauses);
         } else {
-            // The swap completes late, and the next round continues from there.
+            // The disk recovers and the pending renames complete. The next cleaning round compacts the rest of the log.
             bench.dir.run_pending();
             clean(&mut log, &bench);
             assert_eq!(offsets_of(&records(&log), "a"), [39]);

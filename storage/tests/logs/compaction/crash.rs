@@ -1,4 +1,4 @@
-//! Tests of crashes during compaction, at every step of a round and in random histories.
+//! Tests of crashes during compaction: at every disk operation of a cleaning round, and in random sequences of operations.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use crate::support::*;
 
 use super::support::*;
 
-/// Invariant S6: after a power failure or a kill at any disk operation, the log has the latest value of each key, and no record that it did
-/// not have before.
+/// Invariant S6: after a power failure or a process kill at any disk operation of the cleaner, the log still has the latest value of each
+/// key. Every record in the recovered log was also in the log before the crash.
 #[test]
 fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
-    // A larger segment size makes the round merge small segments, so that one swap removes several files.
+    // A larger segment size makes the cleaner merge small segments, so that one compacted segment replaces several files.
     let larger = SegmentConfig {
         bytes: 3000,
         ..config().segment.clone()
@@ -83,7 +83,7 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
     assert!(steps > 150, "{steps} steps");
 }
 
-/// Every record that was appended. The compacted log must hold the latest record of each key below its log end.
+/// The expected contents of the log without compaction. For each key, the real log must have the same latest value as `appended`.
 #[derive(Debug, Default)]
 struct Model {
     appended: Vec<Found>,
@@ -107,7 +107,7 @@ impl Model {
     }
 }
 
-/// One run of the process, which appends, cleans and closes at random, and then exits without a clean stop.
+/// Simulates one run of the broker. It recovers the log, then appends, compacts and reopens at random, and ends without a clean shutdown.
 fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = Arc::new(LogConfig {

@@ -1,4 +1,4 @@
-//! A log that nobody writes to loses its tombstones and markers, and then needs no more rounds.
+//! Tests that the cleaner removes expired tombstones and transaction markers from a log without appends, and then leaves the log alone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::support::*;
 use super::transactions::{end_txn, markers, txn_batch};
 use crate::support::*;
 
-/// Runs rounds for as long as one is due, and returns their number.
+/// Runs cleaning rounds until the log is no longer due for compaction. Returns the number of rounds.
 fn run_cleaner(log: &mut PartitionLog, bench: &Bench) -> usize {
     let compacted = compacted(bench, log.key());
     for rounds in 0..5 {
@@ -31,7 +31,7 @@ fn write_tombstone_and_clean(log: &mut PartitionLog, bench: &Bench) {
     assert_eq!(run_cleaner(log, bench), 1);
 }
 
-/// Regression: only dirty records made a round due, so an expired tombstone stayed until more records were written.
+/// Regression: only uncompacted records triggered a cleaning round, so an expired tombstone stayed until more records were appended.
 #[test]
 fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
     for is_reopened in [false, true] {
@@ -68,7 +68,7 @@ fn a_truncation_above_the_clean_part_causes_no_round() {
     assert_eq!(run_cleaner(&mut log, &bench), 0);
 }
 
-/// Invariant R10: a tombstone stays until every replica has cleaned past it.
+/// Invariant R10: a tombstone is kept until every replica has compacted its own log beyond the tombstone's offset.
 #[test]
 fn a_tombstone_that_another_replica_needs_causes_no_round() {
     let (_disk, bench, mut log) = open(&config());
@@ -118,7 +118,7 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     };
     let day = Duration::from_hours(24);
     let week = config.segment.age;
-    // Three rounds remove the values, the tombstone and the marker, in that order.
+    // The first cleaning round removes the deleted and aborted values, the second the tombstone, and the third the abort markers.
     assert_eq!(
         [day, week, day, day, week].map(&mut rounds_after),
         [0, 1, 1, 1, 0]
@@ -128,7 +128,7 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     assert_eq!(markers(&log), []);
 }
 
-/// This is the workload of the two internal topics, whose keys are constantly created and deleted.
+/// This imitates `__consumer_offsets` and `__transaction_state`, whose keys are constantly created and deleted.
 #[test]
 fn a_steady_churn_of_keys_and_transactions_does_not_grow_the_log() {
     let (_disk, bench, mut log) = open(&config());

@@ -1,4 +1,4 @@
-//! Helpers for the cleaner's tests. They write keyed records, run a round on the test's thread, and read the result.
+//! Helpers for the log cleaner's tests. They append keyed records, compact the log on the test's own thread, and read the result.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -70,7 +70,8 @@ pub(super) fn fill(log: &mut PartitionLog) {
     }
 }
 
-/// Commits and flushes all records, and lets the journal record the new recovery point.
+/// Makes the sealed segments eligible for compaction. Raises the high watermark to the log end, flushes the log, and lets the partition
+/// journal record the new recovery point.
 pub fn settle(log: &mut PartitionLog, bench: &Bench) {
     log.note_high_watermark(log.log_end());
     log.request_flush();
@@ -91,11 +92,12 @@ pub fn tools() -> CleanTools {
 
 pub(super) type Before<'a> = dyn FnMut(&mut PartitionLog, &Bench, u32) + 'a;
 
-/// Does the work of the partition's driver and of the I/O thread whenever the round waits for them.
+/// Stands in for the broker's other threads. Whenever the cleaner waits, this answers the cleaner's requests to `log` and runs the data
+/// directory's pending I/O jobs.
 pub(super) struct Serving<'a> {
     pub(super) log: &'a mut PartitionLog,
     pub(super) bench: &'a Bench,
-    /// Called each time the round waits, before the writer answers. It receives the number of waits so far.
+    /// A hook that runs each time the cleaner waits, before the log answers the cleaner. Its last argument counts the waits, from 1.
     pub(super) before: Box<Before<'a>>,
     pub(super) count: u32,
 }
@@ -151,7 +153,7 @@ pub(super) struct Found {
     pub(super) value: Option<String>,
 }
 
-/// Every batch of the log, read as a consumer reads.
+/// Returns the header and the bytes of every batch in the log, using the same read path as a fetch.
 pub(super) fn batches(log: &PartitionLog) -> Vec<(BatchHeader, Vec<u8>)> {
     let view = log.view();
     let mut found = Vec::new();
@@ -192,7 +194,7 @@ pub(super) fn records(log: &PartitionLog) -> Vec<Found> {
     found
 }
 
-/// The last value of each key; keys whose last record is a tombstone are not there.
+/// Maps each key to the offset and value of its last record. A key whose last record is a tombstone is left out.
 pub(super) fn latest(records: &[Found]) -> BTreeMap<String, (i64, String)> {
     let mut latest = BTreeMap::new();
     for Found { offset, key, value } in records {

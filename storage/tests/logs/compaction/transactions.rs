@@ -1,4 +1,5 @@
-//! Tests of compacting transactions. Aborted records are removed, committed ones are compacted normally, and undecided ones are kept.
+//! Tests of compacting transactions. Aborted records are removed, committed records are compacted normally, and the records of open
+//! transactions are kept.
 
 use std::time::Duration;
 
@@ -60,7 +61,8 @@ pub(super) fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     control.map(of).collect()
 }
 
-/// An open transaction is not cleaned. An aborted transaction loses its records first, and its marker once no record is left.
+/// The cleaner leaves an open transaction alone. For an aborted transaction, it removes the records first, and the abort marker in a later
+/// cleaning round.
 #[test]
 fn aborted_records_are_removed_first_and_their_marker_later() {
     let (_disk, bench, mut log) = open(&config());
@@ -88,7 +90,7 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     .unwrap();
     end_txn(&mut log, 1, false);
     end_txn(&mut log, 2, true);
-    // A transaction whose marker lies after the cleaned range.
+    // Producer 3's record is in a segment that will be compacted, but its abort marker is in the next segment.
     append(
         &mut log,
         epoch(1),
@@ -119,7 +121,7 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     assert_eq!(values(&found, "a"), ["committed before"]);
     assert_eq!(values(&found, "b"), ["b"]);
     assert_eq!(values(&found, "t"), ["in a transaction"]);
-    // All markers stay, because this round still found records of their transactions.
+    // All three markers are kept, because their transactions still had records when this cleaning round began.
     assert_eq!(
         markers(&log)
             .iter()
@@ -129,7 +131,8 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     );
     assert!(markers(&log).iter().all(|(_, _, has_horizon)| !has_horizon));
 
-    // Producer 1 now has only an empty batch, which was kept as its last one. Expire the producers, so that it can be removed too.
+    // The cleaner kept producer 1's last batch, without records, to preserve its sequence number. Expire the producers, so that the
+    // cleaner can remove that batch too.
     end_txn(&mut log, 4, true);
     bench.clock.advance(Duration::from_hours(48));
     log.expire_producers(WallMillis::from_millis(1_000_000 + 48 * 3_600_000));
@@ -159,12 +162,13 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     assert_eq!(values(&records(&log), "t"), ["in a transaction"]);
 }
 
-/// Regression: the scan that builds the offset map missed an abort marker. It treated the producer's later records as aborted too, so they
-/// superseded nothing.
+/// Regression: the cleaner missed an abort marker while it built its offset map. It then treated the producer's later, committed records as
+/// aborted, so older values of their keys were not removed.
 #[test]
 fn records_committed_after_an_abort_supersede_older_values() {
     let (_disk, bench, mut log) = open(&config());
-    // The first batch of an epoch is kept, so the second round also sees this transaction, below its first dirty offset.
+    // The cleaner keeps the header of a leader epoch's first batch. The second cleaning round therefore also sees this aborted
+    // transaction, in the part of the log that is already compacted.
     append(
         &mut log,
         epoch(1),
@@ -189,8 +193,8 @@ fn records_committed_after_an_abort_supersede_older_values() {
     }
 }
 
-/// A marker above the high watermark may still be truncated or replaced, so the round must ignore it. Regression: the round then treated
-/// the transaction as committed, and removed values that only aborted records had overwritten.
+/// The cleaner ignores a transaction marker above the last stable offset, because the marker may still be truncated. Regression: the
+/// cleaner then treated the aborted transaction as committed, and removed older values of the transaction's keys.
 #[test]
 fn cleaning_stops_at_an_undecided_transaction() {
     let (_disk, bench, mut log) = open(&config());
@@ -205,7 +209,7 @@ fn cleaning_stops_at_an_undecided_transaction() {
     .unwrap();
     fill(&mut log);
     fill(&mut log);
-    // The last stable offset stays before the marker.
+    // Producer 2's open transaction holds the last stable offset below producer 1's abort marker.
     append(&mut log, epoch(1), txn_batch(2, 0, &[("c", Some("open"))])).unwrap();
     end_txn(&mut log, 1, false);
     settle(&mut log, &bench);
@@ -213,7 +217,7 @@ fn cleaning_stops_at_an_undecided_transaction() {
     assert_eq!(report.first_dirty, began);
     assert_eq!(offsets_of(&records(&log), "a"), [2, 3]);
     assert_eq!(offsets_of(&records(&log), "b"), [1]);
-    // Another round can do nothing until the transaction's outcome is stable.
+    // Another cleaning round makes no progress until the last stable offset has passed producer 1's abort marker.
     let refused = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::Aborted), "{refused}");
     end_txn(&mut log, 2, true);

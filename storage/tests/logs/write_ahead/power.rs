@@ -1,7 +1,7 @@
-//! The power fails at every call of one workload, and again during the recovery. No acknowledged record is lost (invariant S6), and no
-//! removed record returns (invariant S12).
+//! Runs one workload many times, with a power failure at a different disk operation each time, and a second failure during recovery. No
+//! acknowledged record may be lost (invariant S6), and no removed record may reappear (invariant S12).
 //!
-//! The workload stops at the power failure: each step returns `None` from then on.
+//! The methods of `Workload` return `None` once the power has failed, which stops the workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,10 +19,10 @@ use uuid::Uuid;
 use crate::compaction::support::{clean_with, config, keyed, tools};
 use crate::support::*;
 
-/// An offset and a value. No value is used twice.
+/// A record's offset and value. Values are unique, so a truncated record differs from a later record at the same offset.
 type Record = (i64, String);
 
-/// The records that a log must hold after a power failure, and those that it may hold.
+/// The expected contents of a log after a power failure: every record in `required`, and no record outside `allowed`.
 #[derive(Default)]
 struct ExpectedRecords {
     required: BTreeSet<Record>,
@@ -32,7 +32,7 @@ struct ExpectedRecords {
 struct Workload {
     disk: SimDisk,
     dirs: Vec<Bench>,
-    /// Each open log, and the index of its directory.
+    /// Each open log, with the position of its data directory in `dirs`.
     logs: BTreeMap<LogKey, (PartitionLog, usize)>,
     promises: BTreeMap<LogKey, ExpectedRecords>,
     epoch: u16,
@@ -111,7 +111,8 @@ impl Workload {
         Some(())
     }
 
-    /// Runs the directories' pending work, and treats every flushed record as acknowledged.
+    /// Runs the pending I/O jobs of both data directories, and adds newly flushed records to `required`. Returns `None` if the power
+    /// failed.
     fn run_pending_work(&mut self) -> Option<()> {
         let ends = |logs: &BTreeMap<LogKey, (PartitionLog, usize)>| -> Vec<i64> {
             let logs = logs.values();
@@ -134,7 +135,7 @@ impl Workload {
         self.run_pending_work()
     }
 
-    /// Appends one record to each log. All records have the same key, so that the cleaner finds work.
+    /// Appends one record to each log, and requests a flush. All records have the same key, so that compaction has records to remove.
     fn append(&mut self) -> Option<()> {
         for (key, (log, _)) in &mut self.logs {
             self.written += 1;
@@ -173,8 +174,8 @@ impl Workload {
         &mut self.logs.get_mut(&key).unwrap().0
     }
 
-    /// Runs `removal` and updates the expectations. Records that fail `is_kept` may be lost once it begins, and must stay gone once its
-    /// file work has finished.
+    /// Runs `removal`, which removes the records whose offsets fail `is_kept`. Those records are no longer `required` once the removal
+    /// begins, and no longer `allowed` once its I/O jobs have finished.
     fn remove(
         &mut self,
         key: LogKey,
@@ -262,7 +263,8 @@ impl Workload {
         self.run_pending_work()
     }
 
-    /// Recovers the disk, and checks that each copy of each log has all required records and only allowed ones.
+    /// Runs recovery on `disk`, and asserts that each log has all `required` records and only `allowed` records. If a move has left a log
+    /// in both data directories, both copies are checked.
     fn check(&self, disk: &SimDisk, case: &str) {
         let dirs = start_dirs(disk).unwrap();
         for (key, promise) in &self.promises {
