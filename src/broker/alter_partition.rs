@@ -32,7 +32,7 @@ use super::controller_channel::ControllerChannel;
 /// requests. A broker restart causes thousands of proposals, and each request becomes a Raft entry that every node must apply.
 const BATCHING_PAUSE: Duration = Duration::from_millis(50);
 /// The timeout of one request, including the time to find the controller.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of ISR proposals in one request. A larger request would delay the proposals that are queued behind it.
 const BATCH_MAX: usize = 1_000;
 
@@ -117,14 +117,14 @@ async fn send_proposals(
     };
     let request = request(broker.id, epoch, &asked);
     tracing::debug!(partitions = asked.len(), "asks for other in-sync sets");
-    let body = match channel.ask(&request, CALL_WITHIN).await {
+    let body = match channel.ask(&request, REQUEST_TIMEOUT).await {
         Ok(answered) => {
             // Before passing on the results, wait until this broker has applied the controller's metadata version. Otherwise an ISR that
             // is too small for a raised min.insync.replicas could commit records under the old value.
             let mut applied = broker.applied.subscribe();
             let is_there = applied.wait_for(|applied| *applied >= answered.version);
             // After a timeout, the proposals are resent. That is harmless, and a longer wait would delay the other proposals.
-            if !matches!(timeout(CALL_WITHIN, is_there).await, Ok(Ok(_))) {
+            if !matches!(timeout(REQUEST_TIMEOUT, is_there).await, Ok(Ok(_))) {
                 return false;
             }
             answered.body
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_names_every_partition_once_and_the_leader_by_its_own_epoch() {
+    fn a_request_lists_each_partition_once_with_the_leaders_current_broker_epoch() {
         let mut waiting = PendingProposals::new();
         for (topic, partition) in [(200, 1), (100, 0), (200, 0), (100, 0)] {
             queue_proposal(&mut waiting, proposal(topic, partition));

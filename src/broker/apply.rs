@@ -58,7 +58,7 @@ pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> To
 
 /// The effective configuration of one partition on this broker.
 pub fn partition_config(here: Here<'_>, image: &MetadataImage, key: ReplicaKey) -> TopicConfig {
-    let holders = match existing_or_kept(image, key) {
+    let holders = match existing_or_restorable_partition(image, key) {
         Some(found) => Holders::of(here.id, &found.replicas),
         None => Holders::ALL,
     };
@@ -201,12 +201,18 @@ fn has_local_replica(here: Here<'_>, partition: &PartitionImage) -> bool {
 }
 
 /// Looks up a partition of an existing topic, or of a deleted topic that can still be restored.
-fn existing_or_kept(image: &MetadataImage, key: ReplicaKey) -> Option<&Arc<PartitionImage>> {
+fn existing_or_restorable_partition(
+    image: &MetadataImage,
+    key: ReplicaKey,
+) -> Option<&Arc<PartitionImage>> {
     image.existing_or_kept(key.topic)?.partition(key.partition)
 }
 
 /// This broker's replicas of `topics`.
-fn replicas_of(here: Here<'_>, topics: &BTreeMap<TopicId, Arc<TopicImage>>) -> Vec<ReplicaKey> {
+fn local_replicas_of(
+    here: Here<'_>,
+    topics: &BTreeMap<TopicId, Arc<TopicImage>>,
+) -> Vec<ReplicaKey> {
     let mut keys = Vec::new();
     for (id, topic) in topics {
         let own = topic
@@ -222,14 +228,14 @@ fn replicas_of(here: Here<'_>, topics: &BTreeMap<TopicId, Arc<TopicImage>>) -> V
 
 fn delete_replicas(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let stays = |key: &ReplicaKey| {
-        existing_or_kept(image, *key).is_some_and(|it| has_local_replica(here, it))
+        existing_or_restorable_partition(image, *key).is_some_and(|it| has_local_replica(here, it))
     };
-    let deleted = replicas_of(here, &delta.topics_deleted).into_iter();
+    let deleted = local_replicas_of(here, &delta.topics_deleted).into_iter();
     let (kept, gone): (Vec<_>, Vec<_>) = deleted.partition(stays);
     if !kept.is_empty() {
         here.replicas.keep(&kept);
     }
-    for key in replicas_of(here, &delta.topics_released) {
+    for key in local_replicas_of(here, &delta.topics_released) {
         if !stays(&key) {
             here.replicas.purge(key);
         }
@@ -265,7 +271,7 @@ fn delete_replicas(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage)
 struct ConfigCache<'a> {
     here: Here<'a>,
     image: &'a MetadataImage,
-    do_holders_matter: bool,
+    depends_on_replica_placement: bool,
     resolved: HashMap<(Option<TopicId>, Holders), Rc<TopicConfig>>,
 }
 
@@ -274,16 +280,16 @@ impl<'a> ConfigCache<'a> {
         Self {
             here,
             image,
-            do_holders_matter: Holders::matter(image),
+            depends_on_replica_placement: Holders::matter(image),
             resolved: HashMap::new(),
         }
     }
 
-    fn of(&mut self, topic: TopicId, partition: &PartitionImage) -> Rc<TopicConfig> {
+    fn config_of(&mut self, topic: TopicId, partition: &PartitionImage) -> Rc<TopicConfig> {
         let (here, image) = (self.here, self.image);
         let is_special =
             image.topic_overrides(topic).is_some() || image.mirrors().topic(topic).is_some();
-        let holders = if self.do_holders_matter {
+        let holders = if self.depends_on_replica_placement {
             Holders::of(here.id, &partition.replicas)
         } else {
             Holders::ALL
@@ -310,12 +316,12 @@ fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta)
             topic: *topic,
             partition: *partition,
         };
-        let config = configs.of(*topic, &change.new);
+        let config = configs.config_of(*topic, &change.new);
         let has_moved = change
             .old
             .as_ref()
             .is_some_and(|old| old.replicas != change.new.replicas);
-        if has_moved && configs.do_holders_matter {
+        if has_moved && configs.depends_on_replica_placement {
             here.replicas.configure(key, &config);
         }
         own.push((key, named.name(), &change.new, config));
@@ -429,7 +435,7 @@ fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     for topic in topics {
         for (partition, state) in topic.partitions() {
             let topic = topic.id();
-            let config = configs.of(topic, state);
+            let config = configs.config_of(topic, state);
             here.replicas
                 .configure(ReplicaKey { topic, partition }, &config);
             if config.tiering.is_some()

@@ -22,12 +22,12 @@ use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::reply::{CloseReason, Holding, Reply, Response};
 
-const THREAD_COUNT: usize = 4;
+const THREAD_COUNT_MAX: usize = 4;
 /// The most requests that can be queued for one thread.
-const QUEUE_COUNT_MAX: usize = 128;
+const QUEUED_JOBS_MAX: usize = 128;
 
 /// The function that handles a request.
-type Handle = fn(Context, Body) -> Reply;
+type RequestHandler = fn(Context, Body) -> Reply;
 
 /// Work to run on a thread of the pool. The closure receives the thread's local state (`Core`).
 type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
@@ -35,11 +35,11 @@ type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>
 /// The thread pool for expensive requests. The threads start on demand, and exit when the pool is dropped.
 #[derive(Debug, Default)]
 pub(super) struct LongRequestPool {
-    threads: Mutex<Vec<Thread>>,
+    threads: Mutex<Vec<PoolThread>>,
 }
 
 #[derive(Clone, Debug)]
-struct Thread {
+struct PoolThread {
     requests: mpsc::Sender<Job>,
     /// The number of jobs that are queued or running on this thread.
     count: Arc<AtomicUsize>,
@@ -48,7 +48,7 @@ struct Thread {
 /// A request, with the values from which another thread rebuilds its `Context`.
 #[derive(Debug)]
 struct OffloadedRequest {
-    handle: Handle,
+    handle: RequestHandler,
     broker: Arc<Broker>,
     connection: ConnectionContext,
     api: ApiKey,
@@ -71,7 +71,7 @@ enum FinalReply {
 
 impl LongRequestPool {
     /// Calls `handle` for the request on a thread of the pool, or on the current thread if starting a thread fails.
-    pub(crate) async fn answer(cx: Context, body: Body, handle: Handle) -> Reply {
+    pub(crate) async fn answer(cx: Context, body: Body, handle: RequestHandler) -> Reply {
         let (answer, answered) = oneshot::channel();
         let asked = OffloadedRequest {
             handle,
@@ -126,14 +126,14 @@ impl LongRequestPool {
     }
 
     /// Returns the thread with the fewest jobs. If no thread is idle and the pool is not full, starts and returns a new thread.
-    fn least_busy_thread(&self) -> std::io::Result<Thread> {
+    fn least_busy_thread(&self) -> std::io::Result<PoolThread> {
         let mut threads = self.threads.lock();
-        let count = |thread: &&Thread| thread.count.load(Ordering::Acquire);
+        let count = |thread: &&PoolThread| thread.count.load(Ordering::Acquire);
         let idlest = threads.iter().min_by_key(count).cloned();
         match idlest {
-            Some(thread) if count(&&thread) == 0 || threads.len() >= THREAD_COUNT => Ok(thread),
+            Some(thread) if count(&&thread) == 0 || threads.len() >= THREAD_COUNT_MAX => Ok(thread),
             _ => {
-                let thread = Thread::start()?;
+                let thread = PoolThread::start()?;
                 threads.push(thread.clone());
                 Ok(thread)
             }
@@ -141,7 +141,7 @@ impl LongRequestPool {
     }
 }
 
-impl Thread {
+impl PoolThread {
     async fn submit_job(&self, job: Job) {
         // This cannot fail, because the thread exits only after the last sender is dropped.
         if let Ok(room) = self.requests.reserve().await {
@@ -151,7 +151,7 @@ impl Thread {
     }
 
     fn start() -> std::io::Result<Self> {
-        let (requests, asked) = mpsc::channel(QUEUE_COUNT_MAX);
+        let (requests, asked) = mpsc::channel(QUEUED_JOBS_MAX);
         let count = Arc::<AtomicUsize>::default();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

@@ -27,7 +27,7 @@ use super::controller_channel::ControllerChannel;
 /// The pause before reports that were not accepted are resent.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The timeout of one request, including the time to find the controller.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most partitions in one request. The controller records all of them in one Raft entry.
 const BATCH_MAX: usize = 2_000;
 
@@ -153,7 +153,7 @@ async fn send_reports(
         return false;
     };
     let request = build_request(broker.id, epoch, &due);
-    let (body, at) = match channel.ask(&request, CALL_WITHIN).await {
+    let (body, at) = match channel.ask(&request, REQUEST_TIMEOUT).await {
         Ok(answered) => (answered.body, answered.version),
         Err(error) => {
             tracing::debug!(%error, "directories of replicas were not answered");
@@ -237,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    fn me() -> BrokerId {
+    fn local_broker_id() -> BrokerId {
         BrokerId::from_wire(1).unwrap()
     }
 
@@ -253,7 +253,7 @@ mod tests {
     }
 
     /// An image with one topic, all of whose partitions are in this broker's directory 7000.
-    fn image(topic: u128, partitions: i32) -> MetadataImage {
+    fn image_with_topic(topic: u128, partitions: i32) -> MetadataImage {
         let id = TopicId::new(Uuid::from_u128(topic)).to_bytes();
         let named = Record::Topic {
             id,
@@ -288,14 +288,14 @@ mod tests {
     }
 
     fn due(reports: &mut Reports, image: &MetadataImage) -> Vec<ReplicaKey> {
-        reports.forget_what_is_over(image, me());
+        reports.forget_what_is_over(image, local_broker_id());
         let due = reports.due(image, 2).into_iter();
         due.map(|(key, _)| key).collect()
     }
 
     #[test]
     fn a_report_is_kept_until_the_metadata_show_it() {
-        let image = image(500, 2);
+        let image = image_with_topic(500, 2);
         let mut reports = Reports::default();
         reports.add(key(500, 0), directory(7000));
         assert!(due(&mut reports, &image).is_empty() && reports.0.is_empty());
@@ -318,26 +318,26 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_is_checked_only_as_far_as_the_next_request_reaches() {
+    fn the_scan_for_obsolete_reports_stops_after_one_full_batch() {
         let count = i32::try_from(BATCH_MAX).unwrap();
-        let image = image(500, count);
+        let image = image_with_topic(500, count);
         let mut reports = Reports::default();
         for partition in 0..count {
             reports.add(key(500, partition), directory(8000));
         }
         let gone = key(600, 0);
         reports.add(gone, directory(8000));
-        reports.forget_what_is_over(&image, me());
+        reports.forget_what_is_over(&image, local_broker_id());
         assert!(reports.0.contains_key(&gone));
         reports.add(key(500, 0), directory(7000));
-        reports.forget_what_is_over(&image, me());
+        reports.forget_what_is_over(&image, local_broker_id());
         assert_eq!(reports.due(&image, BATCH_MAX).len(), BATCH_MAX - 1);
     }
 
     /// In KAFKA-17190, Kafka kept resending the reports for deleted topics, which blocked the reports for all other replicas.
     #[test]
-    fn a_deleted_topic_holds_up_no_other_replica() {
-        let image = image(500, 2);
+    fn reports_for_a_deleted_topic_do_not_block_other_reports() {
+        let image = image_with_topic(500, 2);
         let mut reports = Reports::default();
         for partition in 0..4 {
             reports.add(key(400, partition), directory(8000));
@@ -362,7 +362,7 @@ mod tests {
             (key(500, 1), directory(8000)),
             (key(600, 0), directory(7000)),
         ];
-        let request = build_request(me(), BrokerEpoch::from_wire(7).unwrap(), &due);
+        let request = build_request(local_broker_id(), BrokerEpoch::from_wire(7).unwrap(), &due);
         let counts: Vec<_> = request
             .directories
             .iter()

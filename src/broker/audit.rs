@@ -23,32 +23,32 @@ use interventions::Intervention;
 use targets::Target;
 
 /// The length of a frame's size prefix.
-const SIZE_BYTES: usize = 4;
+const SIZE_PREFIX_BYTES: usize = 4;
 /// Limits the audit lines of one request: for each error code, at most this many failed targets (such as topics) get a line. One more line
 /// gives the number of omitted targets.
 const FAILURES_MAX: usize = 20;
 
 /// The kind of an audited request: a call of an administrative API, or an operator's use of an API that applications use too.
-enum Subject {
-    Administration(targets::Read),
+enum AuditedRequestKind {
+    Administration(targets::TargetExtractor),
     Intervention(Intervention),
 }
 
-fn audit_subject(cx: &Context, body: &Body) -> Option<Subject> {
+fn audit_subject(cx: &Context, body: &Body) -> Option<AuditedRequestKind> {
     if cx.broker.security.audit.is_none()
         || cx.connection.is_forwarded
-        || is_coordinators_marker(cx)
+        || is_marker_from_coordinator(cx)
     {
         return None;
     }
-    let administration = targets::reader(cx.api).map(Subject::Administration);
-    administration.or_else(|| Intervention::of(cx, body).map(Subject::Intervention))
+    let administration = targets::target_extractor(cx.api).map(AuditedRequestKind::Administration);
+    administration.or_else(|| Intervention::of(cx, body).map(AuditedRequestKind::Intervention))
 }
 
 /// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an operator who aborts a transaction.
 /// If nodes do not authenticate with a shared secret, the sender counts as a coordinator when it uses the user, listener and client id with
 /// which this node would send markers.
-fn is_coordinators_marker(cx: &Context) -> bool {
+fn is_marker_from_coordinator(cx: &Context) -> bool {
     if cx.api != ApiKey::WriteTxnMarkers {
         return false;
     }
@@ -76,7 +76,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         start: body.start,
     };
     let recorded = tokio::task::spawn_local(async move {
-        if let Subject::Intervention(it) = &mut subject
+        if let AuditedRequestKind::Intervention(it) = &mut subject
             && !it.confirm(&cx).await
         {
             return route(cx, body).settled().await;
@@ -89,7 +89,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         };
         let response = response
             .as_deref()
-            .and_then(|bytes| bytes.get(SIZE_BYTES..));
+            .and_then(|bytes| bytes.get(SIZE_PREFIX_BYTES..));
         record_outcome(
             &cx,
             &subject,
@@ -106,7 +106,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
 
 async fn record_outcome(
     cx: &Context,
-    subject: &Subject,
+    subject: &AuditedRequestKind,
     before: &MetadataImage,
     request: &Body,
     response: &[u8],
@@ -117,8 +117,10 @@ async fn record_outcome(
     let mut response = Reader::new(response);
     let targets =
         decode_response_header(&mut response, cx.api, cx.version).and_then(|_| match subject {
-            Subject::Administration(read) => read(&mut request.reader(), &mut response, cx.version),
-            Subject::Intervention(it) => {
+            AuditedRequestKind::Administration(read) => {
+                read(&mut request.reader(), &mut response, cx.version)
+            }
+            AuditedRequestKind::Intervention(it) => {
                 it.targets(before, &mut request.reader(), &mut response, cx.version)
             }
         });

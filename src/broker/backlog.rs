@@ -21,10 +21,10 @@ use crate::remote::Call;
 /// The maximum number of concurrent backlog lookups. Each lookup uses a thread, so this limits how many threads a hung disk can block.
 pub(super) const LOOKUPS_MAX: usize = 2;
 /// How long a backlog lookup waits for a free thread. A later result would be too late for the metrics scrape that asked for it.
-const START_WITHIN: Duration = Duration::from_secs(1);
+const THREAD_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a backlog lookup waits for closed logs to open, and again for the timestamps of records in the object store. A log that takes
 /// longer continues to open in the background, for the next metrics scrape.
-const OPEN_WITHIN: Duration = Duration::from_millis(300);
+const STORAGE_WAIT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Answers another node's request for consumer backlogs. The answer is empty if `body` is malformed or no thread becomes free in time.
 pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
@@ -38,7 +38,7 @@ pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
 /// Returns the backlog for each consumer position (a partition and an offset). `None` if no thread becomes free in time.
 pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Vec<Backlog>> {
     let permit = broker.backlog_lookups.clone().acquire_owned();
-    let permit = tokio::time::timeout(START_WITHIN, permit)
+    let permit = tokio::time::timeout(THREAD_WAIT_TIMEOUT, permit)
         .await
         .ok()?
         .ok()?;
@@ -52,10 +52,10 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
         (broker, positions, backlogs)
     };
     let (broker, positions, mut backlogs) = tokio::task::spawn_blocking(all).await.ok()?;
-    let deadline = clock::mono().saturating_add(OPEN_WITHIN);
+    let deadline = clock::mono().saturating_add(STORAGE_WAIT_TIMEOUT);
     for (position, backlog) in positions.iter().zip(&mut backlogs) {
         if backlog.records.is_some()
-            && let Some(key) = tiered_partition(&broker, position)
+            && let Some(key) = key_if_backlog_is_remote(&broker, position)
         {
             backlog.age_ms =
                 tiered_age_ms(&broker, key, position.offset, deadline.since(clock::mono())).await;
@@ -65,7 +65,7 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
 }
 
 /// Returns the partition's key if this broker leads it and the consumer's first unread record is only in the object store.
-fn tiered_partition(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
+fn key_if_backlog_is_remote(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
     let replica = find_replica(broker, position)?;
     let first = broker.remote.log(replica.key())?.start.max(position.offset);
     let View::Led(led) = &**replica.view() else {
@@ -101,7 +101,10 @@ fn find_replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
 
 /// Starts opening each closed log that has records at or after a consumer's position, and waits a limited time for these logs to open.
 fn open_unread_logs(broker: &Broker, positions: &[Position]) {
-    let (image, deadline) = (broker.metadata.image(), clock::uptime() + OPEN_WITHIN);
+    let (image, deadline) = (
+        broker.metadata.image(),
+        clock::uptime() + STORAGE_WAIT_TIMEOUT,
+    );
     let is_closed = |replica: &Arc<Replica>| matches!(**replica.view(), View::Closed);
     let unread = |position: &Position| {
         let replica = find_replica(broker, position).filter(is_closed)?;
@@ -130,7 +133,7 @@ fn backlog_at(broker: &Broker, position: &Position) -> Option<Backlog> {
                 .replicas
                 .home_of(&replica)
                 .filter(|dir| broker.replicas.answers(dir))?;
-            age_ms(&led.log, unread_from..extent.high_watermark)
+            oldest_unread_age_ms(&led.log, unread_from..extent.high_watermark)
         }
         View::Closed | View::Led(_) => Some(0),
     };
@@ -142,7 +145,7 @@ fn backlog_at(broker: &Broker, position: &Position) -> Option<Backlog> {
 
 /// The age of the oldest unread record. Transaction markers and aborted records are skipped: an application never receives them,
 /// so its committed offset can stay before them even though it has processed everything.
-fn age_ms(log: &LogView, unread: Range<Offset>) -> Option<u64> {
+fn oldest_unread_age_ms(log: &LogView, unread: Range<Offset>) -> Option<u64> {
     let Some(first) = log.first_record_in(unread).ok()? else {
         return Some(0);
     };

@@ -30,15 +30,15 @@ const ASSUMED_COLD_READS: u8 = 32;
 /// A broker's pool of threads for log reads that may block on the disk (cold reads).
 #[derive(Debug)]
 pub(crate) struct ColdReads {
-    turns: Semaphore,
-    line: ThreadPool,
+    running_permits: Semaphore,
+    pool: ThreadPool,
 }
 
 impl Default for ColdReads {
     fn default() -> Self {
         Self {
-            turns: Semaphore::new(RUNNING_MAX),
-            line: ThreadPool::new("cold-read", THREAD_COUNT_MAX, 0),
+            running_permits: Semaphore::new(RUNNING_MAX),
+            pool: ThreadPool::new("cold-read", THREAD_COUNT_MAX, 0),
         }
     }
 }
@@ -49,9 +49,9 @@ impl ColdReads {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let turn = self.turns.acquire().await;
+        let turn = self.running_permits.acquire().await;
         let (answer, mut answered) = oneshot::channel();
-        self.line.push(Box::new(move || {
+        self.pool.push(Box::new(move || {
             ottla_storage::watch_reads_of_this_thread();
             if !answer.is_closed() {
                 let _ = answer.send(job());
@@ -83,9 +83,9 @@ pub(crate) fn expect_more(cx: &Context) {
 /// `RWF_NOWAIT` is no substitute: a read with that flag starts read-ahead, and succeeds for uncached data if the disk is fast enough.
 pub(crate) fn has_core_read_from_disk() -> bool {
     thread_local! {
-        static SEEN: Cell<u64> = const { Cell::new(0) };
+        static LAST_DISK_READ_BYTES: Cell<u64> = const { Cell::new(0) };
     }
-    thread_disk_read_bytes().is_some_and(|bytes| SEEN.replace(bytes) < bytes)
+    thread_disk_read_bytes().is_some_and(|bytes| LAST_DISK_READ_BYTES.replace(bytes) < bytes)
 }
 
 /// A snapshot of the number of bytes that the calling thread has read from disks.

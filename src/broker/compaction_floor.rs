@@ -43,7 +43,7 @@ pub async fn run(broker: Arc<Broker>) {
             .as_ref()
             .map(|it| it.backoff.max(BACKOFF_MIN));
         if let Some(backoff) = backoff {
-            let wanted = set_floors(&broker, &answers);
+            let wanted = set_tombstone_removal_limits(&broker, &answers);
             answers.retain(|peer, _| wanted.contains_key(peer));
             let now = clock::mono();
             if !wanted.is_empty() && asked_at.is_none_or(|then| now.since(then) >= backoff) {
@@ -70,7 +70,7 @@ pub async fn run(broker: Arc<Broker>) {
 
 /// Tells every open compacted log below which offset it may remove tombstones and markers. `answers` holds how far the other brokers have
 /// compacted their replicas. Returns, for each other broker, the partitions whose compaction progress to request next.
-fn set_floors(
+fn set_tombstone_removal_limits(
     broker: &Broker,
     answers: &BTreeMap<BrokerId, CleanedOffsets>,
 ) -> BTreeMap<BrokerId, Vec<ReplicaKey>> {
@@ -78,7 +78,7 @@ fn set_floors(
     let mut wanted: BTreeMap<BrokerId, Vec<ReplicaKey>> = BTreeMap::new();
     let dirs = broker.replicas.directories().iter();
     for log in dirs.flat_map(|dir| dir.compacted()) {
-        let Some((key, replicas)) = replicas_of(&image, log.key()) else {
+        let Some((key, replicas)) = partition_and_replicas(&image, log.key()) else {
             continue;
         };
         let is_guarded = image.supports(Feature::Repair);
@@ -101,7 +101,7 @@ fn lowest_cleaned_offset(cleaned: impl Iterator<Item = Option<Offset>>) -> Offse
 }
 
 /// Returns the key of the partition that `log` belongs to, and the partition's replicas, including replicas that a reassignment is adding.
-fn replicas_of(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[BrokerId])> {
+fn partition_and_replicas(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[BrokerId])> {
     let key = ReplicaKey {
         topic: TopicId::new(log.log.uuid()),
         partition: PartitionIndex::from_wire(log.partition.try_into().ok()?)?,
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_slowest_or_silent_replica_sets_the_floor() {
+    fn the_lowest_cleaned_offset_counts_a_missing_answer_as_zero() {
         let of = |answers: &[Option<u32>]| {
             lowest_cleaned_offset(answers.iter().map(|it| it.map(Offset::from)))
         };

@@ -26,9 +26,9 @@ const PAUSE_SESSION_DIVISOR: u32 = 4;
 /// To detect pauses of the process, the clock is read every `shortest_pause() / TICKS_PER_PAUSE`.
 const TICKS_PER_PAUSE: u32 = 3;
 /// After the whole process was paused, requests wait at most this long for the controller to answer a heartbeat.
-const WAKE_WAIT: Duration = Duration::from_secs(3);
+const AFTER_PAUSE_WAIT_MAX: Duration = Duration::from_secs(3);
 /// After a pause of the process, how often a waiting request checks whether the broker has caught up with the controller.
-const WAKE_POLL: Duration = Duration::from_millis(10);
+const AFTER_PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An `Option<MonoMillis>` that threads can read and write without a lock.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl AtomicTime {
 pub struct Contact {
     session: Duration,
     /// The send time of the last heartbeat whose answer showed this broker as unfenced.
-    heard: AtomicTime,
+    confirmed_unfenced_at: AtomicTime,
     /// The time of the last `record_tick` call, for detecting pauses of the process. Unset before the broker starts and after it stops.
     last_tick: AtomicTime,
     /// When the process last resumed from a pause. Cleared once a later heartbeat shows that the broker's metadata have caught up.
@@ -73,7 +73,7 @@ impl Contact {
     pub(super) fn new(session: Duration) -> Self {
         Self {
             session,
-            heard: AtomicTime::none(),
+            confirmed_unfenced_at: AtomicTime::none(),
             last_tick: AtomicTime::none(),
             resumed_at: AtomicTime::none(),
             staleness: Mutex::default(),
@@ -84,7 +84,7 @@ impl Contact {
 
     /// Records that the controller has answered the heartbeat sent at `sent`, and that the broker is not fenced.
     pub(super) fn record_heartbeat_answer(&self, sent: MonoMillis) {
-        self.heard.set(Some(sent));
+        self.confirmed_unfenced_at.set(Some(sent));
     }
 
     /// Whether the controller has confirmed that this broker is unfenced, in answer to a heartbeat sent within the last session timeout.
@@ -92,7 +92,7 @@ impl Contact {
     ///
     /// A node that is not a broker sends no heartbeats, so the controller's answers to its other calls count instead.
     pub(super) fn has_controller(&self, now: MonoMillis) -> bool {
-        let heard = self.heard.get();
+        let heard = self.confirmed_unfenced_at.get();
         heard.is_none_or(|sent| now.since(sent) < self.session)
     }
 
@@ -150,7 +150,7 @@ impl Contact {
 
     /// Records a periodic clock reading. Returns whether the gap since the previous reading shows that the process was paused.
     pub(super) fn record_tick(&self, now: MonoMillis) -> bool {
-        let is_pause = self.is_pause(now);
+        let is_pause = self.was_paused_since_last_tick(now);
         if is_pause {
             // Set `resumed_at` first, so that a thread that sees the new `last_tick` also sees that there was a pause.
             self.resumed_at.set(Some(now));
@@ -164,7 +164,7 @@ impl Contact {
         self.last_tick.set(None);
     }
 
-    fn is_pause(&self, now: MonoMillis) -> bool {
+    fn was_paused_since_last_tick(&self, now: MonoMillis) -> bool {
         let looked = self.last_tick.get();
         looked.is_some_and(|at| now.since(at) >= self.shortest_pause())
     }
@@ -178,17 +178,17 @@ impl Contact {
 
     /// Whether the process has just resumed from a pause, and the broker's metadata are not yet known to have caught up.
     pub(super) fn is_waking(&self, now: MonoMillis) -> bool {
-        let is_recent = |woke| now.since(woke) < WAKE_WAIT;
-        self.is_pause(now) || self.resumed_at.get().is_some_and(is_recent)
+        let is_recent = |woke| now.since(woke) < AFTER_PAUSE_WAIT_MAX;
+        self.was_paused_since_last_tick(now) || self.resumed_at.get().is_some_and(is_recent)
     }
 
     /// If the process has just resumed from a pause, waits until the broker has caught up with the controller's metadata, for at most
-    /// [`WAKE_WAIT`].
+    /// [`AFTER_PAUSE_WAIT_MAX`].
     pub(super) async fn wait_after_pause(&self) {
         let start = clock::mono();
         let mut now = start;
-        while self.is_waking(now) && now.since(start) < WAKE_WAIT {
-            tokio::time::sleep(WAKE_POLL).await;
+        while self.is_waking(now) && now.since(start) < AFTER_PAUSE_WAIT_MAX {
+            tokio::time::sleep(AFTER_PAUSE_POLL_INTERVAL).await;
             now = clock::mono();
         }
     }
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn contact_lasts_for_a_session_from_the_heartbeat_that_was_answered() {
+    fn controller_contact_expires_one_session_after_the_last_confirmed_heartbeat() {
         let contact = contact();
         assert!(contact.has_controller(at(100_000)));
         contact.record_heartbeat_answer(at(100_000));

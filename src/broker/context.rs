@@ -250,7 +250,7 @@ impl Context {
         files: Vec<FileSlice>,
         body: impl FnOnce(&mut Writer),
     ) -> Reply {
-        let throttle = self.throttle();
+        let throttle = self.throttle_time();
         let encoded = frame::encode_response(self.api, version, self.correlation_id, |writer| {
             if let Some(wait) = throttle {
                 writer.set_throttle(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
@@ -283,7 +283,7 @@ impl Context {
     }
 
     /// The quota throttle time for this response: how long the client must wait before its next request.
-    fn throttle(&self) -> Option<Duration> {
+    fn throttle_time(&self) -> Option<Duration> {
         let is_replication = self.api == ApiKey::Fetch && self.connection.learned.is_follower.get();
         if is_replication || is_unmetered(self.api) {
             return None;

@@ -247,7 +247,7 @@ impl ControllerChannel {
 
     async fn spawn_call(&self, call: Call, within: Duration) -> Result<Answered, Unanswered> {
         let inner = Arc::clone(&self.0);
-        let calling = async move { inner.call(&call, within).await };
+        let calling = async move { inner.call_with_retries(&call, within).await };
         let called = self.0.runtime.spawn(calling).await;
         // The task is cancelled only when the node shuts down its runtime.
         called.unwrap_or(Err(Unanswered::OutcomeUnknown))
@@ -263,16 +263,20 @@ fn is_quorum_change(frame: &[u8]) -> bool {
 }
 
 impl Inner {
-    async fn call(&self, call: &Call, within: Duration) -> Result<Answered, Unanswered> {
+    async fn call_with_retries(
+        &self,
+        call: &Call,
+        within: Duration,
+    ) -> Result<Answered, Unanswered> {
         let deadline = clock::mono().saturating_add(within);
         let mut backoff = BACKOFF;
         loop {
-            match self.attempt(call, deadline).await? {
-                Attempt::Answered(answered) => return Ok(answered),
-                Attempt::Again if self.is_stopping.load(Ordering::Relaxed) => {
+            match self.call_once(call, deadline).await? {
+                AttemptOutcome::Answered(answered) => return Ok(answered),
+                AttemptOutcome::Retry if self.is_stopping.load(Ordering::Relaxed) => {
                     return Err(Unanswered::NoController);
                 }
-                Attempt::Again => {}
+                AttemptOutcome::Retry => {}
             }
             let pause = backoff.fail();
             if deadline.since(clock::mono()) <= pause {
@@ -282,9 +286,13 @@ impl Inner {
         }
     }
 
-    async fn attempt(&self, call: &Call, deadline: MonoMillis) -> Result<Attempt, Unanswered> {
+    async fn call_once(
+        &self,
+        call: &Call,
+        deadline: MonoMillis,
+    ) -> Result<AttemptOutcome, Unanswered> {
         let Some(target) = self.choose_target() else {
-            return Ok(Attempt::Again);
+            return Ok(AttemptOutcome::Retry);
         };
         let body = self.encode(call, target.leader);
         let body = body.map_err(|_| Unanswered::TooLarge)?;
@@ -304,14 +312,14 @@ impl Inner {
                 let within = deadline.since(clock::mono());
                 let carried = tokio::select! {
                     carried = self.carry.carry(&peer, class, &body, within) => carried,
-                    () = self.leader_changed(target.leader, class) => return Err(Unanswered::OutcomeUnknown),
+                    () = self.wait_for_leader_change(target.leader, class) => return Err(Unanswered::OutcomeUnknown),
                 };
                 match carried {
                     Ok(bytes) => bytes,
                     Err(CarryError::NotSent(error)) => {
                         tracing::debug!(leader = %target.leader, error, "the controller is unreachable");
                         self.hint.store(NO_HINT, Ordering::Relaxed);
-                        return Ok(Attempt::Again);
+                        return Ok(AttemptOutcome::Retry);
                     }
                     Err(CarryError::Unknown(error)) => {
                         tracing::debug!(leader = %target.leader, error, "no answer of the controller");
@@ -324,28 +332,28 @@ impl Inner {
         self.decode_answer(&bytes)
     }
 
-    fn decode_answer(&self, bytes: &[u8]) -> Result<Attempt, Unanswered> {
+    fn decode_answer(&self, bytes: &[u8]) -> Result<AttemptOutcome, Unanswered> {
         if bytes.is_empty() {
             // An empty answer means that the other node is still starting.
             self.hint.store(NO_HINT, Ordering::Relaxed);
-            return Ok(Attempt::Again);
+            return Ok(AttemptOutcome::Retry);
         }
         match Answer::decode(bytes) {
             Ok(Answer::Ok {
                 image_version,
                 body,
-            }) => Ok(Attempt::Answered(Answered {
+            }) => Ok(AttemptOutcome::Answered(Answered {
                 version: ImageVersion(image_version),
                 body: body.to_vec(),
             })),
             Ok(Answer::NotController { leader }) => {
                 self.hint
                     .store(leader.unwrap_or(NO_HINT), Ordering::Relaxed);
-                Ok(Attempt::Again)
+                Ok(AttemptOutcome::Retry)
             }
             Ok(Answer::Stranger) => {
                 self.hint.store(NO_HINT, Ordering::Relaxed);
-                Ok(Attempt::Again)
+                Ok(AttemptOutcome::Retry)
             }
             Ok(Answer::Diverged) => Err(Unanswered::Diverged),
             // The controller cannot answer, or this release cannot decode its answer. A retry would have the same result.
@@ -389,7 +397,7 @@ impl Inner {
 
     /// Completes once this node learns of a new quorum leader other than `asked`. For a forwarded request, it completes
     /// `HANDOVER_GRACE` later, so that the former leader can still answer.
-    async fn leader_changed(&self, asked: BrokerId, class: CarryClass) {
+    async fn wait_for_leader_change(&self, asked: BrokerId, class: CarryClass) {
         // Wait for this node's view of the leader to change. The view may differ from `asked` from the start, if `asked` came from another
         // node with newer information.
         let known = self.quorum.leader();
@@ -451,7 +459,7 @@ struct Target {
 }
 
 /// The outcome of one attempt to call the controller.
-enum Attempt {
+enum AttemptOutcome {
     Answered(Answered),
-    Again,
+    Retry,
 }

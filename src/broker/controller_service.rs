@@ -76,20 +76,20 @@ pub struct Served {
 }
 
 /// Why a call gets no Kafka response.
-enum Refused {
+enum CallRejection {
     NotController(Option<BrokerId>),
     Malformed(DecodeError),
     UnknownApi { key: i16, version: i16 },
 }
 
-impl From<DecodeError> for Refused {
+impl From<DecodeError> for CallRejection {
     fn from(error: DecodeError) -> Self {
         Self::Malformed(error)
     }
 }
 
 /// The broker whose registration or heartbeat was accepted, if any, and the encoded response.
-type Response = (Option<(BrokerId, BrokerEpoch)>, Vec<u8>);
+type BrokerAndResponse = (Option<(BrokerId, BrokerEpoch)>, Vec<u8>);
 
 impl ControllerService {
     /// Creates the service for `node`.
@@ -201,7 +201,7 @@ impl ControllerService {
             Ok(call) => call,
             Err(error) => {
                 tracing::warn!(%error, "cannot decode a broker's request to the controller");
-                return unanswerable();
+                return unanswerable_reply();
             }
         };
         if let Some(refusal) = self.refusal(&call.envelope) {
@@ -210,47 +210,50 @@ impl ControllerService {
                 broker: None,
             };
         }
-        match self.respond(&call).await {
+        match self.dispatch_call(&call).await {
             Ok((broker, body)) => Served {
                 bytes: self.answered(&body),
                 broker,
             },
-            Err(Refused::NotController(leader)) => {
+            Err(CallRejection::NotController(leader)) => {
                 let leader = leader.map(BrokerId::get);
                 Served {
                     bytes: encode(&Answer::NotController { leader }),
                     broker: None,
                 }
             }
-            Err(Refused::Malformed(error)) => {
+            Err(CallRejection::Malformed(error)) => {
                 tracing::warn!(
                     sender = call.envelope.sender,
                     key = call.api_key,
                     %error,
                     "cannot decode a broker's request to the controller"
                 );
-                unanswerable()
+                unanswerable_reply()
             }
-            Err(Refused::UnknownApi { key, version }) => {
+            Err(CallRejection::UnknownApi { key, version }) => {
                 tracing::warn!(
                     sender = call.envelope.sender,
                     key,
                     version,
                     "a broker sent the controller an unsupported request: check that the nodes run compatible releases"
                 );
-                unanswerable()
+                unanswerable_reply()
             }
         }
     }
 
-    async fn respond(&self, call: &BrokerCall<'_>) -> Result<Response, Refused> {
+    async fn dispatch_call(
+        &self,
+        call: &BrokerCall<'_>,
+    ) -> Result<BrokerAndResponse, CallRejection> {
         let (key, version) = (call.api_key, call.api_version);
         let api = ControllerApi::from_code(key).filter(|api| api.served().contains(version));
         let mut reader = Reader::new(call.message);
-        match api.ok_or(Refused::UnknownApi { key, version })? {
+        match api.ok_or(CallRejection::UnknownApi { key, version })? {
             ControllerApi::BrokerRegistration => {
                 let request = BrokerRegistrationRequest::decode(&mut reader, version)?;
-                let (broker, response) = self.register(&request).await?;
+                let (broker, response) = self.handle_registration(&request).await?;
                 Ok((
                     broker,
                     encode_message(|writer| response.encode(writer, version)),
@@ -258,7 +261,7 @@ impl ControllerService {
             }
             ControllerApi::BrokerHeartbeat => {
                 let request = BrokerHeartbeatRequest::decode(&mut reader, version)?;
-                let (broker, response) = self.heartbeat(&request).await?;
+                let (broker, response) = self.handle_heartbeat(&request).await?;
                 Ok((
                     broker,
                     encode_message(|writer| response.encode(writer, version)),
@@ -291,10 +294,10 @@ impl ControllerService {
         }
     }
 
-    async fn register(
+    async fn handle_registration(
         &self,
         request: &BrokerRegistrationRequest<'_>,
-    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerRegistrationResponse), Refused> {
+    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerRegistrationResponse), CallRejection> {
         let refused = |error_code| {
             let response = BrokerRegistrationResponse {
                 error_code,
@@ -312,7 +315,7 @@ impl ControllerService {
             return refused(code);
         }
         let broker = command.broker;
-        match unless_not_controller(self.0.controller.register_broker(command).await)? {
+        match split_off_not_controller(self.0.controller.register_broker(command).await)? {
             Ok(Ok(epoch)) => Ok((
                 Some((broker, epoch)),
                 BrokerRegistrationResponse {
@@ -328,10 +331,10 @@ impl ControllerService {
         }
     }
 
-    async fn heartbeat(
+    async fn handle_heartbeat(
         &self,
         request: &BrokerHeartbeatRequest,
-    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerHeartbeatResponse), Refused> {
+    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerHeartbeatResponse), CallRejection> {
         let refused = |error_code| {
             let response = BrokerHeartbeatResponse {
                 error_code,
@@ -353,7 +356,7 @@ impl ControllerService {
             wants_shut_down: request.want_shut_down,
             offline_directories: dirs.map(DirectoryId::new).collect(),
         };
-        match unless_not_controller(self.0.controller.heartbeat(command).await)? {
+        match split_off_not_controller(self.0.controller.heartbeat(command).await)? {
             Ok(Ok(answer)) => Ok((
                 Some((broker, epoch)),
                 BrokerHeartbeatResponse {
@@ -403,7 +406,7 @@ impl ControllerService {
     async fn alter_partition(
         &self,
         request: &AlterPartitionRequest,
-    ) -> Result<AlterPartitionResponse, Refused> {
+    ) -> Result<AlterPartitionResponse, CallRejection> {
         let refused = |error_code| {
             Ok(AlterPartitionResponse {
                 error_code,
@@ -415,7 +418,7 @@ impl ControllerService {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
         let command = altering((broker, epoch), request);
-        match unless_not_controller(self.0.controller.alter_partition(command).await)? {
+        match split_off_not_controller(self.0.controller.alter_partition(command).await)? {
             Ok(Ok(topics)) => {
                 let topics = topics.into_iter().map(|(topic, partitions)| TopicData {
                     topic_id: topic.uuid(),
@@ -437,7 +440,7 @@ impl ControllerService {
     async fn assign_replicas(
         &self,
         request: &AssignReplicasToDirsRequest,
-    ) -> Result<AssignReplicasToDirsResponse, Refused> {
+    ) -> Result<AssignReplicasToDirsResponse, CallRejection> {
         let refused = |error_code| {
             Ok(AssignReplicasToDirsResponse {
                 error_code,
@@ -461,7 +464,7 @@ impl ControllerService {
             epoch,
             directories: directories.collect(),
         };
-        match unless_not_controller(self.0.controller.assign_replicas(command).await)? {
+        match split_off_not_controller(self.0.controller.assign_replicas(command).await)? {
             Ok(Ok(assigned)) => Ok(AssignReplicasToDirsResponse {
                 directories: assigned.into_iter().map(directory_data).collect(),
                 ..AssignReplicasToDirsResponse::default()
@@ -474,7 +477,7 @@ impl ControllerService {
     async fn allocate_producer_ids(
         &self,
         request: &AllocateProducerIdsRequest,
-    ) -> Result<AllocateProducerIdsResponse, Refused> {
+    ) -> Result<AllocateProducerIdsResponse, CallRejection> {
         let refused = |error_code| {
             Ok(AllocateProducerIdsResponse {
                 error_code,
@@ -486,7 +489,7 @@ impl ControllerService {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
         let allocated = self.0.controller.allocate_producer_ids(broker, epoch).await;
-        match unless_not_controller(allocated)? {
+        match split_off_not_controller(allocated)? {
             Ok(Ok(block)) => Ok(AllocateProducerIdsResponse {
                 producer_id_start: block.first,
                 producer_id_len: block.count,
@@ -500,12 +503,12 @@ impl ControllerService {
 
 /// Returns `NotController` as the outer error, so that the calling broker tries another node. Any other error becomes a Kafka error code in
 /// the inner result.
-fn unless_not_controller<T>(
+fn split_off_not_controller<T>(
     answer: Result<T, ControllerError>,
-) -> Result<Result<T, ErrorCode>, Refused> {
+) -> Result<Result<T, ErrorCode>, CallRejection> {
     match answer {
         Ok(outcome) => Ok(Ok(outcome)),
-        Err(ControllerError::NotController { leader }) => Err(Refused::NotController(leader)),
+        Err(ControllerError::NotController { leader }) => Err(CallRejection::NotController(leader)),
         Err(error) => Ok(Err(NoAnswer::from(error).code)),
     }
 }
@@ -633,7 +636,7 @@ fn encode_message(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     bytes.unwrap_or_default().into()
 }
 
-fn unanswerable() -> Served {
+fn unanswerable_reply() -> Served {
     Served {
         bytes: encode(&Answer::Unanswerable),
         broker: None,

@@ -11,7 +11,7 @@ use ottla_storage::DirectoryId;
 use crate::Broker;
 
 /// How long a request that changes `cordoned.log.dirs` waits for the cordoned directories to appear in the metadata.
-const RECORDED_WITHIN: Duration = Duration::from_secs(5);
+const CORDON_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn configured_cordons(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
     let layers = broker.config_layers(image, None);
@@ -46,7 +46,7 @@ pub(crate) async fn is_recorded(broker: &Broker) -> bool {
             && image.directory_states(broker.id).cordoned != configured_cordons(broker, &image)
     };
     let recorded = async { while is_pending() && versions.changed().await.is_ok() {} };
-    tokio::time::timeout(RECORDED_WITHIN, recorded)
+    tokio::time::timeout(CORDON_PROPAGATION_TIMEOUT, recorded)
         .await
         .is_ok()
 }

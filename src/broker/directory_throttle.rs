@@ -20,9 +20,9 @@ use crate::dispatch::Dispatcher;
 /// a row find no move, because a client sets the throttle before it starts the moves.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Kafka's code of the config resource type `BROKER`.
-const BROKER: i8 = 4;
+const BROKER_RESOURCE_TYPE: i8 = 4;
 /// Kafka's code of the config operation `SET`.
-const SET: i8 = 0;
+const SET_OPERATION: i8 = 0;
 
 /// Removes the throttle whenever this broker's moves between directories have finished. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
@@ -61,11 +61,11 @@ fn has_no_moves(broker: &Broker) -> bool {
 fn throttle_removal_request(broker: &Broker) -> IncrementalAlterConfigsRequest<'static> {
     IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
-            resource_type: BROKER,
+            resource_type: BROKER_RESOURCE_TYPE,
             resource_name: broker.id.to_string().into(),
             configs: vec![AlterableConfig {
                 name: MARKER.into(),
-                config_operation: SET,
+                config_operation: SET_OPERATION,
                 value: Some(END.into()),
             }],
         }],

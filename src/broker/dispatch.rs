@@ -59,7 +59,7 @@ impl Dispatcher {
         }
     }
 
-    fn context(&self, header: &RequestHeader<'_>, holding: Option<Holding>) -> Context {
+    fn request_context(&self, header: &RequestHeader<'_>, holding: Option<Holding>) -> Context {
         let mut client_id = self.client_id.borrow_mut();
         if client_id.as_deref() != header.client_id.as_deref() {
             *client_id = header.client_id.as_deref().map(Rc::from);
@@ -174,7 +174,7 @@ impl Dispatcher {
 
     /// Returns why the quorum's listener must reject a request of `api`, if it must. The API may be served only by brokers, the client may
     /// be anonymous where a login is required, or the node may not have loaded the current ACLs yet.
-    fn quorum_refusal(&self, api: ApiKey) -> Option<CloseReason> {
+    fn quorum_listener_refusal(&self, api: ApiKey) -> Option<CloseReason> {
         if !is_on_quorum_listener(api) {
             return Some(CloseReason::OnlyForBrokers(api));
         }
@@ -187,7 +187,10 @@ impl Dispatcher {
                 | ApiKey::DescribeQuorum
                 | ApiKey::DescribeNodes
         );
-        if !is_status && **caller == *principal::ANONYMOUS && relies_on_logins(&self.broker) {
+        if !is_status
+            && **caller == *principal::ANONYMOUS
+            && is_login_the_only_access_control(&self.broker)
+        {
             return Some(CloseReason::Anonymous(api));
         }
         let needs_acls = api != ApiKey::ApiVersions && !principal::is_node(caller);
@@ -202,13 +205,13 @@ impl Dispatcher {
             Err(error) => return Reply::Close(error.into()),
         };
         if self.connection.is_to_quorum
-            && let Some(reason) = self.quorum_refusal(header.api)
+            && let Some(reason) = self.quorum_listener_refusal(header.api)
         {
             return Reply::Close(reason);
         }
         let start = reader.position();
         let is_served = header.is_served();
-        let cx = self.context(&header, holding);
+        let cx = self.request_context(&header, holding);
         let body = Body { frame, start };
         if is_served {
             audit::answer(cx, body, route)
@@ -226,9 +229,9 @@ fn route(cx: Context, body: Body) -> Reply {
         Reply::Close(CloseReason::StaleMetadata)
     } else if is_for_controller(cx.api)
         && !cx.connection.is_forwarded
-        && !is_answered_here(&cx, &body)
+        && !is_exempt_from_forwarding(&cx, &body)
     {
-        Reply::held(check_and_forward(cx, body))
+        Reply::held(check_local_paths_and_forward(cx, body))
     } else {
         handle_locally(cx, body)
     }
@@ -333,7 +336,7 @@ pub fn is_for_controller(api: ApiKey) -> bool {
 
 /// Whether no authorizer is configured and every client listener requires authentication. Authentication is then the only access control,
 /// and an anonymous client on the quorum's listener would bypass it.
-fn relies_on_logins(broker: &Broker) -> bool {
+fn is_login_the_only_access_control(broker: &Broker) -> bool {
     if broker.security.access.has_authorizer() {
         return false;
     }
@@ -374,7 +377,7 @@ pub(crate) fn is_on_quorum_listener(api: ApiKey) -> bool {
 }
 
 /// Whether this node answers the request itself, although requests of its API are normally forwarded to the controller.
-fn is_answered_here(cx: &Context, body: &Body) -> bool {
+fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
     match cx.api {
         ApiKey::IncrementalAlterConfigs => {
             handler::incremental_alter_configs::is_about_loggers(cx, body)
@@ -402,7 +405,7 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
 
 /// Forwards a request to the controller. If the request changes settings that name paths on this broker, this broker validates the paths
 /// before forwarding, and afterwards waits for a change of `cordoned.log.dirs` to take effect.
-async fn check_and_forward(cx: Context, body: Body) -> Reply {
+async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
     if let Some(refusal) = handler::own_paths::reject_unusable_paths(&cx, &body).await {
         return refusal;
     }

@@ -37,10 +37,10 @@ pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
 /// When the cache is full, any new session may evict a session that has been idle for this long. An active session that is older than this
 /// may be evicted by a new session with more partitions. A consumer never evicts a follower's active session.
-const EVICTION_AFTER: Duration = Duration::from_mins(2);
+const EVICTABLE_AFTER: Duration = Duration::from_mins(2);
 
 /// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
-const EXPIRY_AFTER: Duration = Duration::from_mins(10);
+const CONSUMER_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// The text that names the cache's limit when the node reports to the operator that it has refused a fetch session.
 const LIMIT_NAME: &str =
     "the size of its cache of fetch sessions (max.incremental.fetch.session.cache.slots)";
@@ -211,11 +211,11 @@ pub struct Visit {
 impl Visit {
     /// Starts a full request with a new session, which is not in the cache.
     pub fn first(ask: &SessionAsk) -> Self {
-        Self::replacing(Arc::default(), ask).0
+        Self::with_replaced_partitions(Arc::default(), ask).0
     }
 
     /// Starts a full request by replacing the partitions of `session`. Also returns the new partitions' estimated memory, in bytes.
-    fn replacing(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
+    fn with_replaced_partitions(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
         let mut locked = session.lock();
         locked.partitions.replace(&ask.partitions);
         let (number, size) = (locked.line.latest(), locked.partitions.size());
@@ -255,7 +255,7 @@ pub enum Admission {
 }
 
 #[derive(Debug)]
-struct Slot {
+struct CachedSession {
     session: Arc<Mutex<Session>>,
     next_epoch: i32,
     uses_topic_ids: bool,
@@ -269,13 +269,13 @@ struct Slot {
     hold: Option<Hold>,
 }
 
-impl Slot {
-    fn held_size(&self) -> Size {
+impl CachedSession {
+    fn charged_memory(&self) -> Size {
         Size::one((SESSION_BYTES + self.size) as u64)
     }
 
     fn update_memory_charge(&mut self) {
-        let size = self.held_size();
+        let size = self.charged_memory();
         if let Some(hold) = &mut self.hold {
             hold.resize(size);
         }
@@ -294,7 +294,7 @@ struct Limits {
 #[derive(Debug)]
 pub struct SessionCache {
     limits: Limits,
-    slots: BTreeMap<i32, Slot>,
+    slots: BTreeMap<i32, CachedSession>,
     /// The estimated memory of the partitions of all cached sessions, in bytes.
     size: usize,
 }
@@ -416,7 +416,7 @@ impl SessionCache {
         mut candidate: impl FnMut() -> u32,
     ) -> i32 {
         let session = visit.session.lock();
-        let mut slot = Slot {
+        let mut slot = CachedSession {
             session: visit.session.clone(),
             next_epoch: 1,
             uses_topic_ids: ask.uses_topic_ids,
@@ -433,13 +433,13 @@ impl SessionCache {
             return 0;
         }
         let has_room = match holder {
-            Some(holder) => self.make_room_for(holder, now, &slot),
+            Some(holder) => self.make_room_for_client(holder, now, &slot),
             None => self.make_room(now, &slot),
         };
         if !has_room {
             return 0;
         }
-        slot.hold = holder.map(|holder| holder.hold(Kind::Sessions, slot.held_size()));
+        slot.hold = holder.map(|holder| holder.hold(Kind::Sessions, slot.charged_memory()));
         let id = loop {
             let id = i32::try_from(candidate() >> 1).unwrap_or(0);
             if id > 0 && !self.slots.contains_key(&id) {
@@ -451,10 +451,11 @@ impl SessionCache {
         id
     }
 
-    /// Closes the consumers' sessions that have been idle for longer than `EXPIRY_AFTER`.
+    /// Closes the consumers' sessions that have been idle for longer than `CONSUMER_IDLE_TIMEOUT`.
     pub(crate) fn expire(&mut self, now: MonoMillis) {
-        let is_expired =
-            |slot: &Slot| !slot.is_follower && now.since(slot.last_used) > EXPIRY_AFTER;
+        let is_expired = |slot: &CachedSession| {
+            !slot.is_follower && now.since(slot.last_used) > CONSUMER_IDLE_TIMEOUT
+        };
         let expired = self.slots.iter().filter(|(_, slot)| is_expired(slot));
         let expired: Vec<_> = expired.map(|(id, _)| *id).collect();
         for id in expired {
@@ -464,8 +465,13 @@ impl SessionCache {
 
     /// Like [`SessionCache::make_room`], but first checks the memory limit of the client `holder`. If the cache has no room, that is
     /// reported in the node's list of problems.
-    fn make_room_for(&mut self, holder: &Holder, now: MonoMillis, new: &Slot) -> bool {
-        if holder.admit(Kind::Sessions, new.held_size()).is_err() {
+    fn make_room_for_client(
+        &mut self,
+        holder: &Holder,
+        now: MonoMillis,
+        new: &CachedSession,
+    ) -> bool {
+        if holder.admit(Kind::Sessions, new.charged_memory()).is_err() {
             return false;
         }
         let has_room = self.make_room(now, new);
@@ -476,7 +482,7 @@ impl SessionCache {
     }
 
     /// Evicts sessions until `new` fits. Returns `false` if it cannot be made to fit.
-    fn make_room(&mut self, now: MonoMillis, new: &Slot) -> bool {
+    fn make_room(&mut self, now: MonoMillis, new: &CachedSession) -> bool {
         let (size, limits) = (new.size, self.limits);
         if size > limits.session_bytes || size > limits.cache_bytes {
             return false;
@@ -501,13 +507,13 @@ impl SessionCache {
     }
 
     /// Chooses the session to evict for `new`, or returns `None` if no session may be evicted.
-    fn session_to_evict(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
+    fn session_to_evict(&self, now: MonoMillis, new: &CachedSession) -> Option<i32> {
         let idlest = self.slots.iter().min_by_key(|(_, slot)| slot.last_used);
-        let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTION_AFTER);
-        let value = |slot: &Slot| (slot.is_follower, slot.partition_count);
+        let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTABLE_AFTER);
+        let value = |slot: &CachedSession| (slot.is_follower, slot.partition_count);
         let lesser = || {
             let evictable = self.slots.iter().filter(|(_, slot)| {
-                let is_old = now.since(slot.created) > EVICTION_AFTER;
+                let is_old = now.since(slot.created) > EVICTABLE_AFTER;
                 let yields_to_follower = new.is_follower && !slot.is_follower;
                 (is_old || yields_to_follower) && value(slot) < value(new)
             });

@@ -21,23 +21,23 @@ use crate::context::{Body, Context};
 use crate::transactions;
 
 /// The prefix of the default client id of Kafka's admin client, which Kafka's scripts use.
-const ADMIN_CLIENT: &str = "adminclient-";
+const ADMIN_CLIENT_ID_PREFIX: &str = "adminclient-";
 
 pub(super) enum Intervention {
     /// `InitProducerId` fences the producer of a transactional id, and aborts its open transaction.
-    Takeover { id: String, was_open: bool },
+    ProducerTakeover { id: String, was_open: bool },
     /// An `OffsetCommit` without a member id, with which an admin tool resets a group's offsets.
-    Reset,
+    OffsetReset,
     /// `LeaveGroup` from a tool that removes members from a group.
-    Removal,
+    MemberRemoval,
     /// `DescribeMirrors` asks for the users' credentials.
-    Export,
+    CredentialExport,
 }
 
 /// Whether the request comes from the `ottla` CLI or Kafka's admin client. Requests from mirrors do not count: mirrors use the CLI's client
 /// id too, and their offset commits every few seconds would flood the audit log.
 fn is_from_admin_tool(cx: &Context) -> bool {
-    let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT);
+    let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT_ID_PREFIX);
     (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !cx.is_own_work()
 }
 
@@ -49,19 +49,19 @@ impl Intervention {
                 let asked = InitProducerIdRequest::decode(&mut body.reader(), cx.version).ok()?;
                 // A request with a producer id only bumps the sender's own epoch, so it is not audited.
                 let id = asked.transactional_id.filter(|_| asked.producer_id < 0)?;
-                Some(Self::Takeover {
+                Some(Self::ProducerTakeover {
                     id: id.into_owned(),
                     was_open: false,
                 })
             }
             ApiKey::OffsetCommit if is_from_admin_tool(cx) => {
                 let asked = OffsetCommitRequest::decode(&mut body.reader(), cx.version).ok()?;
-                asked.member_id.is_empty().then_some(Self::Reset)
+                asked.member_id.is_empty().then_some(Self::OffsetReset)
             }
-            ApiKey::LeaveGroup if is_from_admin_tool(cx) => Some(Self::Removal),
+            ApiKey::LeaveGroup if is_from_admin_tool(cx) => Some(Self::MemberRemoval),
             ApiKey::DescribeMirrors => {
                 let asked = DescribeMirrorsRequest::decode(&mut body.reader(), cx.version).ok()?;
-                (asked.scope == USERS_SCOPE).then_some(Self::Export)
+                (asked.scope == USERS_SCOPE).then_some(Self::CredentialExport)
             }
             _ => None,
         }
@@ -70,7 +70,7 @@ impl Intervention {
     /// Whether the request must be audited. An `InitProducerId` is audited only if a transaction is open or an admin tool sent it. Call
     /// this before the request is handled, because handling aborts the open transaction.
     pub(super) async fn confirm(&mut self, cx: &Context) -> bool {
-        let Self::Takeover { id, was_open } = self else {
+        let Self::ProducerTakeover { id, was_open } = self else {
             return true;
         };
         let found = transactions::ask(&cx.broker, id, Operation::Describe).await;
@@ -86,7 +86,7 @@ impl Intervention {
         version: i16,
     ) -> Result<Vec<Target>, DecodeError> {
         Ok(match self {
-            Self::Takeover { id, was_open } => {
+            Self::ProducerTakeover { id, was_open } => {
                 let error = InitProducerIdResponse::decode(response, version)?.error_code;
                 let detail = if *was_open {
                     "abort the open transaction and fence its producer"
@@ -99,17 +99,17 @@ impl Intervention {
                     error,
                 )]
             }
-            Self::Reset => offset_reset_targets(
+            Self::OffsetReset => offset_reset_targets(
                 image,
                 &OffsetCommitRequest::decode(request, version)?,
                 &OffsetCommitResponse::decode(response, version)?,
             ),
-            Self::Export => {
+            Self::CredentialExport => {
                 let error = DescribeMirrorsResponse::decode(response, version)?.error_code;
                 let detail = "export the credentials of all users".to_owned();
                 vec![target("Cluster".to_owned(), detail, error)]
             }
-            Self::Removal => {
+            Self::MemberRemoval => {
                 let name = group_resource(&LeaveGroupRequest::decode(request, version)?.group_id);
                 let told = LeaveGroupResponse::decode(response, version)?;
                 let members = told.members.iter().map(|one| {

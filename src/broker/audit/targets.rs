@@ -26,7 +26,7 @@ pub(super) struct Target {
 }
 
 /// A function that lists the resources that a request affected. Its arguments are the request body, the response body and the API version.
-pub(super) type Read =
+pub(super) type TargetExtractor =
     fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
 
 pub(super) fn target(name: String, detail: impl Into<Option<String>>, error: ErrorCode) -> Target {
@@ -72,7 +72,7 @@ macro_rules! read {
 
 /// Returns the function that lists the resources that a request of `api` affected. Returns `None` if the API is not audited, or if only
 /// some of its requests are audited (see `interventions`).
-pub(super) fn reader(api: ApiKey) -> Option<Read> {
+pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
     Some(match api {
         ApiKey::CreateTopics => read!(
             create_topics::CreateTopicsRequest,
@@ -218,7 +218,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         .iter()
                         .map(|one| partition_target(&all.topic, one.partition_id, one.error_code))
                 });
-                targets_or_fallback(partitions.collect(), cluster(), told.error_code)
+                targets_or_fallback(partitions.collect(), cluster_resource(), told.error_code)
             }
         ),
         ApiKey::ElectReplica => read!(
@@ -240,7 +240,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                             partition_target(&all.name, one.partition_index, one.error_code)
                         })
                     });
-                    targets_or_fallback(partitions.collect(), cluster(), told.error_code)
+                    targets_or_fallback(partitions.collect(), cluster_resource(), told.error_code)
                 }
             )
         }
@@ -314,7 +314,11 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .map(|one| format!("{}={}", one.feature, one.max_version_level));
                 mark_validate_only(
                     asked.validate_only,
-                    vec![target(cluster(), comma_separated(levels), told.error_code)],
+                    vec![target(
+                        cluster_resource(),
+                        comma_separated(levels),
+                        told.error_code,
+                    )],
                 )
             }
         ),
@@ -368,7 +372,11 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
         ApiKey::DeleteAcls => read!(
             delete_acls::DeleteAclsRequest,
             DeleteAclsResponse,
-            |_, told| told.filter_results.iter().flat_map(deleted_acls).collect()
+            |_, told| told
+                .filter_results
+                .iter()
+                .flat_map(deleted_acl_targets)
+                .collect()
         ),
         ApiKey::AlterClientQuotas => read!(
             alter_client_quotas::AlterClientQuotasRequest,
@@ -492,7 +500,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 let outcome = if asked.is_commit { "commit" } else { "abort" };
                 let (id, producer) = (TopicId::new(asked.topic_id), asked.producer_id);
                 let detail = format!("{outcome} of producer {producer} in topic id {id}");
-                vec![target(cluster(), detail, told.error_code)]
+                vec![target(cluster_resource(), detail, told.error_code)]
             }
         ),
         _ => return None,
@@ -511,7 +519,7 @@ fn quota_resource<'a>(entity: impl Iterator<Item = (&'a str, Option<&'a str>)>) 
     format!("Quota:{}", parts.join(", "))
 }
 
-fn cluster() -> String {
+fn cluster_resource() -> String {
     "Cluster".to_owned()
 }
 
@@ -570,7 +578,11 @@ fn repair_targets(
         }
     }
     if targets.is_empty() {
-        targets.push(target(cluster(), action.to_owned(), told.error_code));
+        targets.push(target(
+            cluster_resource(),
+            action.to_owned(),
+            told.error_code,
+        ));
     }
     targets
 }
@@ -603,7 +615,7 @@ fn config_targets<'a>(
     let results = results.map(|(kind, name, error)| {
         let resource = match kind {
             TOPIC => topic(name),
-            BROKER if name.is_empty() => cluster(),
+            BROKER if name.is_empty() => cluster_resource(),
             BROKER | LOGGERS => format!("Broker:{name}"),
             GROUP => format!("Group:{name}"),
             CLIENT_METRICS => format!("ClientMetrics:{name}"),
@@ -619,7 +631,7 @@ fn acl_target(creation: &m::create_acls::AclCreation<'_>, error: ErrorCode) -> T
     target("Acl".to_owned(), detail, error)
 }
 
-fn deleted_acls(result: &m::delete_acls::DeleteAclsFilterResult<'_>) -> Vec<Target> {
+fn deleted_acl_targets(result: &m::delete_acls::DeleteAclsFilterResult<'_>) -> Vec<Target> {
     let deleted = result.matching_acls.iter().map(|one| {
         let creation = m::create_acls::AclCreation {
             resource_type: one.resource_type,

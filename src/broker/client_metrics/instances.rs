@@ -79,11 +79,11 @@ struct Instance {
     client: Arc<Client>,
     /// A weak reference that shows whether the connection of the client's last request is still open.
     connection: Weak<()>,
-    seen_at: MonoMillis,
+    last_request_at: MonoMillis,
     terms: Arc<Terms>,
     /// The version of the subscriptions from which `terms` was computed.
     version: ImageVersion,
-    pace: Pace,
+    pace: RequestRateLimit,
     is_terminating: bool,
     series: Arc<Series>,
     pushed_at: WallMillis,
@@ -93,17 +93,17 @@ struct Instance {
 
 /// The rate limit of one client's telemetry requests, which rejects requests that arrive before the push interval has elapsed.
 #[derive(Debug, Default)]
-struct Pace {
+struct RequestRateLimit {
     /// The time of the last request that was not too early.
     last_at: Option<MonoMillis>,
     /// Whether the request at `last_at` was a push. The first push after a subscription request is accepted at any time, because clients
     /// send that push after a random delay.
     has_pushed: bool,
     /// Exempts the next subscription request from the rate limit. Set after a push error that makes clients resubscribe at once.
-    may_ask_again: bool,
+    may_resubscribe_at_once: bool,
 }
 
-impl Pace {
+impl RequestRateLimit {
     /// Starts the next push interval at `now` and returns `true`, unless the request arrives too early in the current interval.
     fn try_start_interval(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
         let is_due = self
@@ -126,8 +126,8 @@ impl Instances {
         client: Client,
     ) -> Result<Arc<Terms>, Refusal> {
         let Instance { terms, pace, .. } = self.touch_instance(now, subscriptions, client);
-        let may_ask_again = std::mem::take(&mut pace.may_ask_again);
-        if pace.try_start_interval(now, terms.interval(), false) || may_ask_again {
+        let may_resubscribe_at_once = std::mem::take(&mut pace.may_resubscribe_at_once);
+        if pace.try_start_interval(now, terms.interval(), false) || may_resubscribe_at_once {
             Ok(terms.clone())
         } else {
             Err(Refusal::TooEarly)
@@ -158,7 +158,7 @@ impl Instances {
         } else {
             Ok(instance.terms.clone())
         };
-        instance.pace.may_ask_again = matches!(
+        instance.pace.may_resubscribe_at_once = matches!(
             admitted,
             Err(Refusal::UnknownSubscription | Refusal::UnknownCompression)
         );
@@ -227,29 +227,29 @@ impl Instances {
         }
         let (key, connection) = (client.key(), client.connection.clone());
         if self.by_key.len() >= COUNT_MAX && !self.by_key.contains_key(&key) {
-            self.evict();
+            self.evict_one_instance();
         }
         let instance = self.by_key.entry(key).or_insert_with(|| Instance {
             terms: Arc::new(Terms::new(subscriptions, &client)),
             version: subscriptions.version,
             client: Arc::new(client),
             connection: connection.clone(),
-            seen_at: now,
-            pace: Pace::default(),
+            last_request_at: now,
+            pace: RequestRateLimit::default(),
             is_terminating: false,
             series: Arc::default(),
             pushed_at: WallMillis::ZERO,
             account: None,
         });
-        (instance.connection, instance.seen_at) = (connection, now);
+        (instance.connection, instance.last_request_at) = (connection, now);
         self.size -= instance.refresh_terms(subscriptions);
         instance
     }
 
     /// Evicts the least recently seen instance, preferring instances without series.
-    fn evict(&mut self) {
+    fn evict_one_instance(&mut self) {
         let all = self.by_key.iter();
-        let least = all.min_by_key(|(_, one)| (one.series.size() > 0, one.seen_at));
+        let least = all.min_by_key(|(_, one)| (one.series.size() > 0, one.last_request_at));
         let key = least.map(|(key, _)| key.clone());
         if let Some(gone) = key.and_then(|key| self.by_key.remove(&key)) {
             self.size -= gone.series.size();
@@ -260,7 +260,7 @@ impl Instances {
     pub(super) fn sweep(&mut self, now: MonoMillis, subscriptions: &Subscriptions) {
         self.swept_at = now;
         self.by_key.retain(|_, instance| {
-            let is_kept = now.since(instance.seen_at) < instance.lifetime();
+            let is_kept = now.since(instance.last_request_at) < instance.idle_timeout();
             self.size -= if is_kept {
                 instance.refresh_terms(subscriptions)
             } else {
@@ -272,7 +272,7 @@ impl Instances {
 }
 
 impl Instance {
-    fn lifetime(&self) -> Duration {
+    fn idle_timeout(&self) -> Duration {
         if self.is_terminating || self.connection.strong_count() == 0 {
             RETENTION_MIN
         } else {
@@ -294,7 +294,7 @@ impl Instance {
             }
         }
         (self.terms, self.version) = (Arc::new(terms), subscriptions.version);
-        self.pace = Pace::default();
+        self.pace = RequestRateLimit::default();
         size - self.series.size()
     }
 }

@@ -10,7 +10,7 @@ use ottla_config::subscription::{INTERVAL_MS_DEFAULT, Selector, Subscription};
 use ottla_metadata::ImageVersion;
 
 /// The prefix that matches every metric.
-const ALL: &str = "*";
+const ALL_METRICS_WILDCARD: &str = "*";
 
 /// The subscriptions of the cluster.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl Client {
         self.instance_id.len() + self.principal.len() + id.len() + software
     }
 
-    fn value(&self, selector: Selector) -> Option<&str> {
+    fn selector_value(&self, selector: Selector) -> Option<&str> {
         match selector {
             Selector::InstanceId => Some(&self.instance_id),
             Selector::ClientId => self.id.as_deref(),
@@ -79,13 +79,13 @@ impl Terms {
     pub(super) fn new(subscriptions: &Subscriptions, client: &Client) -> Self {
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
         for subscription in &subscriptions.all {
-            if subscription.matches(|selector| client.value(selector)) {
+            if subscription.matches(|selector| client.selector_value(selector)) {
                 metrics.extend(subscription.metrics.iter().map(String::as_str));
                 interval_ms = interval_ms.min(subscription.interval_ms);
             }
         }
-        if metrics.contains(ALL) {
-            metrics = [ALL].into();
+        if metrics.contains(ALL_METRICS_WILDCARD) {
+            metrics = [ALL_METRICS_WILDCARD].into();
         }
         let metrics: Vec<String> = metrics.into_iter().map(str::to_owned).collect();
         let text = format!("{},{interval_ms},{}", client.instance_id, metrics.join(","));
@@ -102,6 +102,6 @@ impl Terms {
 
     pub(super) fn wants(&self, name: &str) -> bool {
         let mut prefixes = self.metrics.iter();
-        prefixes.any(|prefix| prefix == ALL || name.starts_with(prefix.as_str()))
+        prefixes.any(|prefix| prefix == ALL_METRICS_WILDCARD || name.starts_with(prefix.as_str()))
     }
 }

@@ -13,10 +13,10 @@ use super::*;
 const PAYLOAD_SIZE_MAX: usize = 1 << 20;
 
 /// The settings `metrics`, `interval.ms` and `match` of a subscription.
-type Configs<'a> = [&'a str; 3];
+type SubscriptionSettings<'a> = [&'a str; 3];
 
 #[derive(Default)]
-struct World {
+struct TelemetryFixture {
     instances: Instances,
     subscriptions: Subscriptions,
     now_ms: u64,
@@ -24,15 +24,15 @@ struct World {
     ledger: Arc<Holdings>,
 }
 
-impl World {
-    fn with(all: &[Configs<'_>]) -> Self {
+impl TelemetryFixture {
+    fn with_subscriptions(all: &[SubscriptionSettings<'_>]) -> Self {
         let mut world = Self::default();
-        world.configure(all);
+        world.set_subscriptions(all);
         world
     }
 
-    fn configure(&mut self, all: &[Configs<'_>]) {
-        let subscription = |values: &Configs<'_>| {
+    fn set_subscriptions(&mut self, all: &[SubscriptionSettings<'_>]) {
+        let subscription = |values: &SubscriptionSettings<'_>| {
             let keys = ["metrics", "interval.ms", "match"].map(str::to_owned);
             Subscription::new(&keys.into_iter().zip(values.map(str::to_owned)).collect()).unwrap()
         };
@@ -101,14 +101,14 @@ impl World {
             .instances
             .instances_with_series(now, &self.subscriptions)
         {
-            let lines = lines(&series).into_iter();
+            let lines = format_series(&series).into_iter();
             shown.extend(lines.map(|line| format!("{} {line}", client.instance_id)));
         }
         shown
     }
 }
 
-fn lines(series: &Series) -> Vec<String> {
+fn format_series(series: &Series) -> Vec<String> {
     let metrics = series.metrics().into_iter();
     metrics
         .map(|metric| format!("{}={}", metric.name, metric.value))
@@ -134,8 +134,8 @@ fn delta(name: &str, value: f64) -> Point {
 }
 
 #[test]
-fn terms_are_the_union_of_what_matches_at_the_shortest_interval() {
-    let mut world = World::with(&[
+fn matching_subscriptions_merge_their_metrics_and_use_the_shortest_interval() {
+    let mut world = TelemetryFixture::with_subscriptions(&[
         ["b.,a.", "2000", "client_id=x|y|z"],
         ["c.,a.", "1000", "client_id=y"],
         ["*", "3600000", "client_id=z|slow"],
@@ -157,7 +157,7 @@ fn terms_are_the_union_of_what_matches_at_the_shortest_interval() {
 
 #[test]
 fn only_the_first_and_last_push_may_come_early() {
-    let mut world = World::with(&[["*", "1000", ""]]);
+    let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
     let push = world.valid_push("a");
     world.subscribe("a").unwrap();
     assert_eq!(world.subscribe("a"), Err(Refusal::TooEarly));
@@ -182,10 +182,10 @@ fn only_the_first_and_last_push_may_come_early() {
 
 #[test]
 fn a_client_may_resubscribe_at_once_after_an_unknown_subscription_or_codec() {
-    let mut world = World::with(&[["*", "1000", ""]]);
+    let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
     let outdated = world.valid_push("a");
     world.push("a", &outdated).unwrap();
-    world.configure(&[["*", "2000", ""]]);
+    world.set_subscriptions(&[["*", "2000", ""]]);
     let codec = Push {
         compression: None,
         ..world.valid_push("b")
@@ -207,7 +207,7 @@ fn a_client_may_resubscribe_at_once_after_an_unknown_subscription_or_codec() {
 
 #[test]
 fn another_principal_cannot_change_an_instance_by_using_its_id() {
-    let mut world = World::with(&[["*", "1000", ""]]);
+    let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
     world.store("a", vec![gauge("m", 1.0)]);
     let other = Client {
         principal: "User:b".into(),
@@ -229,22 +229,22 @@ fn another_principal_cannot_change_an_instance_by_using_its_id() {
 
 #[test]
 fn series_are_dropped_with_their_subscription() {
-    let mut world = World::with(&[["a.,b.", "1000", ""]]);
+    let mut world = TelemetryFixture::with_subscriptions(&[["a.,b.", "1000", ""]]);
     world.store(
         "x",
         vec![delta("a.1", 1.0), delta("b.1", 2.0), gauge("c.1", 3.0)],
     );
     assert_eq!(world.series_lines(), ["x a.1=1", "x b.1=2"]);
-    world.configure(&[["b.", "1000", ""]]);
+    world.set_subscriptions(&[["b.", "1000", ""]]);
     assert_eq!(world.series_lines(), ["x b.1=2"]);
-    world.configure(&[]);
+    world.set_subscriptions(&[]);
     assert!(world.series_lines().is_empty());
 }
 
 #[test]
 fn an_instance_expires_after_three_intervals_or_a_minute_without_a_connection() {
     for (is_connected, lifetime_ms) in [(true, 300_000), (false, 60_000)] {
-        let mut world = World::with(&[["*", "100000", ""]]);
+        let mut world = TelemetryFixture::with_subscriptions(&[["*", "100000", ""]]);
         world.store("a", vec![gauge("m", 1.0)]);
         if !is_connected {
             world.connection = Arc::default();
@@ -258,7 +258,7 @@ fn an_instance_expires_after_three_intervals_or_a_minute_without_a_connection() 
 
 #[test]
 fn a_full_cache_first_evicts_instances_without_series() {
-    let mut world = World::with(&[["*", "1000", ""]]);
+    let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
     world.store("pusher", vec![gauge("m", 1.0)]);
     world.now_ms = 1;
     world.subscribe("oldest").unwrap();
@@ -273,7 +273,7 @@ fn a_full_cache_first_evicts_instances_without_series() {
 
 #[test]
 fn series_memory_is_limited_and_is_freed_on_expiry() {
-    let mut world = World::with(&[["*", "1000", ""]]);
+    let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
     // An instance has room for two series of this size.
     let size = instances::INSTANCE_SIZE_MAX / 2 - 1000;
     let points = || {
@@ -291,8 +291,8 @@ fn series_memory_is_limited_and_is_freed_on_expiry() {
 
 /// Regression: one application filled the node's 32 MiB for client metrics, and the metrics of all other clients were dropped silently.
 #[test]
-fn one_client_may_use_all_bytes_and_a_refusal_names_it() {
-    let mut world = World::with(&[["*", "1000", ""]]);
+fn a_client_that_fills_the_metrics_memory_is_named_in_the_reported_problem() {
+    let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
     let large = |value| gauge(&"m".repeat(1 << 20), value);
     for number in 0..31 {
         assert_eq!(world.store(&format!("leak-{number}"), vec![large(1.0)]), 0);
@@ -307,13 +307,13 @@ fn one_client_may_use_all_bytes_and_a_refusal_names_it() {
     let pushed = vec![gauge("new", 1.0), large(2.0)];
     assert_eq!(world.store("leak-0", pushed), 1, "it keeps its old series");
     assert!(world.series_lines()[0].ends_with("m=2"));
-    world.configure(&[["n", "1000", ""]]);
+    world.set_subscriptions(&[["n", "1000", ""]]);
     assert!(world.series_lines().is_empty());
     assert_eq!(world.ledger.total(Kind::MetricSeries), Size::ZERO);
 }
 
 #[test]
-fn deltas_add_up_and_gauges_are_those_of_the_last_push() {
+fn a_push_adds_to_delta_sums_and_replaces_all_gauges() {
     let after = |series: &Series, points| series.after_push(points, 0, usize::MAX).0;
     let first = vec![
         delta("a", 1.0),
@@ -323,16 +323,16 @@ fn deltas_add_up_and_gauges_are_those_of_the_last_push() {
     ];
     let series = after(&Series::default(), first);
     let series = after(&series, vec![delta("a", 5.0), gauge("c", 6.0)]);
-    assert_eq!(lines(&series), ["a=6", "b=2", "c=6"]);
+    assert_eq!(format_series(&series), ["a=6", "b=2", "c=6"]);
     let series = after(
         &series,
         vec![delta("a", f64::INFINITY), gauge("c", f64::NAN)],
     );
-    assert_eq!(lines(&series), ["a=6", "b=2"]);
+    assert_eq!(format_series(&series), ["a=6", "b=2"]);
 }
 
 #[test]
-fn sums_that_are_not_pushed_any_more_make_room() {
+fn sums_missing_from_a_push_are_evicted_for_new_series() {
     let points = |prefix: &str| {
         let numbers = 0..series::COUNT_MAX;
         numbers
@@ -342,11 +342,15 @@ fn sums_that_are_not_pushed_any_more_make_room() {
     let (old, _) = Series::default().after_push(points("old"), 0, usize::MAX);
     let (new, dropped_count) = old.after_push(points("new"), 0, usize::MAX);
     assert_eq!((new.metrics().len(), dropped_count), (series::COUNT_MAX, 0));
-    assert!(lines(&new).iter().all(|line| line.starts_with("new")));
+    assert!(
+        format_series(&new)
+            .iter()
+            .all(|line| line.starts_with("new"))
+    );
 }
 
 /// Encodes an OTLP payload. Each `(name, attributes)` pair becomes a delta sum with the value 7.
-fn payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
+fn encode_payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
     let attribute = |&(key, value): &(&str, &str)| otlp::KeyValue {
         key: key.to_owned(),
         value: Some(otlp::AnyValue {
@@ -371,7 +375,7 @@ fn payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
 }
 
 fn decode_payload(compression: Compression, payload: &[u8]) -> Result<(Vec<Point>, u64), Refusal> {
-    let world = World::with(&[["m", "1000", ""]]);
+    let world = TelemetryFixture::with_subscriptions(&[["m", "1000", ""]]);
     let push = Push {
         compression: Some(compression),
         payload,
@@ -382,7 +386,7 @@ fn decode_payload(compression: Compression, payload: &[u8]) -> Result<(Vec<Point
 }
 
 #[test]
-fn every_codec_is_read_up_to_the_limit() {
+fn payloads_decode_with_every_codec_unless_too_large_or_corrupt() {
     for codec in Compression::ALL {
         let packed = |plain: &[u8]| {
             let mut out = Vec::new();
@@ -391,7 +395,7 @@ fn every_codec_is_read_up_to_the_limit() {
                 .unwrap();
             out
         };
-        let proper = packed(&payload(&[("m", &[]), ("not asked for", &[])]));
+        let proper = packed(&encode_payload(&[("m", &[]), ("not asked for", &[])]));
         assert_eq!(
             decode_payload(codec, &proper),
             Ok((vec![delta("m", 7.0)], 0))
@@ -407,7 +411,7 @@ fn every_codec_is_read_up_to_the_limit() {
 fn points_beyond_a_limit_are_dropped_and_counted() {
     let long = "m".repeat(otlp::TEXT_SIZE_MAX + 1);
     let many = [("k", "v"); otlp::ATTRIBUTE_COUNT_MAX + 1];
-    let beyond = payload(&[
+    let beyond = encode_payload(&[
         (&long, &[]),
         ("m", &[(&long, "v")]),
         ("m", &[("k", &long)]),
@@ -417,7 +421,7 @@ fn points_beyond_a_limit_are_dropped_and_counted() {
         decode_payload(Compression::None, &beyond),
         Ok((Vec::new(), 4))
     );
-    let too_many = payload(&[("m", &[])]).repeat(series::COUNT_MAX + 2);
+    let too_many = encode_payload(&[("m", &[])]).repeat(series::COUNT_MAX + 2);
     let (points, dropped_count) = decode_payload(Compression::None, &too_many).unwrap();
     assert_eq!((points.len(), dropped_count), (series::COUNT_MAX, 2));
 }
@@ -426,7 +430,7 @@ proptest! {
     /// Invariant W1: no payload from a client can make the decoder panic.
     #[test]
     fn a_damaged_payload_never_panics(flips in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..6)) {
-        let mut bytes = payload(&[("m.1", &[("topic", "t")]), ("m.2", &[])]);
+        let mut bytes = encode_payload(&[("m.1", &[("topic", "t")]), ("m.2", &[])]);
         for (at, byte) in flips {
             let at = at.index(bytes.len());
             bytes[at] = byte;

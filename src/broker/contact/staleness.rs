@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_are_stale_only_while_they_are_behind_and_stand_still() {
+    fn metadata_that_stop_advancing_are_stale_until_they_catch_up() {
         assert_eq!(
             staleness_after_each([(9, 1, false), (9, 2, false), (9, 3, false), (9, 4, false)]),
             [false; 4]
@@ -123,7 +123,7 @@ mod tests {
     /// Invariant N1: once another node reports a broker as fenced, the broker must not act on its metadata until it has applied the version
     /// that fenced it.
     #[test]
-    fn a_broker_counts_as_replaced_until_it_has_the_fence_that_another_node_has_seen() {
+    fn a_broker_reported_as_fenced_counts_as_replaced_until_it_applies_that_version() {
         let mut staleness = Staleness::default();
         staleness.applied(ImageVersion(5));
         staleness.fenced_in(ImageVersion(3));

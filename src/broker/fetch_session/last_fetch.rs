@@ -47,7 +47,7 @@ impl LastFetch {
             Arc::strong_count(session) == 1 && share.num_permits() <= fitting
         });
         let (session, share) = unused.unzip();
-        let (visit, size) = Visit::replacing(session.unwrap_or_default(), ask);
+        let (visit, size) = Visit::with_replaced_partitions(session.unwrap_or_default(), ask);
         let share = share.filter(|share| share.num_permits() == size);
         let share = share.or_else(|| {
             let size = u32::try_from(size)
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_keep_their_last_fetches_as_far_as_there_is_room() {
+    fn a_last_fetch_is_cached_only_if_the_shared_budget_has_room() {
         let room = LastFetchBudget(Arc::new(Semaphore::new(3 * PARTITION_BYTES)));
         let (first, second) = (LastFetch::default(), LastFetch::default());
         let request = ask(0, -1, &[0, 1]);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn two_fetches_that_wait_on_one_connection_leave_each_other_alone() {
+    fn concurrent_fetches_on_one_connection_keep_separate_partitions() {
         let (room, last) = (LastFetchBudget::default(), LastFetch::default());
         let first = last.visit(&room, &ask(0, -1, &[0, 1]));
         let second = last.visit(&room, &ask(0, -1, &[2]));

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_window_holds_the_next_answer_until_the_follower_confirms_one() {
+    fn a_full_byte_window_delays_responses_until_the_follower_confirms_receipt() {
         let mut line = FetchQueue::default();
         let [first, second, third] = [0, 1, 2].map(|in_flight| join(&mut line, in_flight));
         assert!(line.is_turn_of(first) && !line.is_turn_of(second));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_beyond_the_granted_number_ends_the_oldest_wait() {
+    fn too_many_pending_fetches_exceed_the_grant_until_one_is_answered() {
         let mut line = FetchQueue::default();
         for in_flight in 0..4 {
             assert!(!line.exceeds_grant());

@@ -74,7 +74,7 @@ impl Offsets {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ReadState {
     Resting,
     /// The current fetch reads the partition. If the client is caught up and gets no records or error, later fetches may skip the
     /// partition.
@@ -87,24 +87,24 @@ enum State {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct PartitionEntry {
     key: PartitionKey,
     ask: PartitionAsk,
     last_sent: Offsets,
     /// The partition's position in the serving order. Lower values are served first.
     turn: u64,
-    state: State,
+    state: ReadState,
     /// The partition that came next in the last full request. Clients tend to keep their order, so this usually saves a hash lookup.
     successor: Place,
     watched: Option<(Arc<Replica>, Watching)>,
 }
 
-impl Entry {
+impl PartitionEntry {
     /// Changes the state from `Suspended` to `Resting`, so that fetches can read the partition again. Returns whether it was suspended.
     fn resume(&mut self) -> bool {
-        let was_suspended = self.state == State::Suspended;
+        let was_suspended = self.state == ReadState::Suspended;
         if was_suspended {
-            self.state = State::Resting;
+            self.state = ReadState::Resting;
         }
         was_suspended
     }
@@ -113,7 +113,7 @@ impl Entry {
 /// The partitions that one consumer or follower fetches, with the state that lets a fetch skip unchanged partitions.
 #[derive(Debug)]
 pub struct Partitions {
-    entries: Vec<Option<Entry>>,
+    entries: Vec<Option<PartitionEntry>>,
     places: HashMap<PartitionKey, Place>,
     free: Vec<Place>,
     /// The partitions that a fetch must read. Until `sort_awake` runs, it may also contain duplicates, and idle or removed partitions.
@@ -167,7 +167,7 @@ impl Partitions {
     /// Adds or updates a partition from an incremental request. The response will include the partition, because the client may have
     /// discarded the previous result. The exception is a follower's request with an unchanged `stream_id`, which only acknowledges records.
     pub(super) fn set(&mut self, key: &PartitionKey, ask: PartitionAsk) {
-        let place = self.place_for(key, ask);
+        let place = self.find_or_add_partition(key, ask);
         if let Some(entry) = self.entry(place) {
             let before = std::mem::replace(&mut entry.ask, ask);
             if ask.stream_id != 0 && ask.stream_id == before.stream_id {
@@ -199,7 +199,7 @@ impl Partitions {
             let guess = self.entry(previous).map(|entry| entry.successor);
             let guess = guess.filter(|guess| self.entry(*guess).is_some_and(|it| it.key == *key));
             let count = self.count();
-            let place = guess.unwrap_or_else(|| self.place_for(key, *ask));
+            let place = guess.unwrap_or_else(|| self.find_or_add_partition(key, *ask));
             let is_new = self.count() > count;
             if let Some(entry) = self.entry(previous).filter(|_| guess.is_none()) {
                 entry.successor = place;
@@ -232,7 +232,7 @@ impl Partitions {
     }
 
     /// Returns a partition's index in `entries`, after adding the partition if it is new.
-    fn place_for(&mut self, key: &PartitionKey, ask: PartitionAsk) -> Place {
+    fn find_or_add_partition(&mut self, key: &PartitionKey, ask: PartitionAsk) -> Place {
         if let Some(place) = self.places.get(key) {
             return *place;
         }
@@ -241,12 +241,12 @@ impl Partitions {
             Place(self.entries.len() - 1)
         });
         if let Some(entry) = self.entries.get_mut(place.0) {
-            *entry = Some(Entry {
+            *entry = Some(PartitionEntry {
                 key: key.clone(),
                 ask,
                 last_sent: Offsets::NONE,
                 turn: self.next_turn,
-                state: State::Resting,
+                state: ReadState::Resting,
                 successor: place,
                 watched: None,
             });
@@ -266,9 +266,9 @@ impl Partitions {
         self.gather();
         for place in &self.awake {
             if let Some(Some(entry)) = self.entries.get_mut(place.0)
-                && entry.state == State::Changed
+                && entry.state == ReadState::Changed
             {
-                entry.state = State::Awake;
+                entry.state = ReadState::Awake;
             }
         }
     }
@@ -283,7 +283,7 @@ impl Partitions {
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
         let Ok(changed) = self.news.take(self.unread_changes_max()) else {
-            self.watch_anew();
+            self.reset_replica_watches();
             return true;
         };
         for place in changed {
@@ -318,7 +318,7 @@ impl Partitions {
             if now.map(Arc::as_ptr) != before.map(|(before, _)| Arc::as_ptr(before)) {
                 // Make the next fetch read the partition too. Its metadata may have changed after the caller loaded them and before this
                 // watch begins.
-                entry.state = State::Changed;
+                entry.state = ReadState::Changed;
                 entry.watched = now.map(|replica| {
                     let subscriber = Subscriber::new(self.news.clone(), *place, weigh);
                     (replica.clone(), replica.watch(subscriber))
@@ -357,11 +357,11 @@ impl Partitions {
         }
         entry.ask.sent = answer.sent.or(entry.ask.sent);
         if entry.ask.stream_id != 0 && (answer.has_error || answer.is_diverging) {
-            entry.state = State::Suspended;
+            entry.state = ReadState::Suspended;
         }
         let has_more_to_tell = answer.has_records || answer.has_error || answer.must_be_named;
-        if answer.is_at_end && !has_more_to_tell && entry.state == State::Awake {
-            entry.state = State::Resting;
+        if answer.is_at_end && !has_more_to_tell && entry.state == ReadState::Awake {
+            entry.state = ReadState::Resting;
         }
         has_more_to_tell || has_moved
     }
@@ -376,15 +376,18 @@ impl Partitions {
         })
     }
 
-    fn entry(&mut self, place: Place) -> Option<&mut Entry> {
+    fn entry(&mut self, place: Place) -> Option<&mut PartitionEntry> {
         self.entries.get_mut(place.0)?.as_mut()
     }
 
     fn mark_changed(&mut self, place: Place) {
-        let Some(entry) = self.entry(place).filter(|it| it.state != State::Suspended) else {
+        let Some(entry) = self
+            .entry(place)
+            .filter(|it| it.state != ReadState::Suspended)
+        else {
             return;
         };
-        if std::mem::replace(&mut entry.state, State::Changed) == State::Resting {
+        if std::mem::replace(&mut entry.state, ReadState::Changed) == ReadState::Resting {
             self.awake.push(place);
         }
     }
@@ -393,7 +396,7 @@ impl Partitions {
         (0..self.entries.len()).for_each(|at| self.mark_changed(Place(at)));
     }
 
-    fn watch_anew(&mut self) {
+    fn reset_replica_watches(&mut self) {
         self.news = Arc::new(News::new(self.unread_changes_max()));
         for entry in self.entries.iter_mut().flatten() {
             entry.watched = None;
@@ -414,7 +417,7 @@ impl Partitions {
         if self.viewpoint.follower.is_some() == viewpoint.follower.is_some() {
             self.mark_all_changed();
         } else {
-            self.watch_anew();
+            self.reset_replica_watches();
         }
         self.viewpoint = viewpoint.clone();
     }
@@ -424,7 +427,7 @@ impl Partitions {
         let entries = &self.entries;
         let turn = |place: &Place| {
             let entry = entries.get(place.0)?.as_ref()?;
-            matches!(entry.state, State::Awake | State::Changed).then_some(entry.turn)
+            matches!(entry.state, ReadState::Awake | ReadState::Changed).then_some(entry.turn)
         };
         self.awake.retain(|place| turn(place).is_some());
         self.awake.sort_unstable_by_key(turn);

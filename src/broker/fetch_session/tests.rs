@@ -63,7 +63,7 @@ fn offsets(log_start_offset: i64, high_watermark: i64) -> Offsets {
     }
 }
 
-fn ids() -> impl FnMut() -> u32 {
+fn sequential_ids() -> impl FnMut() -> u32 {
     let mut next = 0;
     move || {
         next += 2;
@@ -71,7 +71,7 @@ fn ids() -> impl FnMut() -> u32 {
     }
 }
 
-fn create(
+fn create_session(
     cache: &mut SessionCache,
     now: MonoMillis,
     ask: &SessionAsk,
@@ -82,7 +82,7 @@ fn create(
 
 /// Returns a cache with one session over `partitions`, and the session's id. Each partition has had one empty result, and is still marked
 /// to be read by the next fetch.
-fn with_session(partitions: &[i32]) -> (SessionCache, i32) {
+fn cache_with_session(partitions: &[i32]) -> (SessionCache, i32) {
     let mut cache = SessionCache::new(10);
     let first = ask(0, 0, partitions);
     assert!(matches!(cache.admit(at(0), &first), Ok(Admission::Full)));
@@ -90,7 +90,7 @@ fn with_session(partitions: &[i32]) -> (SessionCache, i32) {
     for partition in partitions {
         record_result(&visit, *partition, &empty_answer());
     }
-    let id = cache.create(at(0), &first, &visit, ids());
+    let id = cache.create(at(0), &first, &visit, sequential_ids());
     assert!(id > 0);
     (cache, id)
 }
@@ -104,7 +104,7 @@ fn expect_incremental(result: Result<Admission, SessionError>) -> Visit {
 
 /// Returns (place in the session, partition index, fetch offset) for each partition that a fetch would read. No partition is skipped as
 /// idle, because these tests never call `Partitions::begin`.
-fn awake(visit: &Visit) -> Vec<(Place, i32, i64)> {
+fn partitions_to_read(visit: &Visit) -> Vec<(Place, i32, i64)> {
     let find =
         |place, key: &PartitionKey, ask: &PartitionAsk| (place, key.partition, ask.fetch_offset);
     let mut session = visit.open().unwrap();
@@ -114,18 +114,23 @@ fn awake(visit: &Visit) -> Vec<(Place, i32, i64)> {
 }
 
 fn serving_order(visit: &Visit) -> Vec<i32> {
-    awake(visit).into_iter().map(|(_, at, _)| at).collect()
+    partitions_to_read(visit)
+        .into_iter()
+        .map(|(_, at, _)| at)
+        .collect()
 }
 
 /// Records a partition's result, and returns whether the response includes the partition.
 fn record_result(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
-    let found = awake(visit).into_iter().find(|(_, at, _)| *at == partition);
+    let found = partitions_to_read(visit)
+        .into_iter()
+        .find(|(_, at, _)| *at == partition);
     found.is_some_and(|(place, ..)| visit.open().unwrap().partitions.learn(place, answer))
 }
 
 #[test]
-fn the_first_incremental_request_has_epoch_one_and_each_epoch_serves_once() {
-    let (mut cache, id) = with_session(&[0, 1]);
+fn incremental_epochs_start_at_one_and_cannot_be_reused() {
+    let (mut cache, id) = cache_with_session(&[0, 1]);
     assert_eq!(
         cache.admit(at(1), &ask(id, 2, &[])).unwrap_err(),
         SessionError::InvalidEpoch
@@ -146,7 +151,7 @@ fn the_epoch_wraps_to_one() {
 
 #[test]
 fn an_unknown_session_is_refused() {
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     assert_eq!(
         cache.admit(at(1), &ask(id + 1, 1, &[])).unwrap_err(),
         SessionError::IdNotFound
@@ -160,7 +165,7 @@ fn an_unknown_session_is_refused() {
 #[test]
 fn a_full_request_closes_the_session_that_it_names() {
     for session_epoch in [0, -1] {
-        let (mut cache, id) = with_session(&[0]);
+        let (mut cache, id) = cache_with_session(&[0]);
         cache.admit(at(1), &ask(id, session_epoch, &[0])).unwrap();
         assert_eq!(
             cache.admit(at(1), &ask(id, 1, &[])).unwrap_err(),
@@ -172,7 +177,7 @@ fn a_full_request_closes_the_session_that_it_names() {
 /// With access to a session, another principal could learn the session's topics, advance its epoch, or close it.
 #[test]
 fn a_session_does_not_exist_for_another_principal() {
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     let foreign = |epoch| SessionAsk {
         owner: Some("User:other".into()),
         ..ask(id, epoch, &[])
@@ -187,8 +192,8 @@ fn a_session_does_not_exist_for_another_principal() {
 
 /// KIP-516: a session that switched from ids to names could continue with a recreated topic of the same name.
 #[test]
-fn a_session_keeps_to_one_way_of_naming_topics() {
-    let (mut cache, id) = with_session(&[0]);
+fn a_session_with_topic_ids_refuses_topic_names() {
+    let (mut cache, id) = cache_with_session(&[0]);
     let by_name = SessionAsk {
         uses_topic_ids: false,
         ..ask(id, 1, &[])
@@ -202,19 +207,22 @@ fn a_session_keeps_to_one_way_of_naming_topics() {
 
 #[test]
 fn an_incremental_request_adds_changes_and_forgets_partitions() {
-    let (mut cache, id) = with_session(&[0, 1]);
+    let (mut cache, id) = cache_with_session(&[0, 1]);
     let mut change = ask(id, 1, &[2]);
     change.partitions.push((key(1), partition(42)));
     change.forgotten.push(key(0));
     let session = expect_incremental(cache.admit(at(1), &change));
     assert_eq!(serving_order(&session), [1, 2]);
-    let offsets: Vec<_> = awake(&session).into_iter().map(|(.., at)| at).collect();
+    let offsets: Vec<_> = partitions_to_read(&session)
+        .into_iter()
+        .map(|(.., at)| at)
+        .collect();
     assert_eq!(offsets, [42, 0]);
 }
 
 #[test]
 fn a_session_that_becomes_empty_is_closed() {
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     let forget = SessionAsk {
         forgotten: vec![key(0)],
         ..ask(id, 1, &[])
@@ -231,7 +239,7 @@ fn a_session_that_becomes_empty_is_closed() {
 
 #[test]
 fn a_response_includes_only_changed_partitions() {
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     assert!(!record_result(&session, 0, &empty_answer()));
     let moved = PartitionAnswer {
@@ -259,8 +267,8 @@ fn a_response_includes_only_changed_partitions() {
 /// A follower discards a response that arrives while its log is busy, and lists the partition again in its next request. The leader must
 /// then resend the high watermark, even if it is unchanged.
 #[test]
-fn a_partition_that_the_request_names_is_named_in_the_answer() {
-    let (mut cache, id) = with_session(&[0, 1]);
+fn a_response_includes_a_requested_partition_even_if_unchanged() {
+    let (mut cache, id) = cache_with_session(&[0, 1]);
     let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[1])));
     assert!(!record_result(&session, 0, &empty_answer()));
     assert!(record_result(&session, 1, &empty_answer()));
@@ -268,7 +276,7 @@ fn a_partition_that_the_request_names_is_named_in_the_answer() {
 
 #[test]
 fn a_response_includes_a_partition_whose_error_has_cleared() {
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     let error = PartitionAnswer {
         has_error: true,
@@ -283,8 +291,8 @@ fn a_response_includes_a_partition_whose_error_has_cleared() {
 }
 
 #[test]
-fn partitions_that_returned_records_go_to_the_tail() {
-    let (mut cache, id) = with_session(&[0, 1, 2]);
+fn partitions_that_returned_records_are_read_last_next_time() {
+    let (mut cache, id) = cache_with_session(&[0, 1, 2]);
     let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     record_result(
         &session,
@@ -299,7 +307,7 @@ fn partitions_that_returned_records_go_to_the_tail() {
 
 #[test]
 fn a_later_fetch_supersedes_an_unanswered_one() {
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     assert!(session.open().is_some());
     expect_incremental(cache.admit(at(1), &ask(id, 2, &[])));
@@ -322,7 +330,7 @@ fn a_later_fetch_or_a_close_wakes_the_waiting_fetch() {
     let woken = Arc::new(WakeCounter::default());
     let waker = Waker::from(woken.clone());
     let count = || woken.0.load(std::sync::atomic::Ordering::Relaxed);
-    let (mut cache, id) = with_session(&[0]);
+    let (mut cache, id) = cache_with_session(&[0]);
     let session = expect_incremental(cache.admit(at(1), &ask(id, 1, &[])));
     let wait = |visit: &Visit| visit.open().unwrap().partitions.poll_news(1, &waker);
     assert!(wait(&session).is_pending());
@@ -335,24 +343,27 @@ fn a_later_fetch_or_a_close_wakes_the_waiting_fetch() {
     assert!(next.open().unwrap().is_closed());
 }
 
-fn fill(cache: &mut SessionCache, count: i32, partitions: &[i32], is_follower: bool) {
+fn add_sessions(cache: &mut SessionCache, count: i32, partitions: &[i32], is_follower: bool) {
     for start in 0..count {
         let first = SessionAsk {
             is_follower,
             ..ask(0, 0, partitions)
         };
         let candidate = u32::try_from(start + 1000).unwrap() * 2;
-        assert!(create(cache, at(0), &first, || candidate) > 0);
+        assert!(create_session(cache, at(0), &first, || candidate) > 0);
     }
 }
 
 #[test]
 fn a_full_cache_does_not_evict_recent_sessions_for_a_consumer() {
     let mut cache = SessionCache::new(3);
-    fill(&mut cache, 3, &[0], false);
-    assert_eq!(create(&mut cache, at(60), &ask(0, 0, &[0]), ids()), 0);
+    add_sessions(&mut cache, 3, &[0], false);
     assert_eq!(
-        create(&mut cache, at(60), &ask(0, 0, &[0, 1]), ids()),
+        create_session(&mut cache, at(60), &ask(0, 0, &[0]), sequential_ids()),
+        0
+    );
+    assert_eq!(
+        create_session(&mut cache, at(60), &ask(0, 0, &[0, 1]), sequential_ids()),
         0,
         "none is old yet"
     );
@@ -361,22 +372,27 @@ fn a_full_cache_does_not_evict_recent_sessions_for_a_consumer() {
 #[test]
 fn an_idle_session_is_evicted_first() {
     let mut cache = SessionCache::new(3);
-    fill(&mut cache, 3, &[0, 1, 2], true);
-    assert!(create(&mut cache, at(121), &ask(0, 0, &[0]), ids()) > 0);
+    add_sessions(&mut cache, 3, &[0, 1, 2], true);
+    assert!(create_session(&mut cache, at(121), &ask(0, 0, &[0]), sequential_ids()) > 0);
     assert_eq!(cache.slots.len(), 3);
 }
 
 #[test]
-fn a_follower_takes_the_place_of_a_consumer_and_not_the_reverse() {
+fn a_follower_evicts_a_consumers_session_but_not_the_reverse() {
     let mut cache = SessionCache::new(1);
-    fill(&mut cache, 1, &[0, 1, 2], false);
+    add_sessions(&mut cache, 1, &[0, 1, 2], false);
     let follower = SessionAsk {
         is_follower: true,
         ..ask(0, 0, &[0])
     };
-    assert!(create(&mut cache, at(1), &follower, ids()) > 0);
+    assert!(create_session(&mut cache, at(1), &follower, sequential_ids()) > 0);
     assert_eq!(
-        create(&mut cache, at(1), &ask(0, 0, &[0, 1, 2, 3]), ids()),
+        create_session(
+            &mut cache,
+            at(1),
+            &ask(0, 0, &[0, 1, 2, 3]),
+            sequential_ids()
+        ),
         0
     );
 }
@@ -384,7 +400,10 @@ fn a_follower_takes_the_place_of_a_consumer_and_not_the_reverse() {
 #[test]
 fn without_slots_no_session_is_created() {
     let mut cache = SessionCache::new(0);
-    assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0]), ids()), 0);
+    assert_eq!(
+        create_session(&mut cache, at(0), &ask(0, 0, &[0]), sequential_ids()),
+        0
+    );
 }
 
 /// A cache with room for `session` partitions per session, and `cache` partitions in total.
@@ -400,8 +419,11 @@ fn small_cache(session: usize, cache: usize) -> SessionCache {
 #[test]
 fn a_session_that_would_be_too_large_is_not_created() {
     let mut cache = small_cache(2, 9);
-    assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids()), 0);
-    assert!(create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids()) > 0);
+    assert_eq!(
+        create_session(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), sequential_ids()),
+        0
+    );
+    assert!(create_session(&mut cache, at(0), &ask(0, 0, &[0, 1]), sequential_ids()) > 0);
     let mut named = ask(0, 0, &[]);
     let topic = TopicKey::Name("n".repeat(2 * PARTITION_BYTES).into());
     let partition_0 = PartitionKey {
@@ -410,16 +432,16 @@ fn a_session_that_would_be_too_large_is_not_created() {
     };
     named.partitions.push((partition_0, partition(0)));
     assert_eq!(
-        create(&mut cache, at(0), &named, ids()),
+        create_session(&mut cache, at(0), &named, sequential_ids()),
         0,
         "long names count"
     );
 }
 
 #[test]
-fn a_session_that_grows_too_large_is_gone() {
+fn a_session_that_grows_too_large_is_closed() {
     let mut cache = small_cache(2, 9);
-    let id = create(&mut cache, at(0), &ask(0, 0, &[0]), ids());
+    let id = create_session(&mut cache, at(0), &ask(0, 0, &[0]), sequential_ids());
     expect_incremental(cache.admit(at(0), &ask(id, 1, &[0, 1])));
     expect_incremental(cache.admit(at(0), &ask(id, 2, &[0, 1])));
     for epoch in [3, 4] {
@@ -432,7 +454,7 @@ fn a_session_that_grows_too_large_is_gone() {
 #[test]
 fn forgotten_partitions_free_their_slots() {
     let mut cache = small_cache(2, 9);
-    let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids());
+    let id = create_session(&mut cache, at(0), &ask(0, 0, &[0, 1]), sequential_ids());
     let mut forget = ask(id, 1, &[]);
     forget.forgotten.push(key(0));
     expect_incremental(cache.admit(at(0), &forget));
@@ -443,27 +465,34 @@ fn forgotten_partitions_free_their_slots() {
 #[test]
 fn all_sessions_share_one_memory_limit() {
     let mut cache = small_cache(9, 4);
-    let first = create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids());
-    assert_eq!(create(&mut cache, at(60), &ask(0, 0, &[0, 1]), ids()), 0);
+    let first = create_session(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), sequential_ids());
+    assert_eq!(
+        create_session(&mut cache, at(60), &ask(0, 0, &[0, 1]), sequential_ids()),
+        0
+    );
     assert_eq!(
         cache.admit(at(60), &ask(first, 1, &[3, 4])).unwrap_err(),
         SessionError::IdNotFound,
         "nor may one that is there take more"
     );
-    assert!(create(&mut cache, at(60), &ask(0, 0, &[0, 1, 2]), ids()) > 0);
-    let after_two_minutes = create(&mut cache, at(181), &ask(0, 0, &[0, 1]), ids());
+    assert!(create_session(&mut cache, at(60), &ask(0, 0, &[0, 1, 2]), sequential_ids()) > 0);
+    let after_two_minutes =
+        create_session(&mut cache, at(181), &ask(0, 0, &[0, 1]), sequential_ids());
     assert!(after_two_minutes > 0, "an idle one yields");
 }
 
 /// Regression: a session that had shrunk kept its memory, but was counted as small.
 #[test]
-fn a_session_counts_with_the_memory_that_it_keeps() {
+fn forgetting_partitions_does_not_lower_a_sessions_counted_memory() {
     let mut cache = small_cache(9, 4);
-    let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), ids());
+    let id = create_session(&mut cache, at(0), &ask(0, 0, &[0, 1, 2]), sequential_ids());
     let mut forget = ask(id, 1, &[]);
     forget.forgotten = vec![key(0), key(1)];
     expect_incremental(cache.admit(at(0), &forget));
-    assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids()), 0);
+    assert_eq!(
+        create_session(&mut cache, at(0), &ask(0, 0, &[0, 1]), sequential_ids()),
+        0
+    );
 }
 
 #[test]
@@ -477,7 +506,7 @@ fn a_broker_with_very_many_replicas_has_room_for_its_followers() {
 proptest! {
     /// After any sequence of requests, the cache is within its limits, and its recorded size is correct.
     #[test]
-    fn any_history_keeps_the_cache_bounded_and_whole(
+    fn the_cache_keeps_its_limits_and_a_correct_size_after_any_requests(
         steps in prop::collection::vec(
             (0_i32..6, -1_i32..4, prop::collection::vec(0_i32..5, 0..4), any::<bool>(), 0_u64..200),
             0..60,
@@ -493,7 +522,7 @@ proptest! {
             let answer = PartitionAnswer { has_records: records, ..empty_answer() };
             match cache.admit(at(now), &asked) {
                 Ok(Admission::Full) => {
-                    create(&mut cache, at(now), &asked, || { raw = (raw + 2) % 14; raw });
+                    create_session(&mut cache, at(now), &asked, || { raw = (raw + 2) % 14; raw });
                 }
                 Ok(Admission::Incremental(session)) => {
                     for partition in partitions {
@@ -515,20 +544,34 @@ proptest! {
 }
 
 /// Creates sessions for the client `holder` until the cache refuses, and returns the number of sessions created.
-fn create_all(cache: &mut SessionCache, holder: &Holder, now: MonoMillis) -> usize {
+fn create_sessions_until_refused(
+    cache: &mut SessionCache,
+    holder: &Holder,
+    now: MonoMillis,
+) -> usize {
     let first = ask(0, 0, &[0]);
-    let create =
-        |_: &usize| cache.create_for(Some(holder), now, &first, &Visit::first(&first), ids()) != 0;
+    let create = |_: &usize| {
+        cache.create_for(
+            Some(holder),
+            now,
+            &first,
+            &Visit::first(&first),
+            sequential_ids(),
+        ) != 0
+    };
     (0..1000).take_while(create).count()
 }
 
 /// Regression: a client that leaked consumers filled the whole session cache, and no problem was reported to the operator.
 #[test]
-fn one_client_may_use_every_slot_and_a_refusal_names_it() {
+fn a_client_that_fills_the_session_cache_is_named_in_the_reported_problem() {
     let ledger = Arc::<ottla_telemetry::holdings::Holdings>::default();
     let holder = |name| ledger.holder("User:a", name, [127, 0, 0, 1].into());
     let mut cache = SessionCache::new(90);
-    assert_eq!(create_all(&mut cache, &holder("leak"), at(0)), 90);
+    assert_eq!(
+        create_sessions_until_refused(&mut cache, &holder("leak"), at(0)),
+        90
+    );
     let problem = ledger.problems().remove(0).message;
     assert!(problem.contains("cache.slots"), "{problem}");
     assert!(
@@ -536,7 +579,7 @@ fn one_client_may_use_every_slot_and_a_refusal_names_it() {
         "{problem}"
     );
     assert_eq!(
-        create_all(&mut cache, &holder("other"), at(121)),
+        create_sessions_until_refused(&mut cache, &holder("other"), at(121)),
         90,
         "idle sessions make room"
     );

@@ -58,7 +58,7 @@ pub(crate) fn acl(creation: &AclCreation<'_>) -> Result<Acl, Failure> {
 }
 
 pub(super) fn filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Failure> {
-    fn or_any<T>(code: i8, known: fn(i8) -> Option<T>) -> Result<Option<T>, Failure> {
+    fn parse_code_or_any<T>(code: i8, known: fn(i8) -> Option<T>) -> Result<Option<T>, Failure> {
         match known(code) {
             None if code != ANY => Err(Failure::invalid(format!(
                 "The filter has the unknown element {code}."
@@ -68,16 +68,16 @@ pub(super) fn filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Failure
     }
     let text = |text: &Option<Cow<'_, str>>| text.as_deref().map(str::to_owned);
     Ok(AclFilter {
-        resource_type: or_any(filter.resource_type_filter, ResourceType::from_code)?,
+        resource_type: parse_code_or_any(filter.resource_type_filter, ResourceType::from_code)?,
         pattern: match filter.pattern_type_filter {
             MATCH => PatternFilter::Match,
-            code => or_any(code, PatternType::from_code)?
+            code => parse_code_or_any(code, PatternType::from_code)?
                 .map_or(PatternFilter::Any, PatternFilter::Exactly),
         },
         name: text(&filter.resource_name_filter),
         principal: text(&filter.principal_filter),
         host: text(&filter.host_filter),
-        operation: or_any(filter.operation, Operation::from_code)?,
-        permission: or_any(filter.permission_type, Permission::from_code)?,
+        operation: parse_code_or_any(filter.operation, Operation::from_code)?,
+        permission: parse_code_or_any(filter.permission_type, Permission::from_code)?,
     })
 }

@@ -38,7 +38,7 @@ pub(super) async fn entries(
     let activity = activity.ok_or(ErrorCode::BrokerNotAvailable)?;
     let is_wanted = |name: &str| names.is_empty() || names.contains(name);
     let sees_topic = |topic: &str| permits(cx, Operation::Describe, Resource::Topic(topic));
-    let mut entries = Entries::default();
+    let mut entries = JsonRowEntries::default();
     let image = cx.broker.metadata.image();
     match section {
         Section::Topics | Section::Partitions => {
@@ -168,9 +168,9 @@ fn with_topic_status(image: &MetadataImage, mut row: LogRow) -> LogRow {
 }
 
 #[derive(Default)]
-struct Entries(Vec<ConfigEntry>);
+struct JsonRowEntries(Vec<ConfigEntry>);
 
-impl Entries {
+impl JsonRowEntries {
     fn push(&mut self, name: &str, row: &impl Serialize) {
         let entry = entry(name, row);
         let fits = entry

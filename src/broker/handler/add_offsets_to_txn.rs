@@ -33,7 +33,7 @@ async fn add_offsets_partition(
     transaction::check_access(cx, Operation::Write, &request.transactional_id)?;
     group::check_access(cx, Operation::Read, &request.group_id)?;
     // Create `__consumer_offsets` if it is missing. `FindCoordinator` normally does that, but a producer sends this request first.
-    coordinator_topic::make_for_groups(cx).await;
+    coordinator_topic::ensure_offsets_topic(cx).await;
     let partition =
         group::partition(cx, &request.group_id).ok_or(ErrorCode::CoordinatorLoadInProgress)?;
     let of = TopicPartition {

@@ -16,7 +16,7 @@ pub(crate) async fn handle<'r>(
     let (error_code, error_message) = change_quorum(
         cx,
         cluster_id,
-        parse_add_order(cx, &request),
+        parse_add_voter_request(cx, &request),
         request.timeout_ms,
     )
     .await;
@@ -29,7 +29,10 @@ pub(crate) async fn handle<'r>(
 
 /// Validates the request, and converts it into a command to add the voter. As in Kafka, the request must name an endpoint for the quorum's
 /// listener. The endpoint's address is unused: the new voter is already an observer, so the leader knows its address.
-fn parse_add_order(cx: &Context, request: &AddRaftVoterRequest<'_>) -> Result<Order, String> {
+fn parse_add_voter_request(
+    cx: &Context,
+    request: &AddRaftVoterRequest<'_>,
+) -> Result<Order, String> {
     let (node, directory) = parse_voter(request.voter_id, request.voter_directory_id)?;
     let name = &cx.broker.config.security.quorum.name;
     let mut listeners = request.listeners.iter();

@@ -16,7 +16,7 @@ use super::security::{Failure, ask, check_cluster_access, error_fields};
 use crate::authorize::Operation;
 use crate::context::Context;
 
-type Change = (QuotaEntity, QuotaKey, Option<QuotaValue>);
+type QuotaChange = (QuotaEntity, QuotaKey, Option<QuotaValue>);
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -29,7 +29,7 @@ pub(crate) async fn handle<'r>(
             .clone()
             .and_then(|()| parse_changes(entry, &mut named))
     });
-    let checked: Vec<Result<Vec<Change>, Failure>> = checked.collect();
+    let checked: Vec<Result<Vec<QuotaChange>, Failure>> = checked.collect();
     let command = AlterQuotas {
         changes: checked.iter().flatten().flatten().cloned().collect(),
         validate_only: request.validate_only,
@@ -75,7 +75,7 @@ async fn alter_quotas(cx: &Context, command: AlterQuotas) -> Result<(), Failure>
 fn parse_changes(
     entry: &RequestedEntryData<'_>,
     named: &mut BTreeSet<QuotaEntity>,
-) -> Result<Vec<Change>, Failure> {
+) -> Result<Vec<QuotaChange>, Failure> {
     let entity = parse_entity(&entry.entity)?;
     if !named.insert(entity.clone()) {
         return Err(Failure::invalid("Ignoring duplicate entity"));

@@ -19,7 +19,11 @@ pub(crate) async fn handle<'r>(
         return unauthorized_response(request.topics);
     }
     let command = AlterReassignments {
-        partitions: request.topics.iter().flat_map(reassignments).collect(),
+        partitions: request
+            .topics
+            .iter()
+            .flat_map(requested_reassignments)
+            .collect(),
         allows_other_factor: request.allow_replication_factor_change,
     };
     let altered = cx.broker.admin.controller.alter_reassignments(command);
@@ -45,7 +49,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn reassignments(topic: &ReassignableTopic<'_>) -> Vec<Reassignment> {
+fn requested_reassignments(topic: &ReassignableTopic<'_>) -> Vec<Reassignment> {
     let partitions = topic.partitions.iter().map(|partition| Reassignment {
         topic: topic.name.to_string(),
         partition: partition.partition_index,

@@ -38,7 +38,7 @@ pub(crate) async fn handle<'r>(
     let is_first_administrator = &*cx.connection.principal == FIRST_START;
     let are_first_users = &*cx.connection.principal == FIRST_USERS;
     if !is_first_administrator && !are_first_users {
-        refuse_repeated(&mut checked);
+        refuse_duplicate_users(&mut checked);
     }
     let changes = checked.iter().filter_map(|(_, change)| change.clone().ok());
     let command = AlterCredentials {
@@ -72,7 +72,7 @@ pub(crate) async fn handle<'r>(
 }
 
 /// Keeps only the first entry of each user, and turns it into an error if the user had several entries.
-fn refuse_repeated(checked: &mut Vec<CheckedUserChange<'_>>) {
+fn refuse_duplicate_users(checked: &mut Vec<CheckedUserChange<'_>>) {
     let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
     checked.retain(|(user, _)| {
         let is_first = seen.insert(user.clone());
@@ -94,7 +94,7 @@ fn refuse_repeated(checked: &mut Vec<CheckedUserChange<'_>>) {
 
 fn parse_deletion(user: &str, mechanism: i8) -> Result<CredentialChange, Failure> {
     if user.is_empty() {
-        return Err(unacceptable("Username must not be empty"));
+        return Err(unacceptable_credential("Username must not be empty"));
     }
     let hash = ScramHash::from_code(mechanism);
     Ok(CredentialChange {
@@ -113,19 +113,19 @@ fn parse_upsertion(upsertion: &ScramCredentialUpsertion<'_>) -> Result<Credentia
     let mut change = parse_deletion(&upsertion.name, upsertion.mechanism)?;
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     if iterations < *ITERATIONS.start() {
-        return Err(unacceptable("Too few iterations"));
+        return Err(unacceptable_credential("Too few iterations"));
     }
     if iterations > *ITERATIONS.end() {
-        return Err(unacceptable("Too many iterations"));
+        return Err(unacceptable_credential("Too many iterations"));
     }
     if upsertion.salted_password.is_empty() {
-        return Err(unacceptable("Salted password must not be empty"));
+        return Err(unacceptable_credential("Salted password must not be empty"));
     }
     let salted = SaltedPassword::from_bytes(change.hash, upsertion.salted_password.to_vec());
     change.credential = Some(salted.credential(&upsertion.salt, iterations));
     Ok(change)
 }
 
-fn unacceptable(message: &'static str) -> Failure {
+fn unacceptable_credential(message: &'static str) -> Failure {
     Failure::new(ErrorCode::UnacceptableCredential, message)
 }

@@ -17,7 +17,7 @@ use crate::transactions;
 /// The first `ApiVersions` version whose request has the name and version of the client's software.
 const SOFTWARE_NAME_SINCE: i16 = 3;
 /// The software name of ottla's own client. The response lists the ottla-specific APIs only to a client with this name.
-const OWN_SOFTWARE: &str = "ottla";
+const OTTLA_SOFTWARE_NAME: &str = "ottla";
 /// The Kafka feature that tells clients that the producer epoch can be bumped with each transaction (KIP-890). The broker advertises the
 /// feature whenever transactions are enabled. Operators cannot set it separately.
 const TRANSACTION_FEATURE: &str = "transaction.version";
@@ -35,7 +35,9 @@ pub(crate) async fn handle<'r>(
         &request.client_software_name,
         &request.client_software_version,
     ];
-    if cx.version >= SOFTWARE_NAME_SINCE && !names.into_iter().all(|name| is_software_name(name)) {
+    if cx.version >= SOFTWARE_NAME_SINCE
+        && !names.into_iter().all(|name| is_valid_software_name(name))
+    {
         let error_code = ErrorCode::InvalidRequest;
         return ApiVersionsResponse {
             error_code,
@@ -71,17 +73,17 @@ pub(crate) async fn handle<'r>(
     let is_shown = |api: &ApiKey| match api {
         _ if cx.connection.is_to_quorum && !is_on_quorum_listener(*api) => false,
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => wants_metrics,
-        _ => !api.is_own() || request.client_software_name == OWN_SOFTWARE,
+        _ => !api.is_own() || request.client_software_name == OTTLA_SOFTWARE_NAME,
     };
     let shown = ApiKey::ALL.iter().copied().filter(is_shown);
     let api_keys = shown.map(advertised_versions).collect();
-    let level = level(image.feature_level());
+    let level = feature_level_to_wire(image.feature_level());
     let mut response = ApiVersionsResponse {
         api_keys,
         supported_features: vec![SupportedFeatureKey {
             name: FEATURE.into(),
-            min_version: self::level(FEATURE_MIN),
-            max_version: self::level(FEATURE_MAX),
+            min_version: feature_level_to_wire(FEATURE_MIN),
+            max_version: feature_level_to_wire(FEATURE_MAX),
         }],
         finalized_features_epoch: i64::try_from(image.version().0).unwrap_or(i64::MAX),
         // A new cluster has no feature level until all of its initial nodes have registered.
@@ -122,7 +124,7 @@ pub(crate) async fn handle<'r>(
     response
 }
 
-fn level(level: u16) -> i16 {
+fn feature_level_to_wire(level: u16) -> i16 {
     i16::try_from(level).unwrap_or(i16::MAX)
 }
 
@@ -146,7 +148,7 @@ fn advertised_versions(api: ApiKey) -> ApiVersion {
 }
 
 /// Whether `name` consists of letters, digits, dots and dashes, and starts and ends with a letter or digit (KIP-511).
-fn is_software_name(name: &str) -> bool {
+fn is_valid_software_name(name: &str) -> bool {
     let is_inner = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.ends_with(|c: char| c.is_ascii_alphanumeric())
@@ -160,10 +162,10 @@ mod tests {
     #[test]
     fn software_names_begin_and_end_with_a_letter_or_digit() {
         for name in ["a", "apache-kafka-java", "4.4.0", "librdkafka"] {
-            assert!(is_software_name(name), "{name}");
+            assert!(is_valid_software_name(name), "{name}");
         }
         for name in ["", "-a", "a.", "a b", "caf\u{e9}"] {
-            assert!(!is_software_name(name), "{name}");
+            assert!(!is_valid_software_name(name), "{name}");
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn handle<'r>(
     let names = group::distinct_ids(request.group_ids);
     let mut groups = Vec::with_capacity(names.len());
     for id in names {
-        let mut described = describe(cx, id).await;
+        let mut described = describe_group(cx, id).await;
         if request.include_authorized_operations && described.error_code == ErrorCode::None {
             let resource = Resource::Group(&described.group_id);
             described.authorized_operations = allowed_operations(cx, resource, GROUP_OPERATIONS);
@@ -43,7 +43,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
+async fn describe_group<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     let refused = |group_id, error_code, message: Option<String>| DescribedGroup {
         error_code,
         error_message: message.map(Cow::Owned),
@@ -62,7 +62,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     match group::ask(cx, &id, DescribeConsumer((&*id).into())).await {
         Ok(described) => {
             let group = group_response(id, described, &cx.broker.metadata.load());
-            if may_see_topics(cx, &group) {
+            if may_describe_assigned_topics(cx, &group) {
                 return group;
             }
             let message = "The group has topics that the client may not describe.".to_owned();
@@ -80,7 +80,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
 }
 
 /// Whether the client may describe every topic in the members' current and target assignments.
-fn may_see_topics(cx: &Context, group: &DescribedGroup<'_>) -> bool {
+fn may_describe_assigned_topics(cx: &Context, group: &DescribedGroup<'_>) -> bool {
     let members = group.members.iter();
     let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
@@ -122,8 +122,8 @@ fn member_response(member: ConsumerDescribedMember, image: &MetadataImage) -> Me
         client_host: member.client.host.to_string().into(),
         subscribed_topic_names: topics.collect(),
         subscribed_topic_regex: Some(regex.to_owned().into()),
-        assignment: assignment(&member.assigned, image),
-        target_assignment: assignment(&member.target, image),
+        assignment: assignment_response(&member.assigned, image),
+        target_assignment: assignment_response(&member.target, image),
         member_type: if member.is_classic {
             CLASSIC_MEMBER
         } else {
@@ -133,7 +133,7 @@ fn member_response(member: ConsumerDescribedMember, image: &MetadataImage) -> Me
 }
 
 /// Converts an assignment for the response. Deleted topics are left out, because their names are no longer known.
-fn assignment(partitions: &Partitions, image: &MetadataImage) -> Assignment<'static> {
+fn assignment_response(partitions: &Partitions, image: &MetadataImage) -> Assignment<'static> {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         Some(TopicPartitions {
             topic_id: id.uuid(),

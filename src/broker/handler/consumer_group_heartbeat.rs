@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_that_is_named_twice_has_all_its_partitions() {
+    fn owned_partitions_of_a_topic_listed_twice_are_merged() {
         let named = |partitions: &[i32]| RequestedTopicPartitions {
             topic_id: Uuid::from_u128(7),
             partitions: partitions.to_vec(),

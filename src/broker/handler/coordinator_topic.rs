@@ -9,13 +9,13 @@ use super::create_topics::{create_needed, with_defaults};
 use crate::context::Context;
 
 /// Creates `__consumer_offsets` if it does not exist.
-pub(super) async fn make_for_groups(cx: &Context) {
+pub(super) async fn ensure_offsets_topic(cx: &Context) {
     let more = vec![("compression.type", "producer".to_owned())];
     create_if_missing(cx, GROUP_TOPIC, cx.broker.config.group.topic, more).await;
 }
 
 /// Creates `__transaction_state` if it does not exist.
-pub(super) async fn make_for_transactions(cx: &Context) {
+pub(super) async fn ensure_transaction_topic(cx: &Context) {
     let config = &cx.broker.config.transaction;
     let more = vec![
         ("compression.type", "uncompressed".to_owned()),

@@ -18,7 +18,7 @@ pub(crate) async fn handle<'r>(
         .iter()
         .map(|creation| access.clone().and_then(|()| acl_fields::acl(creation)));
     let checked: Vec<Result<Acl, Failure>> = checked.collect();
-    let created = create(cx, checked.iter().flatten().cloned().collect()).await;
+    let created = send_acls_to_controller(cx, checked.iter().flatten().cloned().collect()).await;
     let results = checked.into_iter().map(|acl| {
         let (error_code, error_message) = error_fields(&acl.and_then(|_| created.clone()));
         AclCreationResult {
@@ -32,7 +32,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn create(cx: &Context, acls: Vec<Acl>) -> Result<(), Failure> {
+async fn send_acls_to_controller(cx: &Context, acls: Vec<Acl>) -> Result<(), Failure> {
     if !acls.is_empty() {
         ask(cx, cx.broker.admin.controller.create_acls(acls)).await??;
     }

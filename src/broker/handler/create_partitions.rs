@@ -39,7 +39,7 @@ pub(crate) async fn handle<'r>(
         .into_iter()
         .partition(|topic| mutations.admit(more(topic)));
     let command = CreatePartitions {
-        topics: allowed.iter().map(more_partitions).collect(),
+        topics: allowed.iter().map(to_controller_command).collect(),
         validate_only: request.validate_only,
     };
     let added = cx.broker.admin.controller.create_partitions(command);
@@ -90,7 +90,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn more_partitions(topic: &CreatePartitionsTopic<'_>) -> MorePartitions {
+fn to_controller_command(topic: &CreatePartitionsTopic<'_>) -> MorePartitions {
     let assignments = topic.assignments.as_ref().map(|assignments| {
         assignments
             .iter()

@@ -25,7 +25,7 @@ use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 
 /// The timeout of an automatic topic creation. The requests that trigger a creation, such as `Metadata`, have no timeout field.
-const CREATE_TIMEOUT_MS: i32 = 5_000;
+const AUTO_CREATE_TIMEOUT_MS: i32 = 5_000;
 /// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
 const QUOTA_ERROR_SINCE: i16 = 6;
 
@@ -38,7 +38,8 @@ pub(crate) async fn handle<'r>(
         .into_iter()
         .partition(|topic| may_create(cx, &topic.name));
     let mut mutations = cx.mutations(QUOTA_ERROR_SINCE);
-    let is_within_quota = |topic: &&CreatableTopic<'r>| mutations.admit(partition_count(cx, topic));
+    let is_within_quota =
+        |topic: &&CreatableTopic<'r>| mutations.admit(requested_partition_count(cx, topic));
     let (allowed, throttled): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_within_quota);
     let mut made = 0;
     let command = CreateTopics {
@@ -99,7 +100,7 @@ pub(super) fn may_create(cx: &Context, name: &str) -> bool {
         || authorize(cx, Operation::Create, Resource::Topic(name))
 }
 
-fn partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
+fn requested_partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
     match u64::try_from(topic.num_partitions) {
         Ok(count) => count,
         Err(_) if topic.assignments.is_empty() => cx
@@ -131,7 +132,7 @@ pub(crate) async fn create_needed(
 ) -> BTreeMap<String, ErrorCode> {
     let request = CreateTopicsRequest {
         topics,
-        timeout_ms: CREATE_TIMEOUT_MS,
+        timeout_ms: AUTO_CREATE_TIMEOUT_MS,
         validate_only: false,
     };
     // If all topics are internal, create them as the node's principal. The cluster needs them regardless of this client's permissions.

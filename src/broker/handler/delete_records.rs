@@ -26,7 +26,7 @@ use crate::remote::Call;
 use crate::wait::{Wait, outcome_or_timeout};
 
 /// The special offset that requests deletion up to the high watermark.
-const HIGH_WATERMARK: i64 = -1;
+const UP_TO_HIGH_WATERMARK: i64 = -1;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -127,7 +127,7 @@ async fn prepare_deletion(
         return Err(ErrorCode::PolicyViolation);
     }
     let before = match asked.offset {
-        HIGH_WATERMARK => None,
+        UP_TO_HIGH_WATERMARK => None,
         offset => Some(Offset::from_wire(offset).ok_or(ErrorCode::OffsetOutOfRange)?),
     };
     if !image.is_tiered(replica.key().topic) {

@@ -19,7 +19,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DeleteShareGroupOffsetsRequest<'r>,
 ) -> DeleteShareGroupOffsetsResponse<'r> {
-    let (responses, refusal) = match delete(cx, request).await {
+    let (responses, refusal) = match delete_offsets(cx, request).await {
         Ok(responses) => (responses, Refusal::default()),
         Err(refusal) => (Vec::new(), refusal.with_default_message()),
     };
@@ -31,7 +31,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn delete<'r>(
+async fn delete_offsets<'r>(
     cx: &Context,
     request: DeleteShareGroupOffsetsRequest<'r>,
 ) -> Result<Vec<Topic<'r>>, Refusal> {

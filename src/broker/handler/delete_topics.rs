@@ -17,7 +17,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
 /// The first version that can name topics by id.
-const IDS_SINCE: i16 = 6;
+const TOPIC_IDS_SINCE: i16 = 6;
 /// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
 const QUOTA_ERROR_SINCE: i16 = 5;
 
@@ -25,7 +25,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DeleteTopicsRequest<'r>,
 ) -> DeleteTopicsResponse<'r> {
-    let states = if cx.version >= IDS_SINCE {
+    let states = if cx.version >= TOPIC_IDS_SINCE {
         request.topics
     } else {
         let named = request.topic_names.into_iter();

@@ -16,7 +16,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeAclsRequest<'r>,
 ) -> DescribeAclsResponse<'r> {
-    let found = describe(cx, request);
+    let found = matching_acls_by_resource(cx, request);
     let (error_code, error_message) = error_fields(&found);
     DescribeAclsResponse {
         throttle_time_ms: 0,
@@ -26,7 +26,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn describe<'r>(
+fn matching_acls_by_resource<'r>(
     cx: &Context,
     request: DescribeAclsRequest<'r>,
 ) -> Result<Vec<DescribeAclsResource<'r>>, Failure> {

@@ -14,19 +14,19 @@ use crate::authorize::Operation;
 use crate::context::Context;
 
 /// The values of a filter component's `match_type`: match one exact name, the default entity, or any name.
-const EXACT: i8 = 0;
-const DEFAULT: i8 = 1;
-const ANY_NAME: i8 = 2;
+const MATCH_EXACT_NAME: i8 = 0;
+const MATCH_DEFAULT_ENTITY: i8 = 1;
+const MATCH_ANY_NAME: i8 = 2;
 
 /// A parsed filter: for each entity type (such as `user`), the name that a matching entity must have. `None` matches any name.
-type Filter<'a> = BTreeMap<&'a str, Option<EntityName>>;
+type EntityFilter<'a> = BTreeMap<&'a str, Option<EntityName>>;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeClientQuotasRequest<'r>,
 ) -> DescribeClientQuotasResponse<'r> {
-    let found = describe(cx, &request);
+    let found = matching_quotas(cx, &request);
     let (error_code, error_message) = error_fields(&found);
     DescribeClientQuotasResponse {
         throttle_time_ms: 0,
@@ -36,7 +36,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn describe<'r>(
+fn matching_quotas<'r>(
     cx: &Context,
     request: &DescribeClientQuotasRequest<'r>,
 ) -> Result<Vec<EntryData<'r>>, Failure> {
@@ -72,8 +72,8 @@ fn describe<'r>(
     Ok(entries.collect())
 }
 
-fn parse_filter<'a>(components: &'a [ComponentData<'_>]) -> Result<Filter<'a>, Failure> {
-    let mut filter = Filter::new();
+fn parse_filter<'a>(components: &'a [ComponentData<'_>]) -> Result<EntityFilter<'a>, Failure> {
+    let mut filter = EntityFilter::new();
     for component in components {
         let kind = &*component.entity_type;
         if kind.is_empty() || filter.contains_key(kind) {
@@ -88,8 +88,10 @@ fn parse_filter<'a>(components: &'a [ComponentData<'_>]) -> Result<Filter<'a>, F
             ));
         }
         let name = match (component.match_type, component.matched.as_deref()) {
-            (EXACT, name @ Some(_)) | (DEFAULT, name @ None) => Some(EntityName::from_wire(name)),
-            (ANY_NAME, None) => None,
+            (MATCH_EXACT_NAME, name @ Some(_)) | (MATCH_DEFAULT_ENTITY, name @ None) => {
+                Some(EntityName::from_wire(name))
+            }
+            (MATCH_ANY_NAME, None) => None,
             (other, _) => {
                 return Err(Failure::invalid(format!(
                     "Match type {other} is unknown, or does not fit its match string."

@@ -14,7 +14,7 @@ use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations
 use crate::context::Context;
 
 /// The first version that returns `GROUP_ID_NOT_FOUND` for an unknown group. Earlier versions succeed and report the group as `Dead`.
-const NOT_FOUND_SINCE: i16 = 6;
+const GROUP_NOT_FOUND_ERROR_SINCE: i16 = 6;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -23,7 +23,7 @@ pub(crate) async fn handle<'r>(
     let names = group::distinct_ids(request.groups);
     let mut groups = Vec::with_capacity(names.len());
     for id in names {
-        let mut described = describe(cx, id).await;
+        let mut described = describe_group(cx, id).await;
         if request.include_authorized_operations && described.error_code == ErrorCode::None {
             let resource = Resource::Group(&described.group_id);
             described.authorized_operations = allowed_operations(cx, resource, GROUP_OPERATIONS);
@@ -36,7 +36,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
+async fn describe_group<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     if let Err(error_code) = group::check_access(cx, Operation::Describe, &id) {
         return DescribedGroup {
             error_code,
@@ -47,7 +47,8 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     match group::ask(cx, &id, Describe((&*id).into())).await {
         Ok(described) => group_response(id, described),
         Err(error)
-            if error.code() == ErrorCode::GroupIdNotFound && cx.version < NOT_FOUND_SINCE =>
+            if error.code() == ErrorCode::GroupIdNotFound
+                && cx.version < GROUP_NOT_FOUND_ERROR_SINCE =>
         {
             DescribedGroup {
                 group_id: id,

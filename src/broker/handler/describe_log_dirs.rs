@@ -46,21 +46,21 @@ pub(crate) async fn handle<'r>(
         .filter(|replica| is_wanted(replica))
         .collect();
     let futures = cx.broker.replicas.directory_moves().futures();
-    let mut topics_by_directory: BTreeMap<DirectoryId, Topics> = BTreeMap::new();
+    let mut topics_by_directory: BTreeMap<DirectoryId, PartitionsByTopic> = BTreeMap::new();
     for replica in &replicas {
-        let Some(dir) = directory_of(&cx.broker.replicas, replica) else {
+        let Some(dir) = online_directory_of(&cx.broker.replicas, replica) else {
             continue;
         };
         let size = log_size_bytes(cx, replica, dir).await;
         let mut add = |directory, partition| {
-            let topics: &mut Topics = topics_by_directory.entry(directory).or_default();
+            let topics: &mut PartitionsByTopic = topics_by_directory.entry(directory).or_default();
             let partitions = topics.entry(replica.topic().to_string()).or_default();
             partitions.push(partition);
         };
         let partition_index = replica.key().partition.get();
         let partition = DescribeLogDirsPartition {
             partition_index,
-            partition_size: wire_bytes(size),
+            partition_size: size_to_wire(size),
             offset_lag: 0,
             is_future_key: false,
         };
@@ -69,7 +69,7 @@ pub(crate) async fn handle<'r>(
             let end = log_end(replica).unwrap_or(future.copied_end);
             let partition = DescribeLogDirsPartition {
                 partition_index,
-                partition_size: wire_bytes(future.size_bytes),
+                partition_size: size_to_wire(future.size_bytes),
                 offset_lag: end.get().saturating_sub(future.copied_end.get()).max(0),
                 is_future_key: true,
             };
@@ -92,9 +92,9 @@ pub(crate) async fn handle<'r>(
 }
 
 /// The partitions in one directory, by topic name. They include the future replicas that are being copied into the directory.
-type Topics = BTreeMap<String, Vec<DescribeLogDirsPartition>>;
+type PartitionsByTopic = BTreeMap<String, Vec<DescribeLogDirsPartition>>;
 
-fn wire_bytes(bytes: u64) -> i64 {
+fn size_to_wire(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
@@ -116,7 +116,7 @@ fn topic_partitions<'a>(
 }
 
 /// Returns the directory that holds the replica's log, or in which the log will be created. Returns `None` if the log is offline.
-fn directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc<LogDir>> {
+fn online_directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc<LogDir>> {
     if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
         return None;
     }
@@ -145,7 +145,10 @@ async fn log_size_bytes(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u
     }
 }
 
-fn describe_directory(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResult<'static> {
+fn describe_directory(
+    dir: &Arc<LogDir>,
+    topics: PartitionsByTopic,
+) -> DescribeLogDirsResult<'static> {
     // The protocol asks for absolute paths.
     let path = std::path::absolute(dir.path()).unwrap_or_else(|_| dir.path().to_owned());
     let log_dir = Cow::Owned(path.display().to_string());
@@ -159,8 +162,8 @@ fn describe_directory(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResul
     }
     let (total_bytes, usable_bytes) = match dir.space() {
         // Report no usable space on a full disk. The remaining bytes are reserved for recording partition state and for deleting data.
-        Ok(space) if dir.is_disk_full() => (wire_bytes(space.total), 0),
-        Ok(space) => (wire_bytes(space.total), wire_bytes(space.available)),
+        Ok(space) if dir.is_disk_full() => (size_to_wire(space.total), 0),
+        Ok(space) => (size_to_wire(space.total), size_to_wire(space.available)),
         Err(error) => {
             tracing::warn!(path = %dir.path().display(), %error, "could not determine the free space of a data directory");
             (-1, -1)

@@ -110,8 +110,8 @@ pub(crate) async fn handle(
         broker_epoch: BrokerEpoch::to_wire(broker.epoch()),
         repaired_bytes: saturating_i64(repairs.repaired_bytes.get()),
         skipped_offsets: saturating_i64(repairs.skipped_offsets.get()),
-        scheduled_scrub: scrub_pass(&scrub.scheduled),
-        requested_scrub: scrub_pass(&scrub.requested),
+        scheduled_scrub: scrub_pass_response(&scrub.scheduled),
+        requested_scrub: scrub_pass_response(&scrub.requested),
         is_truncated,
         topics: topics.collect(),
         ..DescribeLogsResponse::default()
@@ -206,7 +206,7 @@ fn closed_log_condition(
     })
 }
 
-fn scrub_pass(pass: &Pass) -> ScrubPass {
+fn scrub_pass_response(pass: &Pass) -> ScrubPass {
     ScrubPass {
         is_running: pass.is_running,
         logs_total: saturating_i32(pass.logs_total),

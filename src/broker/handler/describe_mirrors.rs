@@ -38,7 +38,7 @@ fn parse_query(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Aske
     let image = cx.broker.metadata.image();
     match request.scope {
         INVENTORY_SCOPE => Ok(Asked::Inventory {
-            hidden_topics: hidden_topics(cx, &image),
+            hidden_topics: topics_hidden_from_caller(cx, &image),
             export_refusal: UserExportAccess::of(cx, &image).check().err(),
             image,
         }),
@@ -52,7 +52,7 @@ fn parse_query(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Aske
     }
 }
 
-fn hidden_topics(cx: &Context, image: &MetadataImage) -> BTreeSet<TopicId> {
+fn topics_hidden_from_caller(cx: &Context, image: &MetadataImage) -> BTreeSet<TopicId> {
     let hidden = image
         .topics()
         .iter()
@@ -105,7 +105,7 @@ mod tests {
 
     /// Invariant A3: the only response that may contain credentials is the export of users to a standby cluster.
     #[test]
-    fn only_the_named_principal_gets_the_users_and_only_with_an_authorizer_and_tls() {
+    fn exporting_users_requires_the_allowed_principal_an_authorizer_and_tls() {
         let allowed = UserExportAccess {
             allowed: Some("User:standby"),
             caller: "User:standby",

@@ -27,7 +27,7 @@ pub(crate) async fn handle<'r>(
         let mut partitions = Vec::with_capacity(asked.partition_indexes.len());
         for partition_index in asked.partition_indexes {
             let producers = match &topic {
-                Ok(topic) => producers(cx, topic, partition_index).await,
+                Ok(topic) => partition_producers(cx, topic, partition_index).await,
                 Err(code) => Err(*code),
             };
             partitions.push(PartitionResponse {
@@ -52,7 +52,7 @@ fn find_readable_topic(cx: &Context, name: &str) -> Result<Arc<TopicImage>, Erro
     found.cloned().map_err(|missing| missing.error_code())
 }
 
-async fn producers(
+async fn partition_producers(
     cx: &Context,
     topic: &TopicImage,
     partition: i32,

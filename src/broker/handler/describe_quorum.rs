@@ -14,7 +14,7 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::members;
 
-const TOPIC: &str = "__cluster_metadata";
+const METADATA_TOPIC: &str = "__cluster_metadata";
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
@@ -27,13 +27,13 @@ pub(crate) async fn handle<'r>(
     let metrics = cx.broker.admin.quorum.metrics();
     let is_metadata_only = match request.topics.as_slice() {
         [topic] => {
-            topic.topic_name == TOPIC
+            topic.topic_name == METADATA_TOPIC
                 && matches!(topic.partitions.as_slice(), [one] if one.partition_index == 0)
         }
         _ => false,
     };
     if !is_metadata_only {
-        return unknown_partitions(request.topics);
+        return unknown_partitions_response(request.topics);
     }
     if metrics.leader != Some(metrics.node) {
         return error_response(ErrorCode::NotLeaderOrFollower);
@@ -50,7 +50,7 @@ pub(crate) async fn handle<'r>(
         error_code: ErrorCode::None,
         error_message: None,
         topics: vec![TopicData {
-            topic_name: TOPIC.into(),
+            topic_name: METADATA_TOPIC.into(),
             partitions: vec![describe_metadata_partition(&metrics)],
         }],
         nodes: node_endpoints(cx, &metrics),
@@ -65,7 +65,7 @@ fn error_response(error_code: ErrorCode) -> DescribeQuorumResponse<'static> {
     }
 }
 
-fn unknown_partitions(topics: Vec<RequestedTopicData<'_>>) -> DescribeQuorumResponse<'_> {
+fn unknown_partitions_response(topics: Vec<RequestedTopicData<'_>>) -> DescribeQuorumResponse<'_> {
     let topics = topics.into_iter().map(|topic| TopicData {
         topic_name: topic.topic_name,
         partitions: topic

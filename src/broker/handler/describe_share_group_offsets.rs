@@ -48,10 +48,11 @@ pub(crate) async fn handle<'r>(
         .into_iter()
         .filter(|it| seen.insert(it.group_id.clone()))
     {
-        let (topics, refusal) = match describe(cx, &group.group_id, group.topics, extras).await {
-            Ok(topics) => (topics, Refusal::default()),
-            Err(refusal) => (Vec::new(), refusal),
-        };
+        let (topics, refusal) =
+            match describe_group_offsets(cx, &group.group_id, group.topics, extras).await {
+                Ok(topics) => (topics, Refusal::default()),
+                Err(refusal) => (Vec::new(), refusal),
+            };
         groups.push(Group {
             group_id: group.group_id,
             topics,
@@ -79,13 +80,13 @@ impl Broker {
                 with_counts: true,
                 with_progress: false,
             };
-            describe(&cx, &group, None, extras).await.ok()
+            describe_group_offsets(&cx, &group, None, extras).await.ok()
         };
         self.aside.run(work).await.flatten()
     }
 }
 
-async fn describe<'r>(
+async fn describe_group_offsets<'r>(
     cx: &Context,
     id: &str,
     wanted: Option<Vec<Wanted<'r>>>,
@@ -145,7 +146,7 @@ async fn describe<'r>(
                 partition.progress = Some(store::encode(&cx.broker, &state)?.into());
             }
             if extras.with_counts {
-                add_counts(partition, progress, log, store::has_tally(&cx.broker));
+                fill_record_counts(partition, progress, log, store::has_tally(&cx.broker));
                 // If records are waiting to be dead-lettered, prefer an error in the group's settings to the leader's error. A restarted
                 // leader reports no error until a write to the dead-letter topic has failed.
                 let is_dying = progress
@@ -162,7 +163,7 @@ async fn describe<'r>(
     Ok(topics)
 }
 
-fn add_counts(
+fn fill_record_counts(
     partition: &mut Partition<'_>,
     progress: &Progress,
     log: Option<&InspectedPartition<'_>>,

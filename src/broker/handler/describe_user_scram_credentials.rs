@@ -36,7 +36,7 @@ pub(crate) async fn handle<'r>(
     let results = users.into_iter().map(|(user, is_repeated)| {
         let found = access
             .clone()
-            .and_then(|()| describe(image.users(), user, is_repeated));
+            .and_then(|()| describe_user(image.users(), user, is_repeated));
         let (error_code, error_message) = error_fields(&found);
         DescribeUserScramCredentialsResult {
             user: user.to_owned().into(),
@@ -54,7 +54,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn describe(
+fn describe_user(
     users: &UsersImage,
     user: &str,
     is_repeated: bool,

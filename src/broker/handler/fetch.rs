@@ -48,8 +48,8 @@ use crate::fetch_session::{
 use crate::partitions;
 use crate::reply::Reply;
 use answer::{answer, refuse};
-use read::Reading;
-use steps::Progress;
+use read::FetchResults;
+use steps::ReadStepOutcome;
 use targets::Target;
 
 pub use targets::standing;
@@ -108,7 +108,7 @@ struct AdmittedFetch {
 }
 
 pub(crate) fn start(cx: Context, body: Body) -> Reply {
-    let mut fetch = match decode(&cx, &body) {
+    let mut fetch = match decode_fetch(&cx, &body) {
         Ok(fetch) => fetch,
         Err(error) => return cx.undecodable(error),
     };
@@ -154,7 +154,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     };
     let is_behind = admitted.begin(&cx);
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
-        return serve_in_turn(cx, admitted);
+        return serve_in_session_order(cx, admitted);
     }
     // Record a follower's fetch offsets before waiting for this broker to apply the metadata. During the wait, the response to an earlier
     // fetch may mark the partitions as fully read. This fetch would then skip them and never record its offsets.
@@ -162,7 +162,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     Reply::waiting(async move {
         partitions::catch_up(&cx.broker, admitted.judged_by).await;
         admitted.begin(&cx);
-        serve_in_turn(cx, admitted)
+        serve_in_session_order(cx, admitted)
     })
 }
 
@@ -181,7 +181,7 @@ fn lock_sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
 
 /// Records a follower's fetch offsets as its acknowledgements. Then serves the fetch, once the session's earlier fetches are answered and
 /// the follower's limit on bytes in flight allows a response.
-fn serve_in_turn(cx: Context, admitted: AdmittedFetch) -> Reply {
+fn serve_in_session_order(cx: Context, admitted: AdmittedFetch) -> Reply {
     read::report_follower_progress(&admitted);
     if admitted.fetch.session.grant.is_none() || admitted.visit.has_turn() {
         read_then_answer(cx, admitted)
@@ -193,21 +193,21 @@ fn serve_in_turn(cx: Context, admitted: AdmittedFetch) -> Reply {
 /// Reads the partitions, and then either responds or waits for more records. The read continues asynchronously if it needs the disk or is
 /// too large to do without yielding.
 fn read_then_answer(cx: Context, mut admitted: AdmittedFetch) -> Reply {
-    let mut reading = Reading::new(&admitted);
+    let mut reading = FetchResults::new(&admitted);
     let progress = steps::read_on_core(&cx, &admitted, &mut reading);
-    if progress == Progress::Done {
+    if progress == ReadStepOutcome::Done {
         return answer_or_park(cx, admitted, reading);
     }
     Reply::waiting(async move {
-        let reading = steps::finish(&cx, &mut admitted, reading, progress).await;
+        let reading = steps::read_remaining(&cx, &mut admitted, reading, progress).await;
         answer_or_park(cx, admitted, reading)
     })
 }
 
 /// Responds at once if the fetch need not wait, for example because it has `min_bytes`. Otherwise the fetch waits for more records, unless
 /// the purgatory (the set of waiting requests) refuses it.
-fn answer_or_park(cx: Context, admitted: AdmittedFetch, reading: Reading) -> Reply {
-    if reading.is_due(&admitted.fetch) {
+fn answer_or_park(cx: Context, admitted: AdmittedFetch, reading: FetchResults) -> Reply {
+    if reading.should_respond_now(&admitted.fetch) {
         return answer(&cx, &admitted, reading);
     }
     match cx.broker.purgatory.park() {
@@ -216,7 +216,7 @@ fn answer_or_park(cx: Context, admitted: AdmittedFetch, reading: Reading) -> Rep
     }
 }
 
-fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
+fn decode_fetch(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     let mut reader = body.reader();
     let request = FetchRequest::decode(&mut reader, cx.version)?;
     let replica_id = request.replica_id.max(request.replica_state.replica_id);

@@ -23,8 +23,8 @@ use crate::transactions;
 /// The first version in which a request can name several keys.
 const MULTIPLE_KEYS_SINCE: i16 = 4;
 /// The values of the request's `key_type`, which says whether the keys are group ids or transactional ids.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+const GROUP_KEY_TYPE: i8 = 0;
+const TRANSACTION_KEY_TYPE: i8 = 1;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -37,16 +37,16 @@ pub(crate) async fn handle<'r>(
     };
     let may_ask = |resource| permits(cx, Operation::Describe, resource);
     match request.key_type {
-        GROUP if keys.iter().any(|key| may_ask(Resource::Group(key))) => {
-            coordinator_topic::make_for_groups(cx).await;
+        GROUP_KEY_TYPE if keys.iter().any(|key| may_ask(Resource::Group(key))) => {
+            coordinator_topic::ensure_offsets_topic(cx).await;
         }
-        TRANSACTION
+        TRANSACTION_KEY_TYPE
             if transactions::are_enabled(&cx.broker.metadata.load())
                 && keys
                     .iter()
                     .any(|key| may_ask(Resource::TransactionalId(key))) =>
         {
-            coordinator_topic::make_for_transactions(cx).await;
+            coordinator_topic::ensure_transaction_topic(cx).await;
         }
         _ => {}
     }
@@ -79,12 +79,12 @@ fn locate_coordinator<'r>(
     // A new cluster has no feature level until all of its initial nodes have registered. `needs_upgrade_for` is false during that time, so
     // clients do not get the fatal error.
     let is_level_too_low =
-        key_type == TRANSACTION && image.needs_upgrade_for(Feature::Transactions);
+        key_type == TRANSACTION_KEY_TYPE && image.needs_upgrade_for(Feature::Transactions);
     let located = match key_type {
         _ if is_level_too_low => Err(ErrorCode::TransactionalIdAuthorizationFailed),
-        GROUP => group::check_access(cx, Operation::Describe, &key)
+        GROUP_KEY_TYPE => group::check_access(cx, Operation::Describe, &key)
             .map(|()| cx.broker.coordinators.locate(image, &key)),
-        TRANSACTION => transaction::check_access(cx, Operation::Describe, &key)
+        TRANSACTION_KEY_TYPE => transaction::check_access(cx, Operation::Describe, &key)
             .map(|()| cx.broker.transactions.locate(image, &key)),
         _ => Err(ErrorCode::InvalidRequest),
     };

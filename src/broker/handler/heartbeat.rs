@@ -11,12 +11,18 @@ use crate::context::Context;
 
 pub(crate) async fn handle(cx: &Context, request: HeartbeatRequest<'_>) -> HeartbeatResponse {
     HeartbeatResponse {
-        error_code: heartbeat(cx, &request).await.err().unwrap_or_default(),
+        error_code: heartbeat_at_coordinator(cx, &request)
+            .await
+            .err()
+            .unwrap_or_default(),
         ..HeartbeatResponse::default()
     }
 }
 
-async fn heartbeat(cx: &Context, request: &HeartbeatRequest<'_>) -> Result<(), ErrorCode> {
+async fn heartbeat_at_coordinator(
+    cx: &Context,
+    request: &HeartbeatRequest<'_>,
+) -> Result<(), ErrorCode> {
     let heartbeat = Heartbeat {
         group: group::check_member_access(cx, &request.group_id)?,
         by: group::identity(

@@ -77,7 +77,7 @@ async fn alter_at_controller(cx: &Context, changes: AlterConfigs) -> Vec<CodeAnd
         .resources
         .iter()
         .filter(|_| !changes.validate_only)
-        .map(unused_keys)
+        .map(ignored_broker_keys)
         .collect();
     let altered = cx.broker.admin.controller.alter_configs(changes);
     match cx.ask(REQUEST_TIMEOUT_MS, altered).await {
@@ -100,7 +100,7 @@ async fn alter_at_controller(cx: &Context, changes: AlterConfigs) -> Vec<CodeAnd
 }
 
 /// Returns the broker config keys in `change` that ottla stores but ignores. Keys that `change` deletes are left out.
-fn unused_keys(change: &AlterResource) -> Vec<&'static str> {
+fn ignored_broker_keys(change: &AlterResource) -> Vec<&'static str> {
     let names: Vec<_> = match (&change.resource, &change.change) {
         (NamedResource::Broker(_), ConfigChange::Incremental(ops)) => {
             let set = ops.iter().filter(|(_, op)| !matches!(op, ConfigOp::Delete));
@@ -138,7 +138,7 @@ fn prepare_change(
     let ops = resource
         .configs
         .iter()
-        .map(config_op)
+        .map(parse_config_op)
         .collect::<Result<Vec<_>, _>>()?;
     if let NamedResource::Loggers(broker) = &target {
         if cx.is_rehearsal() {
@@ -153,7 +153,7 @@ fn prepare_change(
     })
 }
 
-fn config_op(config: &AlterableConfig<'_>) -> Result<(String, ConfigOp), CodeAndText> {
+fn parse_config_op(config: &AlterableConfig<'_>) -> Result<(String, ConfigOp), CodeAndText> {
     let value = config.value.as_ref().map(ToString::to_string);
     let op = match config.config_operation {
         0 => ConfigOp::Set(value),

@@ -56,8 +56,8 @@ pub(crate) async fn handle<'r>(
         knows_skipped_assignment: cx.version >= SKIPPED_ASSIGNMENT_SINCE,
         instance: instance.map(InstanceId::from),
         client,
-        session_timeout: millis(request.session_timeout_ms),
-        rebalance_timeout: millis(timeout),
+        session_timeout: duration_from_wire_ms(request.session_timeout_ms),
+        rebalance_timeout: duration_from_wire_ms(timeout),
         protocol_type: group::owned_str(&request.protocol_type),
         protocols: request.protocols.iter().map(protocol).collect(),
         reason: request.reason.as_deref().map(str::to_owned),
@@ -94,7 +94,7 @@ fn protocol(protocol: &JoinGroupRequestProtocol<'_>) -> Protocol {
     }
 }
 
-fn millis(millis: i32) -> Duration {
+fn duration_from_wire_ms(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 

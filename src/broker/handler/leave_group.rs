@@ -12,13 +12,13 @@ use crate::ToErrorCode as _;
 use crate::context::Context;
 
 /// The first version in which a request can name several members.
-const MEMBERS_SINCE: i16 = 3;
+const MULTIPLE_MEMBERS_SINCE: i16 = 3;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: LeaveGroupRequest<'r>,
 ) -> LeaveGroupResponse<'r> {
-    let members = if cx.version >= MEMBERS_SINCE {
+    let members = if cx.version >= MULTIPLE_MEMBERS_SINCE {
         request.members
     } else {
         vec![MemberIdentity {
@@ -26,8 +26,8 @@ pub(crate) async fn handle<'r>(
             ..MemberIdentity::default()
         }]
     };
-    match leave(cx, &request.group_id, &members).await {
-        Ok(codes) if cx.version >= MEMBERS_SINCE => {
+    match remove_members(cx, &request.group_id, &members).await {
+        Ok(codes) if cx.version >= MULTIPLE_MEMBERS_SINCE => {
             let answers = members.into_iter().zip(codes);
             let answers = answers.map(|(member, error_code)| MemberResponse {
                 member_id: member.member_id,
@@ -44,7 +44,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-async fn leave(
+async fn remove_members(
     cx: &Context,
     group: &str,
     members: &[MemberIdentity<'_>],

@@ -13,7 +13,7 @@ use crate::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::partitions::is_advertised;
 
 /// The resource types that a request may name.
-const TYPES: [i8; 5] = [TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
+const SUPPORTED_RESOURCE_TYPES: [i8; 5] = [TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(
@@ -29,14 +29,19 @@ pub(crate) async fn handle<'r>(
     }
     let wanted = match request.resource_types {
         _ if cx.version == 0 => vec![CLIENT_METRICS],
-        types if types.is_empty() => TYPES.to_vec(),
+        types if types.is_empty() => SUPPORTED_RESOURCE_TYPES.to_vec(),
         types => types,
     };
-    if wanted.iter().any(|kind| !TYPES.contains(kind)) {
+    if wanted
+        .iter()
+        .any(|kind| !SUPPORTED_RESOURCE_TYPES.contains(kind))
+    {
         return refused(ErrorCode::UnsupportedVersion);
     }
     let image = cx.broker.metadata.image();
-    let of_types = TYPES.iter().filter(|kind| wanted.contains(kind));
+    let of_types = SUPPORTED_RESOURCE_TYPES
+        .iter()
+        .filter(|kind| wanted.contains(kind));
     let resources = of_types.flat_map(|kind| {
         let names = resource_names(&image, *kind).into_iter();
         names.map(|name| ConfigResource {

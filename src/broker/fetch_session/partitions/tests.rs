@@ -5,10 +5,14 @@ use proptest::prelude::*;
 use super::super::tests::{empty_answer, key, partition};
 use super::*;
 
-const NONE: [i32; 0] = [];
+const NO_PARTITIONS: [i32; 0] = [];
 
 /// Serves a fetch in which every partition has the result `answer`, and returns the partitions that were read.
-fn serve(partitions: &mut Partitions, viewpoint: &Viewpoint, answer: &PartitionAnswer) -> Vec<i32> {
+fn serve_fetch(
+    partitions: &mut Partitions,
+    viewpoint: &Viewpoint,
+    answer: &PartitionAnswer,
+) -> Vec<i32> {
     partitions.begin();
     let found = partitions.find(viewpoint, |place, key, _| (place, key.partition), |_| None);
     for (place, _) in &found {
@@ -18,10 +22,10 @@ fn serve(partitions: &mut Partitions, viewpoint: &Viewpoint, answer: &PartitionA
 }
 
 fn read_by_next_fetch(partitions: &mut Partitions) -> Vec<i32> {
-    serve(partitions, &Viewpoint::default(), &empty_answer())
+    serve_fetch(partitions, &Viewpoint::default(), &empty_answer())
 }
 
-fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
+fn partitions_at_offsets(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
     let ask = |(index, offset): &(i32, i64)| (key(*index), partition(*offset));
     named.iter().map(ask).collect()
 }
@@ -29,16 +33,16 @@ fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
 /// Returns partitions 0, 1 and 2, all read to the end, so that the next fetch skips them.
 fn idle_partitions() -> Partitions {
     let mut partitions = Partitions::default();
-    partitions.replace(&asks(&[(0, 5), (1, 5), (2, 5)]));
+    partitions.replace(&partitions_at_offsets(&[(0, 5), (1, 5), (2, 5)]));
     assert_eq!(read_by_next_fetch(&mut partitions), [0, 1, 2]);
-    assert_eq!(read_by_next_fetch(&mut partitions), NONE);
+    assert_eq!(read_by_next_fetch(&mut partitions), NO_PARTITIONS);
     partitions
 }
 
 #[test]
 fn a_full_request_wakes_only_partitions_with_changed_parameters() {
     let mut partitions = idle_partitions();
-    partitions.replace(&asks(&[(2, 5), (3, 5), (0, 6), (2, 5)]));
+    partitions.replace(&partitions_at_offsets(&[(2, 5), (3, 5), (0, 6), (2, 5)]));
     assert_eq!(read_by_next_fetch(&mut partitions), [3, 0]);
     let named = partitions
         .last_full_request_partitions()
@@ -49,7 +53,7 @@ fn a_full_request_wakes_only_partitions_with_changed_parameters() {
 }
 
 #[test]
-fn a_partition_stays_awake_while_there_is_more_to_tell() {
+fn a_partition_is_read_again_until_its_result_is_empty_and_caught_up() {
     let more = [
         PartitionAnswer {
             has_records: true,
@@ -72,14 +76,17 @@ fn a_partition_stays_awake_while_there_is_more_to_tell() {
     for answer in more {
         let mut partitions = idle_partitions();
         partitions.set(&key(1), partition(4));
-        assert_eq!(serve(&mut partitions, &Viewpoint::default(), &answer), [1]);
+        assert_eq!(
+            serve_fetch(&mut partitions, &Viewpoint::default(), &answer),
+            [1]
+        );
         assert_eq!(read_by_next_fetch(&mut partitions), [1], "{answer:?}");
-        assert_eq!(read_by_next_fetch(&mut partitions), NONE);
+        assert_eq!(read_by_next_fetch(&mut partitions), NO_PARTITIONS);
     }
 }
 
 #[test]
-fn a_change_during_a_fetch_keeps_its_partition_awake_for_the_next_one() {
+fn a_partition_that_changes_during_a_fetch_is_read_by_the_next_fetch() {
     let mut partitions = idle_partitions();
     partitions.begin();
     partitions.news.note(Place(2), 0).unwrap();
@@ -88,7 +95,7 @@ fn a_change_during_a_fetch_keeps_its_partition_awake_for_the_next_one() {
     assert_eq!(found, [Place(2)]);
     partitions.learn(Place(2), &empty_answer());
     assert_eq!(read_by_next_fetch(&mut partitions), [2]);
-    assert_eq!(read_by_next_fetch(&mut partitions), NONE);
+    assert_eq!(read_by_next_fetch(&mut partitions), NO_PARTITIONS);
 }
 
 #[test]
@@ -101,14 +108,14 @@ fn a_fetch_that_is_never_answered_loses_no_change() {
 }
 
 #[test]
-fn another_viewpoint_wakes_every_partition() {
+fn all_partitions_are_read_after_acls_or_registrations_change() {
     let mut partitions = idle_partitions();
     let viewpoint = Viewpoint {
         rules: ImageVersion(7),
         ..Viewpoint::default()
     };
     assert_eq!(
-        serve(&mut partitions, &viewpoint, &empty_answer()),
+        serve_fetch(&mut partitions, &viewpoint, &empty_answer()),
         [0, 1, 2]
     );
 }
@@ -126,13 +133,13 @@ proptest! {
     /// After each full request, the session holds exactly the request's partitions. The fetch reads only the partitions that are new or
     /// have changed parameters.
     #[test]
-    fn full_requests_agree_with_a_map(
+    fn a_full_request_replaces_all_partitions_and_reads_only_changed_ones(
         requests in prop::collection::vec(prop::collection::vec((0_i32..6, 0_i64..2), 0..8), 1..12),
     ) {
         let mut partitions = Partitions::default();
         let mut before = HashMap::new();
         for request in requests {
-            partitions.replace(&asks(&request));
+            partitions.replace(&partitions_at_offsets(&request));
             let mut order = Vec::new();
             for (index, _) in &request {
                 if !order.contains(index) {

@@ -18,7 +18,7 @@ use ottla_wire::messages::fetch::{
 };
 use ottla_wire::records::{ExternalRange, Records};
 
-use super::read::{PartitionRead, Reading};
+use super::read::{FetchResults, PartitionRead};
 use super::{AdmittedFetch, SessionMode, Target, lock_sessions};
 use crate::context::Context;
 use crate::fetch_session::{PartitionKey, TopicKey};
@@ -34,7 +34,7 @@ pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
 }
 
 /// Encodes the response, and records in the session which offsets were sent to the client.
-pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: Reading) -> Reply {
+pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResults) -> Reply {
     let session_id = match admitted.mode {
         SessionMode::Sessionless => 0,
         SessionMode::WantsSession => create_session(cx, admitted),
@@ -140,7 +140,7 @@ fn record_traffic(target: &Target, read: &PartitionRead, is_follower: bool) {
     traffic.add(|flows| &flows.fetches, 1);
     traffic.add(
         |flows| &flows.failed_fetches,
-        is_failure(read.error_code).into(),
+        counts_as_failed_fetch(read.error_code).into(),
     );
     if is_follower {
         traffic.add(|flows| &flows.replication_bytes_out, bytes);
@@ -216,7 +216,7 @@ fn partition_data(
 }
 
 /// Whether `code` counts as a failed fetch in the metrics. Errors caused by a leader change or an out-of-range offset do not count.
-fn is_failure(code: ErrorCode) -> bool {
+fn counts_as_failed_fetch(code: ErrorCode) -> bool {
     use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
     let is_usual = matches!(
         code,

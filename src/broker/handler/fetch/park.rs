@@ -16,7 +16,7 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
 use super::answer::{answer, refuse};
-use super::read::Reading;
+use super::read::FetchResults;
 use super::{AdmittedFetch, read_then_answer, steps};
 use crate::authorize::has_authorizer;
 use crate::context::Context;
@@ -49,17 +49,17 @@ pub(super) async fn wait_for_turn(cx: Context, mut admitted: AdmittedFetch) -> R
 pub(super) async fn wait_for_records(
     cx: Context,
     mut admitted: AdmittedFetch,
-    first: Reading,
+    first: FetchResults,
     mut place: Place,
 ) -> Reply {
     let start = clock::mono();
     let mut reading = first;
-    let mut must_look = admitted.is_overtaken();
+    let mut must_look = admitted.has_outdated_targets();
     loop {
         if must_look {
             reading = read_again(&cx, &mut admitted).await;
         }
-        must_look = !reading.is_due(&admitted.fetch)
+        must_look = !reading.should_respond_now(&admitted.fetch)
             && sleep_until_change(&cx, &admitted, &reading, &mut place, start).await;
         if !must_look {
             break;
@@ -78,7 +78,7 @@ pub(super) async fn wait_for_records(
 async fn sleep_until_change(
     cx: &Context,
     admitted: &AdmittedFetch,
-    reading: &Reading,
+    reading: &FetchResults,
     place: &mut Place,
     start: MonoMillis,
 ) -> bool {
@@ -105,7 +105,7 @@ async fn sleep_until_change(
             Some(Poll::Pending) => {}
         }
         if reading
-            .missed_at
+            .download_count_at_miss
             .is_some_and(|seen| cx.broker.remote.poll_arrival(seen, task.waker()).is_ready())
         {
             task.waker().wake_by_ref();
@@ -123,7 +123,7 @@ async fn sleep_until_change(
 }
 
 /// Reads the fetch's partitions again, including any that were skipped before and have changed since the last read.
-async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> Reading {
+async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> FetchResults {
     let unknown =
         |admitted: &AdmittedFetch| admitted.targets.iter().filter(|it| it.is_unknown).count();
     let unknown_before = unknown(admitted);
@@ -131,7 +131,7 @@ async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> Reading {
         .visit
         .open()
         .is_some_and(|mut session| session.partitions.gather());
-    if has_woken || admitted.is_overtaken() {
+    if has_woken || admitted.has_outdated_targets() {
         admitted.find_targets(cx);
     }
     let mut reading = steps::read(cx, admitted).await;

@@ -91,7 +91,7 @@ pub struct Reader {
 
 /// The results of reading each of a fetch's target partitions once.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct FetchResults {
     pub(super) partitions: Vec<PartitionRead>,
     pub(super) bytes: u64,
     /// The number of partitions that may receive records while the fetch waits. Partitions that were skipped as unchanged count too.
@@ -103,12 +103,12 @@ pub(super) struct Reading {
     pub(super) is_opening: bool,
     /// Set if a partition needs records that are not yet downloaded from the object store. The value is the broker's count of finished
     /// downloads just before the first cache miss. The fetch wakes up when that count changes.
-    pub(super) missed_at: Option<u64>,
+    pub(super) download_count_at_miss: Option<u64>,
     /// Whether any of these reads went to the disk instead of being served from the page cache.
     pub(super) has_needed_disk: bool,
 }
 
-impl Reading {
+impl FetchResults {
     /// Returns empty results, before any of the fetch's partitions has been read.
     pub(super) fn new(admitted: &AdmittedFetch) -> Self {
         Self {
@@ -117,7 +117,7 @@ impl Reading {
             awaited_count: admitted.resting_count,
             is_urgent: false,
             is_opening: false,
-            missed_at: None,
+            download_count_at_miss: None,
             has_needed_disk: false,
         }
     }
@@ -156,7 +156,7 @@ impl Reading {
     }
 
     /// Whether the response should be sent now, instead of waiting for more records.
-    pub(super) fn is_due(&self, fetch: &Fetch) -> bool {
+    pub(super) fn should_respond_now(&self, fetch: &Fetch) -> bool {
         let is_enough = self.bytes >= fetch.min_bytes || fetch.max_wait.is_zero();
         let is_worth_more = self.waits_to_open(fetch);
         self.is_urgent || self.awaited_count == 0 || (is_enough && !is_worth_more)
@@ -198,7 +198,7 @@ impl PartitionRead {
         }
     }
 
-    fn of(moment: &PartitionSnapshot<'_>) -> Self {
+    fn offsets_only(moment: &PartitionSnapshot<'_>) -> Self {
         Self::without_records(Offsets {
             high_watermark: moment.high_watermark.get(),
             last_stable_offset: moment.last_stable_offset.get(),
@@ -237,7 +237,7 @@ fn is_opening(read: &PartitionRead) -> bool {
 pub(super) fn read_target(
     target: &Target,
     admitted: &AdmittedFetch,
-    reading: &mut Reading,
+    reading: &mut FetchResults,
     look: ReadFn,
 ) -> PartitionRead {
     let fetch = &admitted.fetch;
@@ -307,7 +307,7 @@ fn read_snapshot(
     look: ReadFn,
 ) -> Result<PartitionRead, ErrorCode> {
     check_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
-    let mut read = PartitionRead::of(moment);
+    let mut read = PartitionRead::offsets_only(moment);
     let log = moment.log;
     let offset = Offset::from_wire(ask.fetch_offset).ok_or(ErrorCode::OffsetOutOfRange)?;
     if offset < log.log_start() {

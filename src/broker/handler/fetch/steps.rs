@@ -10,7 +10,7 @@ use ottla_storage::{FileRange, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
 
 use super::AdmittedFetch;
-use super::read::{ReadFn, Reading, read_target};
+use super::read::{FetchResults, ReadFn, read_target};
 use crate::cold_reads::{self, DiskReads};
 use crate::context::Context;
 
@@ -20,47 +20,47 @@ const CORE_STEP_PARTITIONS_MAX: usize = 2048;
 const DISK_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 /// How long a fetch may occupy a thread of the pool for disk reads. After this time, the fetch finishes its current partition and lets
 /// other fetches run.
-const THREAD_STEP_TIME: Duration = Duration::from_millis(20);
+const DISK_READ_TIME_SLICE: Duration = Duration::from_millis(20);
 /// After waiting this long for the disk, a fetch that has found some records returns them, and leaves the remaining partitions to the next
 /// fetch. Otherwise a client that reads thousands of uncached partitions would time out repeatedly.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Why `read_on_core` returned: all partitions are read, the thread must serve other connections first, or a read may need the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ReadStepOutcome {
     Done,
     Paused,
     NeedsDisk,
 }
 
 /// Reads the current state of every partition in `admitted.targets`, within the request's byte limit.
-pub(super) async fn read(cx: &Context, admitted: &mut AdmittedFetch) -> Reading {
-    let mut reading = Reading::new(admitted);
+pub(super) async fn read(cx: &Context, admitted: &mut AdmittedFetch) -> FetchResults {
+    let mut reading = FetchResults::new(admitted);
     let progress = read_on_core(cx, admitted, &mut reading);
-    finish(cx, admitted, reading, progress).await
+    read_remaining(cx, admitted, reading, progress).await
 }
 
 /// Reads the remaining partitions. `progress` is the outcome of the previous step.
-pub(super) async fn finish(
+pub(super) async fn read_remaining(
     cx: &Context,
     admitted: &mut AdmittedFetch,
-    mut reading: Reading,
-    mut progress: Progress,
-) -> Reading {
+    mut reading: FetchResults,
+    mut progress: ReadStepOutcome,
+) -> FetchResults {
     // The deadline for disk reads is set once, and survives restarts of the read. A follower reconnects if a response takes too long.
     let mut deadline = None;
     loop {
         match progress {
-            Progress::Done => return reading,
-            Progress::Paused => tokio::task::yield_now().await,
-            Progress::NeedsDisk => {
+            ReadStepOutcome::Done => return reading,
+            ReadStepOutcome::Paused => tokio::task::yield_now().await,
+            ReadStepOutcome::NeedsDisk => {
                 let deadline = *deadline.get_or_insert_with(|| clock::uptime() + DISK_WAIT_MAX);
                 reading = Box::pin(read_on_cold_threads(cx, admitted, reading, deadline)).await;
             }
         }
-        if admitted.is_overtaken() {
+        if admitted.has_outdated_targets() {
             admitted.find_targets(cx);
-            reading = Reading::new(admitted);
+            reading = FetchResults::new(admitted);
         }
         progress = read_on_core(cx, admitted, &mut reading);
     }
@@ -70,10 +70,10 @@ pub(super) async fn finish(
 pub(super) fn read_on_core(
     cx: &Context,
     admitted: &AdmittedFetch,
-    reading: &mut Reading,
-) -> Progress {
+    reading: &mut FetchResults,
+) -> ReadStepOutcome {
     if reading.is_complete(admitted) {
-        return Progress::Done;
+        return ReadStepOutcome::Done;
     }
     let look: ReadFn = if cold_reads::is_expected(cx) {
         read_if_at_end
@@ -82,7 +82,7 @@ pub(super) fn read_on_core(
     };
     let mut checked_at = (admitted.targets.len() > 1).then(clock::uptime);
     let mut is_unchecked = false;
-    let mut progress = Progress::Paused;
+    let mut progress = ReadStepOutcome::Paused;
     for target in reading
         .unread(admitted)
         .iter()
@@ -90,7 +90,7 @@ pub(super) fn read_on_core(
     {
         let found = read_target(target, admitted, reading, look);
         if found.is_deferred {
-            progress = Progress::NeedsDisk;
+            progress = ReadStepOutcome::NeedsDisk;
             break;
         }
         let was_looked_up = found.range.as_ref().is_some_and(|it| !it.is_at_tail());
@@ -109,26 +109,29 @@ pub(super) fn read_on_core(
         return restart_after_disk_access(admitted, reading);
     }
     if reading.is_complete(admitted) {
-        return Progress::Done;
+        return ReadStepOutcome::Done;
     }
     progress
 }
 
 /// Discards the fetch's results so far, after this thread was found to have read from the disk. Records that come from the disk must have
 /// their checksums verified, even if they were written recently (invariant S9).
-fn restart_after_disk_access(admitted: &AdmittedFetch, reading: &mut Reading) -> Progress {
+fn restart_after_disk_access(
+    admitted: &AdmittedFetch,
+    reading: &mut FetchResults,
+) -> ReadStepOutcome {
     reading.ranges().for_each(FileRange::distrust);
-    *reading = Reading::new(admitted);
+    *reading = FetchResults::new(admitted);
     reading.has_needed_disk = true;
-    Progress::NeedsDisk
+    ReadStepOutcome::NeedsDisk
 }
 
 async fn read_on_cold_threads(
     cx: &Context,
     admitted: &AdmittedFetch,
-    mut reading: Reading,
+    mut reading: FetchResults,
     deadline: Duration,
-) -> Reading {
+) -> FetchResults {
     let admitted = Arc::new(admitted.clone());
     while !reading.is_complete(&admitted) {
         let is_late = reading.has_needed_disk && reading.bytes > 0 && clock::uptime() >= deadline;
@@ -143,9 +146,13 @@ async fn read_on_cold_threads(
     reading
 }
 
-fn read_time_slice(admitted: &AdmittedFetch, mut reading: Reading, look: ReadFn) -> Reading {
+fn read_time_slice(
+    admitted: &AdmittedFetch,
+    mut reading: FetchResults,
+    look: ReadFn,
+) -> FetchResults {
     let before = DiskReads::now();
-    let end = clock::uptime() + THREAD_STEP_TIME;
+    let end = clock::uptime() + DISK_READ_TIME_SLICE;
     for target in reading.unread(admitted) {
         let found = read_target(target, admitted, &mut reading, look);
         reading.add(target, found);

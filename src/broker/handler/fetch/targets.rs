@@ -47,7 +47,7 @@ impl AdmittedFetch {
     }
 
     /// Whether `targets` is out of date, because the follower has begun another fetch in the same session since `find_targets` ran.
-    pub(super) fn is_overtaken(&self) -> bool {
+    pub(super) fn has_outdated_targets(&self) -> bool {
         self.fetch.session.grant.is_some()
             && self
                 .visit

@@ -10,7 +10,7 @@ use crate::handler::tests::with_world;
 /// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset, the high watermark and the records at different times.
 /// Consumers could therefore get uncommitted records that were appended in between.
 #[test]
-fn offsets_and_records_come_from_one_view() {
+fn a_read_ignores_records_appended_after_its_view_was_taken() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         world.append().await;

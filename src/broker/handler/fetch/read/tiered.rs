@@ -8,7 +8,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 
 use super::{
-    PartitionAsk, PartitionRead, PartitionSnapshot, ReadFn, Reader, Reading, check_epoch,
+    FetchResults, PartitionAsk, PartitionRead, PartitionSnapshot, ReadFn, Reader, check_epoch,
     read_snapshot,
 };
 use crate::remote::Remote;
@@ -18,7 +18,7 @@ pub(super) fn read(
     moment: &PartitionSnapshot<'_>,
     ask: &PartitionAsk,
     (reader, look): (Reader, ReadFn),
-    reading: &mut Reading,
+    reading: &mut FetchResults,
 ) -> Result<PartitionRead, ErrorCode> {
     check_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
     let offset = Offset::from_wire(ask.fetch_offset).ok_or(ErrorCode::OffsetOutOfRange)?;
@@ -41,7 +41,7 @@ pub(super) fn read(
     } else if is_local {
         read_snapshot(moment, ask, reader, look)?
     } else if reader.bytes_left == 0 && !reader.is_one_batch_due {
-        PartitionRead::of(moment)
+        PartitionRead::offsets_only(moment)
     } else {
         let arrivals = remote.arrivals();
         if let Some(chunk) = remote.view_at(replica.key(), offset) {
@@ -70,8 +70,8 @@ pub(super) fn read(
                 look,
             )?
         } else {
-            reading.missed_at.get_or_insert(arrivals);
-            PartitionRead::of(moment)
+            reading.download_count_at_miss.get_or_insert(arrivals);
+            PartitionRead::offsets_only(moment)
         }
     };
     read.log_start_offset = log.start;
