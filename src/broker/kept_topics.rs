@@ -21,7 +21,7 @@ use ottla_wire::messages::Request;
 use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 
 use crate::Broker;
-use crate::transactions::write_deferred;
+use crate::transactions::write_deferred_markers;
 
 /// How often to check whether a deleted topic's restore period has expired. A metadata change also triggers a check.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ async fn expire_and_write_markers(broker: &Arc<Broker>) {
                     .alter_kept_topics(AlterKeptTopics::Expire(now))
                     .await;
             }
-            if write_deferred(broker).await {
+            if write_deferred_markers(broker).await {
                 pause = MARKER_RETRY_PAUSE;
             }
         }

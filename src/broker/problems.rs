@@ -52,7 +52,7 @@ impl Broker {
         if std::mem::replace(&mut survey.basis, basis) != basis {
             let mut derived = settings::node_setting_problems(self, &image);
             derived.extend(node::offline_replicas_problem(self, &image));
-            derived.extend(share::problems::of_settings(self, &image));
+            derived.extend(share::problems::dead_letter_config_problems(self, &image));
             if is_controller {
                 derived.extend(cluster::metadata_problems(&image));
                 derived.extend(registry::unverifiable_topics_problem(self, &image));
@@ -68,7 +68,7 @@ impl Broker {
         found.extend(node::process_problems(self));
         found.extend(self.replicas.counters().holdings.problems());
         found.extend(cluster::quorum_problems(self, &image));
-        found.extend(share::problems::of_lenders(self, &image));
+        found.extend(share::problems::dead_letter_write_problems(self, &image));
         let activity = self.activity.get().and_then(Weak::upgrade);
         found.extend(activity.and_then(|it| it.lag_problem()));
         let trouble = self.registry_summary().and_then(|it| it.trouble);

@@ -74,15 +74,15 @@ struct Request {
 impl Scrubber {
     /// Requests a scrub of all logs. If a requested pass is already running, the logs are added to that pass.
     pub(crate) fn request_all(&self) {
-        self.extend(|request| request.is_for_all = true);
+        self.update_request(|request| request.is_for_all = true);
     }
 
     /// Like `request_all`, for the logs in `keys` only.
     pub(crate) fn request(&self, keys: Vec<ReplicaKey>) {
-        self.extend(|request| request.keys.extend(keys));
+        self.update_request(|request| request.keys.extend(keys));
     }
 
-    fn extend(&self, change: impl FnOnce(&mut Request)) {
+    fn update_request(&self, change: impl FnOnce(&mut Request)) {
         let mut shared = self.lock();
         change(shared.request.get_or_insert_default());
         let pass = &mut shared.status.requested;

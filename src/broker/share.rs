@@ -64,7 +64,7 @@ pub(crate) struct Shares {
     lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<Lender>>>,
     /// A counter for this broker's requests to load a group's progress. The coordinator uses the numbers to order these requests.
     claims: AtomicI64,
-    warned: Mutex<warnings::Recent>,
+    warned: Mutex<warnings::RecentlyLogged>,
     /// When a `TakeShareTurn` request to each broker last timed out. Such a broker is not asked again for a while.
     silent_brokers: Mutex<BTreeMap<BrokerId, MonoMillis>>,
     downloads: Mutex<downloads::Waits>,

@@ -74,9 +74,9 @@ mod tests {
     use std::task::Wake;
 
     #[derive(Default)]
-    struct Count(AtomicUsize);
+    struct WakeCounter(AtomicUsize);
 
-    impl Wake for Count {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
@@ -102,7 +102,7 @@ mod tests {
                     timers.advance(alarm);
                 }
                 for (deadline, is_cancelled, count) in &set {
-                    let count: &Arc<Count> = count;
+                    let count: &Arc<WakeCounter> = count;
                     let fired = count.0.load(Ordering::Relaxed);
                     if *is_cancelled || now < *deadline {
                         prop_assert_eq!(fired, 0);
@@ -110,7 +110,7 @@ mod tests {
                         prop_assert_eq!(fired, 1);
                     }
                 }
-                let count = Arc::new(Count::default());
+                let count = Arc::new(WakeCounter::default());
                 let id = timers.set(at(now + wait), Waker::from(count.clone()));
                 if is_cancelled {
                     timers.cancel(id);
@@ -146,7 +146,7 @@ mod tests {
         let mut timers = Timers::default();
         let old = timers.set(at(10), Waker::noop().clone());
         timers.cancel(old);
-        let count = Arc::new(Count::default());
+        let count = Arc::new(WakeCounter::default());
         timers.set(at(10), Waker::from(count.clone()));
         timers.cancel(old);
         timers.advance(at(20));

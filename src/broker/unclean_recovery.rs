@@ -25,18 +25,18 @@ use tokio::task::JoinSet;
 use crate::Broker;
 
 /// The pause before `DescribeLogs` is resent after an incomplete or outdated answer, for example while the broker's logs are opening.
-const ASK_AGAIN_PAUSE: Duration = Duration::from_millis(20);
+const INCOMPLETE_ANSWER_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often the leaderless partitions are checked for a due election if no broker answers. Also the pause after a failed request.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Limits the cost of scanning all leaderless partitions for due elections. After a scan that elects no leader, the next scan waits
 /// for this time multiplied by the number of those partitions.
-const PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
+const SCAN_PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
 /// How often a node checks whether it has become the controller, if no change of the metadata wakes it.
 const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an operator's election waits for the replicas' answers. It must be shorter than the timeout of a forwarded request.
-const OPERATOR_WAIT: Duration = Duration::from_secs(20);
+const MANUAL_ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
-type Reports = Vec<(PartitionKey, LogReport)>;
+type LogReports = Vec<(PartitionKey, LogReport)>;
 
 /// Runs unclean recovery for leaderless partitions whenever this node is the controller. The task runs until the node stops.
 pub async fn run(broker: Arc<Broker>) {
@@ -46,8 +46,8 @@ pub async fn run(broker: Arc<Broker>) {
         let quorum = broker.admin.quorum.metrics();
         if quorum.leader != Some(quorum.node) {
             recovery.reset();
-        } else if recovery.refresh_inquiry() {
-            if recovery.step().await.is_err() {
+        } else if recovery.refresh_waiting_partitions() {
+            if recovery.elect_or_ask_replicas().await.is_err() {
                 recovery.reset();
                 tokio::time::sleep(RECHECK_INTERVAL).await;
             }
@@ -59,7 +59,7 @@ pub async fn run(broker: Arc<Broker>) {
 
 /// Retries an operator's unclean elections that failed with `NotAnswered`. Asks the replicas to describe their logs, submits the
 /// elections, and updates the results in `outcome`.
-pub(crate) async fn complete(
+pub(crate) async fn retry_unanswered_elections(
     broker: &Arc<Broker>,
     outcome: &mut [TopicElections],
 ) -> Result<(), ControllerError> {
@@ -81,9 +81,9 @@ pub(crate) async fn complete(
     }
     let inquiry = Inquiry::chosen(unanswered.keys().copied().collect_tree());
     let mut recovery = Recovery::new(broker, inquiry);
-    let deadline = clock::mono().saturating_add(OPERATOR_WAIT);
-    while recovery.refresh_inquiry() && clock::mono() < deadline {
-        recovery.step().await?;
+    let deadline = clock::mono().saturating_add(MANUAL_ELECTION_TIMEOUT);
+    while recovery.refresh_waiting_partitions() && clock::mono() < deadline {
+        recovery.elect_or_ask_replicas().await?;
     }
     let image = broker.metadata.image();
     for ((topic, index), result) in unanswered {
@@ -103,7 +103,7 @@ struct Recovery {
     settings: Settings,
     inquiry: Inquiry,
     asked: BTreeSet<BrokerId>,
-    answers: JoinSet<(BrokerId, Reports)>,
+    answers: JoinSet<(BrokerId, LogReports)>,
     round: usize,
     /// When the next search for due elections may begin.
     search_at: MonoMillis,
@@ -129,7 +129,7 @@ impl Recovery {
     }
 
     /// Updates the set of partitions that wait for an unclean election from the latest metadata. Returns whether any partition waits.
-    fn refresh_inquiry(&mut self) -> bool {
+    fn refresh_waiting_partitions(&mut self) -> bool {
         let image = self.broker.metadata.image();
         self.inquiry.follow(&self.settings, &image);
         !self.inquiry.is_empty()
@@ -137,7 +137,7 @@ impl Recovery {
 
     /// Submits the elections that are due. Unless that changes the metadata, it then asks the brokers to describe their logs, and waits
     /// for an answer, a metadata change or the next check.
-    async fn step(&mut self) -> Result<(), ControllerError> {
+    async fn elect_or_ask_replicas(&mut self) -> Result<(), ControllerError> {
         let mut versions = self.broker.metadata.versions();
         let now = clock::mono();
         let mut wait = self.search_at.since(now);
@@ -152,7 +152,7 @@ impl Recovery {
                 }
             }
             let count = u32::try_from(self.inquiry.len()).unwrap_or(u32::MAX);
-            let pause = PAUSE_PER_PARTITION.saturating_mul(count);
+            let pause = SCAN_PAUSE_PER_PARTITION.saturating_mul(count);
             self.search_at = now.saturating_add(pause);
             wait = pause.max(RECHECK_INTERVAL);
         }
@@ -181,7 +181,7 @@ impl Recovery {
 
 /// Asks broker `to`, which may be the local broker, to describe the logs of `keys`.
 /// If any report is missing or outdated, sleeps before returning, so that the caller does not retry at once.
-async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
+async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> LogReports {
     let topics = keys
         .chunk_by(|one, next| one.0 == next.0)
         .filter_map(|keys| {
@@ -200,7 +200,7 @@ async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey
         parse_log_reports(to, &response)
     });
     let (reports, pause) = match answer.await {
-        Ok(reports) => (reports, ASK_AGAIN_PAUSE),
+        Ok(reports) => (reports, INCOMPLETE_ANSWER_RETRY_PAUSE),
         Err(error) => {
             tracing::debug!(broker = %to, %error, "a broker did not describe its logs");
             (Vec::new(), RECHECK_INTERVAL)
@@ -224,7 +224,7 @@ async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey
     reports
 }
 
-fn parse_log_reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
+fn parse_log_reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> LogReports {
     let report = |topic: TopicId, log: &DescribedLog| {
         let epochs = log.epochs.iter().map(|entry| {
             Some(EpochEntry {

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use super::Broker;
 
 /// How many health checks run per stall timeout. That timeout is how long a thread or a data directory may fail to respond.
-const CHECKS_PER_STALL: u32 = 4;
+const CHECKS_PER_STALL_TIMEOUT: u32 = 4;
 /// The value of `Pulse::asked` when no ping is pending.
 const NO_PING: u64 = u64::MAX;
 
@@ -103,7 +103,7 @@ impl Watchdog {
 
     /// How often `check_health` must be called.
     pub(super) fn interval(&self) -> Duration {
-        (self.stall / CHECKS_PER_STALL).max(Duration::from_millis(1))
+        (self.stall / CHECKS_PER_STALL_TIMEOUT).max(Duration::from_millis(1))
     }
 
     /// Returns whether all request threads and at least one data directory respond. Takes directories that hang for too long offline.

@@ -78,7 +78,7 @@ impl Wait {
         deadline: MonoMillis,
         replica: impl Fn(usize) -> Option<&'r Arc<Replica>>,
     ) {
-        if self.is_decided_until(cx, deadline).await {
+        if self.completes_before_deadline(cx, deadline).await {
             return;
         }
         let open: Vec<_> = {
@@ -110,7 +110,7 @@ impl Wait {
         .await;
     }
 
-    async fn is_decided_until(&self, cx: &Context, deadline: MonoMillis) -> bool {
+    async fn completes_before_deadline(&self, cx: &Context, deadline: MonoMillis) -> bool {
         let mut timer = None;
         std::future::poll_fn(|task| {
             self.waker.set(task.waker());

@@ -19,15 +19,15 @@ use tokio::sync::oneshot;
 /// The budget for work on a data core, in the unit of [`ottla_storage::validate::check`]. That much work takes less than a millisecond.
 pub(crate) const CORE_WORK: usize = 1 << 19;
 /// The most work that a job may do in the pool for short work, in the unit of `CORE_WORK`. That much work takes tens of milliseconds.
-const SHORT_WORK: usize = 16 << 20;
+const SHORT_WORK_BUDGET: usize = 16 << 20;
 /// The most threads in each pool.
 const SHORT_THREADS_MAX: usize = 2;
 const LONG_THREADS_MAX: usize = 4;
 /// The nice value of the threads for long work. It gives them a lower CPU priority than the broker's other threads.
-const LONG_NICENESS: i32 = 5;
+const LONG_WORK_NICENESS: i32 = 5;
 
 /// A thread that has been idle for this long exits, which frees its stack and its descriptors.
-const IDLE_MAX: Duration = Duration::from_secs(10);
+const THREAD_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -42,7 +42,7 @@ impl Default for Workers {
     fn default() -> Self {
         Self {
             short: ThreadPool::new("short-work", SHORT_THREADS_MAX, 0),
-            long: ThreadPool::new("long-work", LONG_THREADS_MAX, LONG_NICENESS),
+            long: ThreadPool::new("long-work", LONG_THREADS_MAX, LONG_WORK_NICENESS),
         }
     }
 }
@@ -54,7 +54,7 @@ impl Workers {
         &self,
         mut attempt: impl FnMut(usize) -> Option<T> + Send + 'static,
     ) -> T {
-        for (line, work_max) in [(&self.short, SHORT_WORK), (&self.long, usize::MAX)] {
+        for (line, work_max) in [(&self.short, SHORT_WORK_BUDGET), (&self.long, usize::MAX)] {
             let (answer, answered) = oneshot::channel();
             line.push(Box::new(move || {
                 if !answer.is_closed() {
@@ -147,7 +147,7 @@ impl ThreadPool {
             {
                 tracing::debug!(%error, "could not give way to other threads");
             }
-            shared.work();
+            shared.run_jobs();
         };
         let thread = thread::Builder::new().name(self.name.to_owned());
         thread.spawn(work).map(drop)
@@ -162,7 +162,7 @@ impl Drop for ThreadPool {
 }
 
 impl Shared {
-    fn work(&self) {
+    fn run_jobs(&self) {
         let mut state = self.state();
         loop {
             if let Some(job) = state.jobs.pop_front() {
@@ -174,7 +174,9 @@ impl Shared {
             } else {
                 state.idle_count += 1;
                 let is_idle = |state: &mut State| state.jobs.is_empty() && !state.is_closed;
-                state = self.pushed.wait_timeout_while(state, IDLE_MAX, is_idle);
+                state = self
+                    .pushed
+                    .wait_timeout_while(state, THREAD_IDLE_TIMEOUT, is_idle);
                 state.idle_count -= 1;
                 if state.jobs.is_empty() {
                     state.thread_count -= 1;
@@ -197,7 +199,7 @@ mod tests {
 
     use super::*;
 
-    fn run<F: Future>(future: F) -> F::Output {
+    fn block_on<F: Future>(future: F) -> F::Output {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(future)
     }
@@ -206,16 +208,16 @@ mod tests {
     fn unfinished_work_is_retried_with_a_larger_budget() {
         let workers = Workers::default();
         let mut given = Vec::new();
-        let done = run(workers.finish(move |work_max| {
+        let done = block_on(workers.finish(move |work_max| {
             given.push(work_max);
-            (work_max > SHORT_WORK).then(|| given.clone())
+            (work_max > SHORT_WORK_BUDGET).then(|| given.clone())
         }));
-        assert_eq!(done, [SHORT_WORK, usize::MAX]);
+        assert_eq!(done, [SHORT_WORK_BUDGET, usize::MAX]);
     }
 
     /// Short work runs even while all threads for long work are busy.
     #[test]
-    fn long_work_does_not_hold_short_work() {
+    fn long_work_does_not_delay_short_work() {
         let workers = Arc::new(Workers::default());
         let mut releases = Vec::new();
         let (begun, all_begun) = sync_channel(LONG_THREADS_MAX);
@@ -224,8 +226,8 @@ mod tests {
             releases.push(release);
             let (workers, begun) = (workers.clone(), begun.clone());
             thread::spawn(move || {
-                run(workers.finish(move |work_max| {
-                    if work_max == SHORT_WORK {
+                block_on(workers.finish(move |work_max| {
+                    if work_max == SHORT_WORK_BUDGET {
                         return None;
                     }
                     begun.send(()).unwrap();
@@ -237,11 +239,11 @@ mod tests {
         for _ in 0..LONG_THREADS_MAX {
             all_begun.recv_timeout(Duration::from_secs(20)).unwrap();
         }
-        assert_eq!(run(workers.finish(Some)), SHORT_WORK);
+        assert_eq!(block_on(workers.finish(Some)), SHORT_WORK_BUDGET);
     }
 
     #[test]
-    fn work_that_nobody_waits_for_is_not_begun() {
+    fn a_queued_job_is_skipped_if_its_caller_stopped_waiting() {
         let workers = Workers::default();
         let is_begun = Arc::new(AtomicBool::new(false));
         let begin = is_begun.clone();
@@ -264,7 +266,7 @@ mod tests {
         for _ in 0..SHORT_THREADS_MAX {
             release.send(()).unwrap();
         }
-        run(workers.finish(Some));
+        block_on(workers.finish(Some));
         assert!(!is_begun.load(Ordering::Acquire));
     }
 }

@@ -60,7 +60,7 @@ pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
 /// A large operation, such as fencing a broker, is committed in several steps. A step ends once it has this many metadata records.
 pub(crate) const STEP_RECORDS_MAX: usize = 4_096;
 /// The default of [`Settings::return_delay`].
-const RETURN_DELAY: Duration = Duration::from_secs(30);
+const LEADER_RETURN_DELAY: Duration = Duration::from_secs(30);
 
 /// The settings from this node's configuration that the controller uses to process commands.
 #[derive(Clone, Debug)]
@@ -113,14 +113,18 @@ impl Settings {
             inter_broker_listener: config.inter_broker_listener.clone(),
             rebalances_leaders: config.controller.rebalances_leaders,
             balance_interval: config.controller.balance_interval,
-            return_delay: returns_early.then_some(RETURN_DELAY),
+            return_delay: returns_early.then_some(LEADER_RETURN_DELAY),
             fixed: config.values.clone(),
         }
     }
 
     /// The layers of a topic's configuration, without the dynamic configs of individual brokers. Callers look up single keys, because
     /// resolving the whole configuration costs far more than changing a partition.
-    fn layers<'a>(&'a self, image: &'a MetadataImage, topic: &TopicImage) -> Layers<'a> {
+    fn topic_config_layers<'a>(
+        &'a self,
+        image: &'a MetadataImage,
+        topic: &TopicImage,
+    ) -> Layers<'a> {
         Layers {
             topic: image.topic_overrides(topic.id()),
             broker: None,
@@ -129,25 +133,34 @@ impl Settings {
         }
     }
 
-    fn is_set(&self, image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> bool {
-        self.layers(image, topic).topic_value(key).0.as_deref() == Some("true")
+    fn is_topic_config_true(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        key: &TopicKey,
+    ) -> bool {
+        self.topic_config_layers(image, topic)
+            .topic_value(key)
+            .0
+            .as_deref()
+            == Some("true")
     }
 
     fn flushes_on_ack(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
         let (count, _) = self
-            .layers(image, topic)
+            .topic_config_layers(image, topic)
             .topic_value(topic_keys::FLUSH_MESSAGES);
         // Releases that predate this feature level acknowledge before the sync, even with `flush.messages=1`.
         let flushes_each = count.as_deref() == Some("1") && image.supports(Feature::WriteAheadLog);
-        flushes_each || self.is_set(image, topic, topic_keys::FLUSH_ON_ACK)
+        flushes_each || self.is_topic_config_true(image, topic, topic_keys::FLUSH_ON_ACK)
     }
 
     fn allows_unclean_election(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
-        self.is_set(image, topic, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE)
+        self.is_topic_config_true(image, topic, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE)
     }
 
     fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> MinInsyncReplicas {
-        ottla_config::min_insync_replicas(&self.layers(image, topic))
+        ottla_config::min_insync_replicas(&self.topic_config_layers(image, topic))
     }
 }
 
@@ -222,7 +235,7 @@ pub fn decide(
         }
         Command::UpdateFeatures(command) => {
             let mut decision = features::update(image, command);
-            features::turn_off_at_upgrade(settings, image, &mut decision.records);
+            features::disable_new_features_on_upgrade(settings, image, &mut decision.records);
             decision.map(Outcome::UpdateFeatures)
         }
         Command::AlterNodes(command) => {
@@ -255,7 +268,7 @@ pub fn decide(
             brokers::register(settings, image, command).map(Outcome::RegisterBroker)
         }
         Command::ChangeBroker(command) => {
-            brokers::change(settings, image, command).map(Outcome::ChangeBroker)
+            brokers::change_state(settings, image, command).map(Outcome::ChangeBroker)
         }
         Command::AlterPartition(command) => {
             isr::alter(settings, image, command).map(Outcome::AlterPartition)

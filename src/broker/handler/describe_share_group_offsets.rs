@@ -146,7 +146,12 @@ async fn describe_group_offsets<'r>(
                 partition.progress = Some(store::encode(&cx.broker, &state)?.into());
             }
             if extras.with_counts {
-                fill_record_counts(partition, progress, log, store::has_tally(&cx.broker));
+                fill_record_counts(
+                    partition,
+                    progress,
+                    log,
+                    store::supports_record_counts(&cx.broker),
+                );
                 // If records are waiting to be dead-lettered, prefer an error in the group's settings to the leader's error. A restarted
                 // leader reports no error until a write to the dead-letter topic has failed.
                 let is_dying = progress
@@ -154,7 +159,9 @@ async fn describe_group_offsets<'r>(
                     .iter()
                     .any(|it| matches!(it.fate, Fate::Dying(_)));
                 partition.error_message = match &mistake {
-                    Some(reason) if is_dying => Some(problems::explain(reason).into()),
+                    Some(reason) if is_dying => {
+                        Some(problems::dead_letter_failure_message(reason).into())
+                    }
                     _ => log.and_then(|it| it.trouble.clone()),
                 };
             }

@@ -14,7 +14,10 @@ pub(crate) async fn handle(
     request: InspectSharePartitionsRequest<'_>,
 ) -> InspectSharePartitionsResponse<'static> {
     let (error_code, partitions) = if authorize(cx, Operation::ClusterAction, Resource::Cluster) {
-        (ErrorCode::None, inspect::here(cx, &request).await)
+        (
+            ErrorCode::None,
+            inspect::inspect_local_partitions(cx, &request).await,
+        )
     } else {
         (ErrorCode::ClusterAuthorizationFailed, Vec::new())
     };

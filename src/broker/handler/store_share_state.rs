@@ -36,5 +36,8 @@ async fn load_or_save_state(
         of: (TopicId::new(request.topic_id), index),
         state: store::decode(&request.state)?,
     };
-    store::encode(&cx.broker, &store::here(&cx.broker, asked).await?)
+    store::encode(
+        &cx.broker,
+        &store::at_local_coordinator(&cx.broker, asked).await?,
+    )
 }

@@ -10,10 +10,10 @@ use ottla_telemetry::clock;
 use super::Pass;
 use super::progress::Progress;
 use super::schedule;
-use super::walk::{Stepped, Walk};
+use super::walk::{StepOutcome, Walk};
 use crate::Broker;
 
-const SAVE_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause before retrying a log that cannot be read yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The scrubber checks its schedule at least this often, because the schedule follows the wall clock, which may jump.
@@ -89,7 +89,7 @@ impl<'a> Driver<'a> {
 
     /// Verifies the next part of a log if the schedule and the throttle allow it. Returns how long to wait before the next call.
     fn step_if_due(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
-        self.take_request();
+        self.add_requested_logs();
         let left = self.follow_schedule(interval);
         // Compute the rate at which the scheduled pass finishes in time. A requested pass also reads at least this fast, because the
         // scheduled pass has to wait for it.
@@ -105,7 +105,7 @@ impl<'a> Driver<'a> {
             return left;
         };
         let (now, (then, cost)) = (clock::uptime(), self.last_step);
-        let due = then.saturating_add(schedule::duration(cost, rate.max(needed)));
+        let due = then.saturating_add(schedule::time_to_read(cost, rate.max(needed)));
         if now < due {
             return due.saturating_sub(now);
         }
@@ -113,19 +113,19 @@ impl<'a> Driver<'a> {
         let stepped = walk.step(&self.broker.replicas);
         self.broker.scrubber.lock().status.bytes += walk.pass.bytes_done - bytes_before;
         match stepped {
-            Stepped::Cost(cost) => self.last_step = (now, cost),
-            Stepped::Waits => return RETRY_PAUSE,
-            Stepped::Finished if is_requested => self.finish_requested(),
-            Stepped::Finished => self.finish_scheduled(),
+            StepOutcome::Cost(cost) => self.last_step = (now, cost),
+            StepOutcome::Waits => return RETRY_PAUSE,
+            StepOutcome::Finished if is_requested => self.finish_requested(),
+            StepOutcome::Finished => self.finish_scheduled(),
         }
         self.publish_status();
-        if !is_requested && clock::mono().since(self.saved_at) >= SAVE_EVERY {
+        if !is_requested && clock::mono().since(self.saved_at) >= PROGRESS_SAVE_INTERVAL {
             self.save_progress();
         }
         Duration::ZERO
     }
 
-    fn take_request(&mut self) {
+    fn add_requested_logs(&mut self) {
         let mut shared = self.broker.scrubber.lock();
         let Some(request) = shared.request.take() else {
             return;
@@ -143,7 +143,7 @@ impl<'a> Driver<'a> {
                 keys.filter_map(|key| replicas.find(key.topic, key.partition)),
             );
         }
-        report_start("requested", walk);
+        log_pass_start("requested", walk);
         self.publish_status();
     }
 
@@ -172,7 +172,7 @@ impl<'a> Driver<'a> {
                 Some(position) => walk.resume_at(position),
                 None => self.progress.started = now,
             }
-            report_start("scheduled", walk);
+            log_pass_start("scheduled", walk);
             self.publish_status();
             self.save_progress();
         }
@@ -224,7 +224,7 @@ impl<'a> Driver<'a> {
     }
 }
 
-fn report_start(kind: &str, walk: &Walk) {
+fn log_pass_start(kind: &str, walk: &Walk) {
     tracing::info!(kind, logs = walk.pass.logs_total, "a scrub is running");
 }
 

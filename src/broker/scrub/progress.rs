@@ -79,9 +79,9 @@ mod tests {
     use super::*;
 
     /// The example in docs/formats/scrub-progress.md.
-    const GOLDEN: &str = "0000000000000000000007d000000000000003e80000000000000000000000000000abcd00000003000000000000004dbf2649ae";
+    const EXAMPLE_HEX: &str = "0000000000000000000007d000000000000003e80000000000000000000000000000abcd00000003000000000000004dbf2649ae";
 
-    fn running() -> Progress {
+    fn running_pass_progress() -> Progress {
         let key = ReplicaKey {
             topic: TopicId::new(uuid::Uuid::from_u128(0xabcd)),
             partition: PartitionIndex::from_wire(3).unwrap(),
@@ -95,23 +95,23 @@ mod tests {
 
     #[test]
     fn the_bytes_are_as_documented_and_read_back() {
-        let bytes = running().encode();
+        let bytes = running_pass_progress().encode();
         let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex.concat(), GOLDEN);
+        assert_eq!(hex.concat(), EXAMPLE_HEX);
         assert_eq!(bytes.len() as u64, FILE_BYTES);
         let new = Progress {
             finished: None,
             position: None,
-            ..running()
+            ..running_pass_progress()
         };
-        for progress in [running(), new] {
+        for progress in [running_pass_progress(), new] {
             assert_eq!(Progress::decode(&progress.encode()), Some(progress));
         }
     }
 
     #[test]
     fn a_damaged_file_counts_as_missing() {
-        let bytes = running().encode();
+        let bytes = running_pass_progress().encode();
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_storage::time::WallMillis;
 
 /// Each log counts as at least this many bytes in the throttle, so that a pass over many tiny logs is throttled too.
-pub(super) const LOG_BYTES_MIN: u64 = 64 << 10;
+pub(super) const CHARGED_BYTES_PER_LOG_MIN: u64 = 64 << 10;
 /// Limits how fast a late pass catches up, as a multiple of the rate that reads all logs in exactly one scrub interval.
 const SPEEDUP_MAX: u64 = 4;
 
@@ -18,16 +18,16 @@ pub(super) fn time_left(started: WallMillis, interval: Duration, now: WallMillis
 /// The bytes per second needed to read `remaining` bytes in the time `left`.
 /// The result is at most `SPEEDUP_MAX` times the rate that reads `total` bytes in one `interval`.
 pub(super) fn needed_rate(total: u64, remaining: u64, interval: Duration, left: Duration) -> u64 {
-    let limit = per_second(total.saturating_mul(SPEEDUP_MAX), interval);
-    per_second(remaining, left).min(limit)
+    let limit = bytes_per_second(total.saturating_mul(SPEEDUP_MAX), interval);
+    bytes_per_second(remaining, left).min(limit)
 }
 
 /// How long it takes to read `bytes` at `rate` bytes per second.
-pub(super) fn duration(bytes: u64, rate: u64) -> Duration {
+pub(super) fn time_to_read(bytes: u64, rate: u64) -> Duration {
     Duration::from_micros(bytes.saturating_mul(1_000_000) / rate.max(1))
 }
 
-fn per_second(bytes: u64, time: Duration) -> u64 {
+fn bytes_per_second(bytes: u64, time: Duration) -> u64 {
     let rate = (u128::from(bytes) * 1000).div_ceil(time.as_millis().max(1));
     u64::try_from(rate).unwrap_or(u64::MAX)
 }
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_hurries_as_much_as_it_must_but_within_a_limit() {
+    fn a_late_pass_reads_faster_up_to_the_speedup_limit() {
         let rate =
             |remaining, left| needed_rate(1000, remaining, INTERVAL, Duration::from_secs(left));
         assert_eq!(rate(1000, 100), 10);
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_takes_its_share_of_a_second() {
-        assert_eq!(duration(1 << 20, 8 << 20), Duration::from_millis(125));
+    fn the_time_to_read_is_bytes_divided_by_rate() {
+        assert_eq!(time_to_read(1 << 20, 8 << 20), Duration::from_millis(125));
     }
 }

@@ -15,27 +15,27 @@ use ottla_storage::{LogView, Offset, Scrubbed};
 use ottla_telemetry::clock;
 
 use super::Pass;
-use super::schedule::LOG_BYTES_MIN;
+use super::schedule::CHARGED_BYTES_PER_LOG_MIN;
 
 const STEP_BYTES: u64 = 1 << 20;
 /// How long a pass waits for a log to be opened, recovered or salvaged.
-const WAIT_MAX: Duration = Duration::from_mins(2);
+const LOG_READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// How many times a failed step is retried before the pass continues with the next segment.
-const REPEATS_MAX: u32 = 4;
+const STEP_RETRIES_MAX: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct Walk {
     pub(super) pass: Pass,
     /// The logs that the pass has not started to read, with their sizes in bytes.
     waiting: BTreeMap<ReplicaKey, u64>,
-    reading: Option<Reading>,
+    reading: Option<LogScan>,
     /// The estimated bytes that the whole pass reads. `remaining` is the part that is still unread.
     pub(super) total: u64,
     pub(super) remaining: u64,
 }
 
 #[derive(Debug)]
-struct Reading {
+struct LogScan {
     key: ReplicaKey,
     /// The next offset to read, or `None` once the whole log has been read.
     next: Option<Offset>,
@@ -49,7 +49,7 @@ struct Reading {
 
 /// The outcome of a step.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Stepped {
+pub(super) enum StepOutcome {
     /// The step is done. This many bytes are charged against the scrubber's rate limit.
     Cost(u64),
     /// The log cannot be read at the moment.
@@ -86,7 +86,7 @@ impl Walk {
             if self.waiting.contains_key(&replica.key()) {
                 continue;
             }
-            let size = size_of(replicas, &replica);
+            let size = estimate_scrub_bytes(replicas, &replica);
             self.waiting.insert(replica.key(), size);
             self.pass.logs_total += 1;
             self.total = self.total.saturating_add(size);
@@ -100,7 +100,7 @@ impl Walk {
         self.remaining = self.waiting.values().sum();
         self.pass.logs_total = self.waiting.len().try_into().unwrap_or(u32::MAX);
         if self.waiting.remove(&key).is_some() {
-            self.reading = Some(Reading::new(key, offset));
+            self.reading = Some(LogScan::new(key, offset));
         }
     }
 
@@ -114,30 +114,30 @@ impl Walk {
     }
 
     /// Reads the next part of a log. This blocks on disk I/O.
-    pub(super) fn step(&mut self, replicas: &Replicas) -> Stepped {
-        let first = || Some(Reading::new(self.waiting.pop_first()?.0, Offset::ZERO));
+    pub(super) fn step(&mut self, replicas: &Replicas) -> StepOutcome {
+        let first = || Some(LogScan::new(self.waiting.pop_first()?.0, Offset::ZERO));
         let Some(mut reading) = self.reading.take().or_else(first) else {
-            return Stepped::Finished;
+            return StepOutcome::Finished;
         };
         let replica = replicas.find(reading.key.topic, reading.key.partition);
         let read = replica.as_ref().ok_or(Obstacle::Absent);
-        let cost = match read.and_then(|replica| reading.advance(replicas, replica)) {
+        let cost = match read.and_then(|replica| reading.verify_next_part(replicas, replica)) {
             Ok(Some(bytes)) => {
                 self.pass.bytes_done = self.pass.bytes_done.saturating_add(bytes);
                 self.reading = Some(reading);
                 bytes
             }
             Ok(None) => {
-                self.finish(&reading);
-                LOG_BYTES_MIN.saturating_sub(reading.bytes)
+                self.count_finished_log(&reading);
+                CHARGED_BYTES_PER_LOG_MIN.saturating_sub(reading.bytes)
             }
             Err(Obstacle::Absent) => {
-                self.finish(&reading);
+                self.count_finished_log(&reading);
                 0
             }
             Err(Obstacle::NotNow) if reading.may_keep_waiting() => {
                 self.reading = Some(reading);
-                return Stepped::Waits;
+                return StepOutcome::Waits;
             }
             Err(Obstacle::NotNow | Obstacle::Offline) => {
                 tracing::warn!(
@@ -146,22 +146,22 @@ impl Walk {
                     "the scrubber skipped a log that is offline or cannot be opened"
                 );
                 reading.is_unread = true;
-                self.finish(&reading);
+                self.count_finished_log(&reading);
                 0
             }
         };
         self.remaining = self.remaining.saturating_sub(cost);
-        Stepped::Cost(cost)
+        StepOutcome::Cost(cost)
     }
 
-    fn finish(&mut self, reading: &Reading) {
+    fn count_finished_log(&mut self, reading: &LogScan) {
         self.pass.logs_done += 1;
         self.pass.logs_damaged += u32::from(reading.is_damaged);
         self.pass.logs_unread += u32::from(reading.is_unread);
     }
 }
 
-impl Reading {
+impl LogScan {
     fn new(key: ReplicaKey, from: Offset) -> Self {
         Self {
             key,
@@ -176,7 +176,11 @@ impl Reading {
     }
 
     /// Verifies the next part of the log. Returns the number of bytes that were read, or `None` at the end of the log.
-    fn advance(&mut self, replicas: &Replicas, replica: &Replica) -> Result<Option<u64>, Obstacle> {
+    fn verify_next_part(
+        &mut self,
+        replicas: &Replicas,
+        replica: &Replica,
+    ) -> Result<Option<u64>, Obstacle> {
         if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
             return Err(Obstacle::Offline);
         }
@@ -184,7 +188,7 @@ impl Reading {
         let has_holes = |it: &Condition| it.is_suspect || !it.holes.is_empty();
         self.is_damaged |= condition.as_ref().is_some_and(has_holes);
         // Wait until the intact batches of a damaged log have been salvaged, so that the missing offsets are known when the pass finishes.
-        let is_suspect = open_log(replica).is_some_and(|log| log.is_suspect());
+        let is_suspect = log_if_open(replica).is_some_and(|log| log.is_suspect());
         if is_suspect || condition.map_or(self.is_damaged, |it| it.is_suspect) {
             replica.ask_open();
             return Err(Obstacle::NotNow);
@@ -197,7 +201,7 @@ impl Reading {
         self.waits_since = None;
         // Retry a step that found damage or could not read. A concurrent repair may have reopened the log, and the reopened log does not
         // know of damage that was found through the old `LogView`.
-        if (scrubbed.is_damaged || scrubbed.is_unread) && self.repeats < REPEATS_MAX {
+        if (scrubbed.is_damaged || scrubbed.is_unread) && self.repeats < STEP_RETRIES_MAX {
             self.repeats += 1;
             return Err(Obstacle::NotNow);
         }
@@ -211,7 +215,7 @@ impl Reading {
 
     fn may_keep_waiting(&mut self) -> bool {
         let now = clock::mono();
-        now.since(*self.waits_since.get_or_insert(now)) < WAIT_MAX
+        now.since(*self.waits_since.get_or_insert(now)) < LOG_READY_TIMEOUT
     }
 }
 
@@ -227,7 +231,7 @@ fn scrub(
     }
     let key = Replicas::log_key(replica.key());
     let state = dir.log(key).ok_or(Obstacle::Absent)?;
-    if let Some(log) = open_log(replica) {
+    if let Some(log) = log_if_open(replica) {
         return Ok((log.scrub(from, STEP_BYTES), log.log_end()));
     }
     let Some(scrubbed) = dir.scrub(key, from, STEP_BYTES) else {
@@ -237,7 +241,7 @@ fn scrub(
     Ok((scrubbed, state.log_end))
 }
 
-fn open_log(replica: &Replica) -> Option<Arc<LogView>> {
+fn log_if_open(replica: &Replica) -> Option<Arc<LogView>> {
     match &**replica.view() {
         View::Led(led) => Some(led.log.clone()),
         View::Followed(followed) => Some(followed.log.clone()),
@@ -246,7 +250,7 @@ fn open_log(replica: &Replica) -> Option<Arc<LogView>> {
 }
 
 /// Estimates the bytes that scrubbing the replica's log is charged against the rate limit. Returns 0 if the log is absent or offline.
-fn size_of(replicas: &Replicas, replica: &Replica) -> u64 {
+fn estimate_scrub_bytes(replicas: &Replicas, replica: &Replica) -> u64 {
     let key = Replicas::log_key(replica.key());
     let dir = replicas
         .home_of(replica)
@@ -254,6 +258,6 @@ fn size_of(replicas: &Replicas, replica: &Replica) -> u64 {
     let Some(dir) = dir.filter(|dir| dir.log(key).is_some()) else {
         return 0;
     };
-    let size = open_log(replica).map_or_else(|| dir.size_on_disk(key), |log| log.size_bytes());
-    size.max(LOG_BYTES_MIN)
+    let size = log_if_open(replica).map_or_else(|| dir.size_on_disk(key), |log| log.size_bytes());
+    size.max(CHARGED_BYTES_PER_LOG_MIN)
 }

@@ -20,12 +20,12 @@ pub(crate) struct Requested(BTreeMap<Key, Result<Acknowledgements, AckError>>);
 
 /// The revision of a partition's delivery state that must be saved before the client gets its response. `None` if the request
 /// acknowledged nothing in the partition.
-type Receipt = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
+type RevisionToSave = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
 
 /// Acknowledgements that have been applied in memory, but not yet confirmed to the client.
 #[derive(Debug)]
 pub(crate) struct Applied {
-    receipts: Vec<(Key, Receipt)>,
+    receipts: Vec<(Key, RevisionToSave)>,
 }
 
 impl Requested {
@@ -51,20 +51,21 @@ impl Requested {
 
     pub(crate) fn apply(self, cx: &Context, session: &Session) -> Applied {
         let (now, rules) = (clock::mono(), super::rules(&cx.broker, &session.group));
-        let apply = |key, acks: Result<Acknowledgements, AckError>| -> Receipt {
+        let apply = |key, acks: Result<Acknowledgements, AckError>| -> RevisionToSave {
             let acks = acks?;
             let replica = find_readable(cx, key).map_err(|missing| missing.error_code())?;
             let Some(first) = acks.first_offset() else {
                 return Ok(None);
             };
-            session.with_turns(|turns| turns.acknowledged(now, rules.lock_duration));
+            session.with_turns(|turns| turns.note_acknowledgement(now, rules.lock_duration));
             let lender = cx
                 .broker
                 .shares
                 .lender(&session.group, replica.key())
                 .ok_or(AckError::NotHeld(first))?;
-            let revision = lender
-                .change_lazily(|window, _| window.acknowledge(&session.member, &acks, now, &rules));
+            let revision = lender.change_and_save_lazily(|window, _| {
+                window.acknowledge(&session.member, &acks, now, &rules)
+            });
             Ok(Some((
                 lender,
                 revision.unwrap_or(Err(AckError::NotHeld(first)))?,

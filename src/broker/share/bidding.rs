@@ -11,13 +11,13 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::take_share_turn::{TakeShareTurnRequest, TakeShareTurnResponse};
 
 use super::session::{Name, Session};
-use super::turns::{Bid, Care};
+use super::turns::{Bid, Separation};
 use crate::Broker;
 
 /// The timeout of a `TakeShareTurn` request. A timeout counts as consent, so that an unresponsive broker cannot block deliveries.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A broker whose answer has timed out is not asked again for this long, so that it does not delay every fetch.
-const SKIP_FOR: Duration = Duration::from_secs(5);
+const SILENT_BROKER_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Returns whether this broker may deliver records to the session's member now, after asking the other brokers if necessary.
 pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: bool) -> bool {
@@ -25,12 +25,12 @@ pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: b
         return true;
     };
     let mut others = brokers_to_ask(&broker.metadata.load(), broker.id);
-    others.retain(|other| !is_skipped(broker, *other));
+    others.retain(|other| !has_timed_out_recently(broker, *other));
     let calls = others
         .into_iter()
-        .map(|other| peer_objects(broker, other, session, bid));
+        .map(|other| peer_refuses_turn(broker, other, session, bid));
     let has_objection = join_all(calls).await.contains(&true);
-    session.with_turns(|turns| turns.conclude(has_objection))
+    session.with_turns(|turns| turns.conclude_bid(has_objection))
 }
 
 /// The recipients of `TakeShareTurn`, or none if the feature level is too low for that request. All other unfenced brokers are asked,
@@ -43,7 +43,7 @@ fn brokers_to_ask(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     running.map(|it| it.id).filter(|id| *id != own).collect()
 }
 
-async fn peer_objects(broker: &Broker, other: BrokerId, session: &Session, bid: Bid) -> bool {
+async fn peer_refuses_turn(broker: &Broker, other: BrokerId, session: &Session, bid: Bid) -> bool {
     let request = TakeShareTurnRequest {
         group_id: session.group.to_string().into(),
         member_id: session.member.to_string().into(),
@@ -64,9 +64,9 @@ async fn peer_objects(broker: &Broker, other: BrokerId, session: &Session, bid: 
     answer == Ok(true)
 }
 
-fn is_skipped(broker: &Broker, other: BrokerId) -> bool {
+fn has_timed_out_recently(broker: &Broker, other: BrokerId) -> bool {
     let timed_out = broker.shares.silent_brokers.lock().get(&other).copied();
-    timed_out.is_some_and(|at| clock::mono().since(at) < SKIP_FOR)
+    timed_out.is_some_and(|at| clock::mono().since(at) < SILENT_BROKER_BACKOFF)
 }
 
 /// Answers `TakeShareTurn`: returns whether the sending broker must wait before it delivers records to the member.
@@ -77,7 +77,7 @@ pub(crate) fn must_wait(
     let bid = Bid {
         last_turn: request.last_turn,
         broker: request.broker_id,
-        care: Care::from_code(request.care).ok_or(ErrorCode::InvalidRequest)?,
+        care: Separation::from_code(request.care).ok_or(ErrorCode::InvalidRequest)?,
     };
     let name: Name = ((&*request.group_id).into(), (&*request.member_id).into());
     let session = broker.shares.sessions.lock().get(&name).cloned();

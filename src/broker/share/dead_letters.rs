@@ -34,18 +34,18 @@ use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 use crate::handler::create_topics::{create_needed, with_defaults};
 use crate::partitions;
-use compose::{Composed, Draft};
+use compose::{LetterBatch, LetterBatchDraft};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The timeout for producing letters. It must be shorter than the timeout of requests between brokers.
 const PRODUCE_TIMEOUT_MS: i32 = 5000;
 /// How many bytes are read from the source partition to copy the original records into one batch of dead letters.
-const SOURCE_BYTES: u64 = 1 << 20;
+const SOURCE_READ_BYTES: u64 = 1 << 20;
 
 /// Writes the dead letters of one group and partition in a loop. `dying` signals that new letters are pending.
 /// The loop ends only if the cluster has become read-only, because a letter written then would be missing on the promoted standby.
-pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
+pub(super) async fn run_writer(cx: &Context, lender: &Lender, dying: &Notify) {
     let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
     loop {
         let (revision, letters) = lender
@@ -69,7 +69,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
         }
         // Boxed, because most lenders never need this future's memory.
         match Box::pin(write_one_batch(cx, lender, letters)).await {
-            Ok(Written {
+            Ok(WrittenLetters {
                 letters,
                 incomplete,
             }) => {
@@ -78,7 +78,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 if let Some(offset) = incomplete.first() {
                     warnings::letter_incomplete(&cx.broker, lender, *offset);
                 }
-                lender.change(|window, _| {
+                lender.change_and_save(|window, _| {
                     window
                         .count_incomplete_letters(incomplete.len().try_into().unwrap_or(i64::MAX));
                     window.bury(&letters);
@@ -112,7 +112,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
 }
 
 #[derive(Default)]
-struct Written {
+struct WrittenLetters {
     /// The dead records that the group is done with, because their letters were written or are not needed.
     letters: Vec<DeadLetters>,
     /// The offsets whose letters lack a full copy of the record, although the group's settings ask for one.
@@ -124,14 +124,14 @@ async fn write_one_batch(
     cx: &Context,
     lender: &Lender,
     mut letters: Vec<DeadLetters>,
-) -> Result<Written, String> {
+) -> Result<WrittenLetters, String> {
     let (broker, replica, image) = (&cx.broker, &lender.replica, cx.broker.metadata.image());
-    let config = settings_of(broker, &image, lender.group.as_str());
+    let config = dead_letter_config(broker, &image, lender.group.as_str());
     // Write no letter for a record of the dead-letter topic itself. The group would receive that letter as a new record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
-        return Ok(Written {
+        return Ok(WrittenLetters {
             letters,
-            ..Written::default()
+            ..WrittenLetters::default()
         });
     }
     let topic = find_or_create_topic(cx, &config).await?;
@@ -139,7 +139,7 @@ async fn write_one_batch(
         TopicConfig::resolve(&broker.config_layers(&image, image.topic_overrides(topic.id())));
     let mut source = None;
     if config.copies_record {
-        check_readers(
+        check_letter_readers_may_read_source(
             broker,
             lender.group.as_str(),
             replica.topic(),
@@ -155,11 +155,11 @@ async fn write_one_batch(
         );
         let mut covered = log::start(broker, replica, &led);
         if from >= covered {
-            let wanted = log::Wanted {
+            let wanted = log::ReadRequest {
                 from,
                 end: led.log.log_end(),
                 records: end - from,
-                bytes: SOURCE_BYTES,
+                bytes: SOURCE_READ_BYTES,
                 skips_aborted: false,
             };
             let Some(found) = log::read(cx, replica, &led, wanted)
@@ -167,14 +167,14 @@ async fn write_one_batch(
                 .map_err(unreadable)?
             else {
                 tokio::time::sleep(RETRY_PAUSE).await;
-                return Ok(Written::default());
+                return Ok(WrittenLetters::default());
             };
             covered = found.batches.last().map_or(end, |it| it.offsets.end);
             source = Some(found);
         }
         truncate_letters(&mut letters, covered);
     }
-    let draft = Draft {
+    let draft = LetterBatchDraft {
         group: lender.group.clone(),
         topic: replica.topic().clone(),
         partition: replica.key().partition.get(),
@@ -187,11 +187,11 @@ async fn write_one_batch(
     // work limit.
     let compose = move |work_max| {
         (source.is_none() || work_max == usize::MAX).then(|| {
-            let bytes = source.as_ref().map(log::Found::bytes).transpose()?;
+            let bytes = source.as_ref().map(log::FoundBatches::bytes).transpose()?;
             draft.compose(&bytes.unwrap_or_default())
         })
     };
-    let Composed {
+    let LetterBatch {
         batch,
         end,
         incomplete,
@@ -209,7 +209,7 @@ async fn write_one_batch(
         )
     })?;
     truncate_letters(&mut letters, end);
-    Ok(Written {
+    Ok(WrittenLetters {
         letters,
         incomplete,
     })
@@ -218,7 +218,12 @@ async fn write_one_batch(
 /// Fails if a principal may read the dead-letter topic but not the source topic, because copying records would disclose them
 /// (invariant A1). The check runs for each batch of letters, because a group can subscribe to a new source topic long after the
 /// dead-letter topic was configured.
-fn check_readers(broker: &Broker, group: &str, source: &str, letters: &str) -> Result<(), String> {
+fn check_letter_readers_may_read_source(
+    broker: &Broker,
+    group: &str,
+    source: &str,
+    letters: &str,
+) -> Result<(), String> {
     let access = &broker.security.access;
     let Some(principal) = access.dead_letter_eavesdropper(group, source, letters) else {
         return Ok(());
@@ -238,7 +243,11 @@ fn truncate_letters(letters: &mut Vec<DeadLetters>, end: i64) {
     });
 }
 
-pub(super) fn settings_of(broker: &Broker, image: &MetadataImage, group: &str) -> DeadLetterConfig {
+pub(super) fn dead_letter_config(
+    broker: &Broker,
+    image: &MetadataImage,
+    group: &str,
+) -> DeadLetterConfig {
     DeadLetterConfig::resolve(
         &broker.config_layers(image, None),
         image.group_overrides(group),

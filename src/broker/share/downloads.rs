@@ -18,7 +18,7 @@ use crate::Broker;
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// How long an overdue download is still reported after the last cache miss. Operators often investigate only after the member has
 /// given up.
-const REMEMBERED_FOR: Duration = Duration::from_mins(10);
+const OVERDUE_REPORT_TTL: Duration = Duration::from_mins(10);
 const WAITS_MAX: usize = 4096;
 
 pub(super) type Waits = BTreeMap<(GroupId, ReplicaKey), Wait>;
@@ -31,7 +31,7 @@ pub(super) struct Wait {
 }
 
 /// Notes that a fetch has not found a tiered record in the cache.
-pub(super) fn missed(broker: &Broker, group: &GroupId, key: ReplicaKey, offset: i64) {
+pub(super) fn record_cache_miss(broker: &Broker, group: &GroupId, key: ReplicaKey, offset: i64) {
     let (mut waits, now) = (broker.shares.downloads.lock(), clock::mono());
     let key = (group.clone(), key);
     if let Some(wait) = waits.get_mut(&key)
@@ -58,7 +58,7 @@ pub(super) fn forget(broker: &Broker, group: &GroupId, key: ReplicaKey) {
 
 /// Returns a message if the download of the group's next record is overdue. It also retries the download, so that the message can
 /// clear even if no member is fetching.
-pub(super) fn explain(
+pub(super) fn explain_if_overdue(
     broker: &Broker,
     group: &GroupId,
     replica: &Replica,
@@ -69,7 +69,7 @@ pub(super) fn explain(
     if wait.last_miss.since(wait.first_miss) < OVERDUE_AFTER {
         return None;
     }
-    if clock::mono().since(wait.last_miss) >= REMEMBERED_FOR
+    if clock::mono().since(wait.last_miss) >= OVERDUE_REPORT_TTL
         || wait.offset < log::start(broker, replica, led)
         || broker
             .remote

@@ -26,14 +26,14 @@ use super::{Refusal, dead_letters, log, store, warnings};
 use crate::context::Context;
 use crate::partitions;
 
-/// Each consecutive failure adds this much to the retry pause, for up to [`PAUSE_STEPS`] failures.
-const PAUSE: Duration = Duration::from_millis(20);
-const PAUSE_STEPS: u32 = 25;
+/// Each consecutive failure adds this much to the retry pause, for up to [`RETRY_PAUSE_STEPS_MAX`] failures.
+const RETRY_PAUSE_STEP: Duration = Duration::from_millis(20);
+const RETRY_PAUSE_STEPS_MAX: u32 = 25;
 
-const RESTORE_POLL: Duration = Duration::from_millis(100);
+const RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// For this long after a save, only a change that a request is waiting for triggers another save. Other changes are batched.
-const LINGER: Duration = Duration::from_millis(10);
+const SAVE_LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {
     cx: Context,
@@ -73,7 +73,7 @@ impl Driver {
             return;
         }
         let epoch = loop {
-            self.refusal = Some(match self.load().await {
+            self.refusal = Some(match self.load_progress().await {
                 Ok(epoch) => break epoch,
                 Err(ErrorCode::GroupIdNotFound) => {
                     let message = "No share group with this id subscribes to the topic. Join the group before fetching.";
@@ -84,7 +84,9 @@ impl Driver {
                     code.into()
                 }
                 Err(code)
-                    if self.back_off(code).await && self.leads(None) && !lender.retire(false) =>
+                    if self.back_off(code).await
+                        && self.is_still_leader(None)
+                        && !lender.stop_if_unused(false) =>
                 {
                     continue;
                 }
@@ -95,8 +97,8 @@ impl Driver {
         self.reporter.clear();
         let dying = Notify::new();
         tokio::select! {
-            () = self.serve(epoch, &dying) => {}
-            () = dead_letters::write_all(&cx, &lender, &dying) => {}
+            () = self.expire_and_save_loop(epoch, &dying) => {}
+            () = dead_letters::run_writer(&cx, &lender, &dying) => {}
         }
     }
 
@@ -107,15 +109,15 @@ impl Driver {
         let topic = self.lender.replica.key().topic;
         while broker.metadata.load().is_restoring(topic) {
             let is_leader = self.leader_epoch().is_some();
-            if !is_leader || broker.purgatory.is_closed() || self.lender.retire(false) {
+            if !is_leader || broker.purgatory.is_closed() || self.lender.stop_if_unused(false) {
                 return false;
             }
-            tokio::time::sleep(RESTORE_POLL).await;
+            tokio::time::sleep(RESTORE_POLL_INTERVAL).await;
         }
         true
     }
 
-    async fn load(&mut self) -> Result<LeaderEpoch, ErrorCode> {
+    async fn load_progress(&mut self) -> Result<LeaderEpoch, ErrorCode> {
         let (cx, replica) = (&self.cx, &self.lender.replica);
         let epoch = self.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let first = partitions::await_leader_view(cx, replica, epoch).await?;
@@ -165,11 +167,11 @@ impl Driver {
             window.saved(state.revision);
             self.load_or_save(state).await?;
         }
-        self.lender.serve(epoch, window);
+        self.lender.start_serving(epoch, window);
         Ok(epoch)
     }
 
-    async fn serve(&mut self, epoch: LeaderEpoch, dying: &Notify) {
+    async fn expire_and_save_loop(&mut self, epoch: LeaderEpoch, dying: &Notify) {
         let lender = self.lender.clone();
         let mut linger_end = None;
         // Stop once the cluster is read-only. Members cannot acknowledge then, so expiring locks would wrongly count as failed deliveries.
@@ -210,8 +212,8 @@ impl Driver {
                     Ok(_) => {
                         self.failure_count = 0;
                         self.reporter.clear();
-                        lender.saved(revision);
-                        linger_end = Some(clock::mono().saturating_add(LINGER));
+                        lender.mark_saved(revision);
+                        linger_end = Some(clock::mono().saturating_add(SAVE_LINGER));
                     }
                     Err(ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound) => return,
                     Err(code) if self.back_off(code).await => {}
@@ -219,7 +221,7 @@ impl Driver {
                 }
             }
             let may_abandon = is_idle && self.cx.broker.purgatory.is_closed();
-            if !self.leads(Some(epoch)) || lender.retire(may_abandon) {
+            if !self.is_still_leader(Some(epoch)) || lender.stop_if_unused(may_abandon) {
                 return;
             }
             match deadline.into_iter().chain(linger_end).min() {
@@ -254,7 +256,7 @@ impl Driver {
 
     /// Whether this broker still leads the partition, in `epoch` if that is given. The log may be closed, so that members keep their
     /// record locks while the log is moved or repaired.
-    fn leads(&self, epoch: Option<LeaderEpoch>) -> bool {
+    fn is_still_leader(&self, epoch: Option<LeaderEpoch>) -> bool {
         matches!(**self.lender.replica.view(), View::Led(_) | View::Closed)
             && self
                 .leader_epoch()
@@ -273,11 +275,11 @@ impl Driver {
             .affecting("group", [self.lender.group.as_str()])
             .affecting("partition", [format!("{topic}-{partition}")]);
         self.reporter.raise(problem);
-        if self.failure_count == PAUSE_STEPS {
+        if self.failure_count == RETRY_PAUSE_STEPS_MAX {
             tracing::warn!(group, topic, partition, %code, "share groups: no records are delivered \
                 until the group's coordinator stores its progress");
         }
-        tokio::time::sleep(PAUSE * self.failure_count.min(PAUSE_STEPS)).await;
+        tokio::time::sleep(RETRY_PAUSE_STEP * self.failure_count.min(RETRY_PAUSE_STEPS_MAX)).await;
         !self.cx.broker.purgatory.is_closed()
     }
 }

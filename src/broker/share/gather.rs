@@ -32,11 +32,11 @@ const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 /// How often a fetch polls a partition when no notification will come, for example while the partition's log is being opened.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// A fetch that is waiting for `min_bytes` checks its partitions at least this often.
-const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
+const MIN_BYTES_POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// If the feature level is too low for `TakeShareTurn`, each broker delays a record's last delivery attempt by a multiple of this time,
 /// based on the broker's rank. Otherwise two brokers could redeliver two failed records into the same client poll, where one bad record
 /// would make both fail again.
-const STAGGER: Duration = Duration::from_millis(40);
+const LAST_DELIVERY_STAGGER: Duration = Duration::from_millis(40);
 const STAGGER_STEPS: usize = 6;
 /// After visiting this many partitions, a fetch yields to the other tasks of its thread.
 const PARTITIONS_PER_YIELD: usize = 128;
@@ -53,24 +53,25 @@ pub(crate) struct Limits {
 /// One partition's result: the batches to send, and the records in them that are now locked for the member.
 pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
 
-struct Loan {
+struct ReservedRecords {
     lender: Arc<Lender>,
     /// Identifies the reservation, which is cancelled on drop. `None` once the records are locked for the member.
     reservation: Option<Revision>,
     records: FileSlice,
 }
 
-impl Drop for Loan {
+impl Drop for ReservedRecords {
     fn drop(&mut self) {
         if let Some(reservation) = self.reservation {
-            self.lender.change(|window, _| window.cancel(reservation));
+            self.lender
+                .change_and_save(|window, _| window.cancel(reservation));
         }
     }
 }
 
 /// When a fetch checks its partitions again if nothing wakes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Again {
+enum Recheck {
     Never,
     /// There are records, but fewer bytes than the fetch asks for.
     Later,
@@ -84,7 +85,7 @@ pub(crate) struct Gathering<'a> {
     cx: &'a Context,
     session: &'a Session,
     limits: Limits,
-    loans: BTreeMap<Key, Loan>,
+    loans: BTreeMap<Key, ReservedRecords>,
     refusals: BTreeMap<Key, Refusal>,
     loading: BTreeSet<Key>,
     /// The bytes that the current pass over the partitions has found but not reserved, because no single partition had `min_bytes`.
@@ -129,7 +130,10 @@ impl<'a> Gathering<'a> {
                 .iter()
                 .filter(|it| it.id < broker.id)
                 .count();
-            tokio::time::sleep(STAGGER * u32::try_from(rank % STAGGER_STEPS).unwrap_or(0)).await;
+            tokio::time::sleep(
+                LAST_DELIVERY_STAGGER * u32::try_from(rank % STAGGER_STEPS).unwrap_or(0),
+            )
+            .await;
         }
         let refusals = std::mem::take(&mut self.refusals).into_iter();
         let mut deliveries: Vec<_> = refusals.map(|(key, refusal)| (key, Err(refusal))).collect();
@@ -137,12 +141,12 @@ impl<'a> Gathering<'a> {
         for (key, loan) in &mut self.loans {
             let lent = self.session.while_open(|| {
                 let reservation = loan.reservation.take()?;
-                loan.lender.change_lazily(|window, rules| {
+                loan.lender.change_and_save_lazily(|window, rules| {
                     window.hand_over(reservation, &self.session.member, clock::mono(), rules)
                 })
             });
             if let Some(lent) = lent.filter(|lent| !lent.is_empty()) {
-                self.session.note_loan(*key);
+                self.session.note_locked_records(*key);
                 highest_count = highest_count.max(lent.iter().map(|it| it.delivery_count).max());
                 let traffic = loan.lender.replica.traffic();
                 traffic.add(|flows| &flows.fetches, 1);
@@ -152,7 +156,7 @@ impl<'a> Gathering<'a> {
         }
         if let Some(count) = highest_count {
             self.session
-                .with_turns(|turns| turns.lent(clock::mono(), count > 1));
+                .with_turns(|turns| turns.note_delivery(clock::mono(), count > 1));
         }
         deliveries
     }
@@ -172,7 +176,7 @@ impl<'a> Gathering<'a> {
             }
             let again = self.visit_partitions().await;
             self.wake_next_fetch();
-            let is_busy = again == Again::Now || !self.loading.is_empty();
+            let is_busy = again == Recheck::Now || !self.loading.is_empty();
             let patience = if is_busy {
                 max_wait.max(LOADING_WAIT_MIN)
             } else {
@@ -188,32 +192,36 @@ impl<'a> Gathering<'a> {
             {
                 return;
             }
-            if again < Again::Now {
+            if again < Recheck::Now {
                 self.session.with_turns(Turns::withdraw);
             }
             let until = match again {
-                Again::Never => patience,
-                Again::Later => {
-                    patience.min(waited + (max_wait / 4).clamp(RETRY_PAUSE, MIN_BYTES_PAUSE))
-                }
-                Again::Soon => patience.min(waited + RETRY_PAUSE),
-                Again::NextTurn => {
+                Recheck::Never => patience,
+                Recheck::Later => patience
+                    .min(waited + (max_wait / 4).clamp(RETRY_PAUSE, MIN_BYTES_POLL_INTERVAL_MAX)),
+                Recheck::Soon => patience.min(waited + RETRY_PAUSE),
+                Recheck::NextTurn => {
                     self.must_drain = self.session.holding() != Holding::Nothing;
-                    patience.min(waited + self.session.with_turns(|turns| turns.pause()))
+                    patience.min(
+                        waited
+                            + self
+                                .session
+                                .with_turns(|turns| turns.pause_before_next_bid()),
+                    )
                 }
-                Again::Now => {
+                Recheck::Now => {
                     tokio::task::yield_now().await;
                     continue;
                 }
             };
-            if !self.park(start.saturating_add(until)).await {
+            if !self.wait_for_records(start.saturating_add(until)).await {
                 return self.wake_next_fetch();
             }
         }
     }
 
     /// Waits until a partition may have records, or until `deadline`. Returns `false` if the purgatory is full or the node is stopping.
-    async fn park(&self, deadline: MonoMillis) -> bool {
+    async fn wait_for_records(&self, deadline: MonoMillis) -> bool {
         let Some(mut place) = self.cx.broker.purgatory.park() else {
             return false;
         };
@@ -222,7 +230,9 @@ impl<'a> Gathering<'a> {
             if place.closing.as_mut().poll(task).is_ready() {
                 return Poll::Ready(false);
             }
-            if clock::mono() >= deadline || self.session.inbox.poll_news(task.waker()).is_ready() {
+            if clock::mono() >= deadline
+                || self.session.inbox.poll_notified(task.waker()).is_ready()
+            {
                 return Poll::Ready(true);
             }
             timer = Some(self.cx.core.timer(deadline, task.waker().clone()));
@@ -238,15 +248,15 @@ impl<'a> Gathering<'a> {
     }
 
     /// Tries once to reserve records in each partition that may have some. It stops early if the fetch is full or has to wait.
-    async fn visit_partitions(&mut self) -> Again {
+    async fn visit_partitions(&mut self) -> Recheck {
         let rules = super::rules(&self.cx.broker, &self.session.group);
-        let mut again = Again::Never;
+        let mut again = Recheck::Never;
         self.deferred_bytes = 0;
         for count in 1..=self.session.inbox.begin_pass() {
             if count % PARTITIONS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
-            let Some(key) = self.session.next_listed() else {
+            let Some(key) = self.session.next_partition_to_visit() else {
                 break;
             };
             if self.loans.contains_key(&key) || self.refusals.contains_key(&key) {
@@ -258,7 +268,7 @@ impl<'a> Gathering<'a> {
                 Err(refusal) => drop(self.refusals.insert(key, refusal)),
             }
             if self.must_drain
-                || again == Again::NextTurn
+                || again == Recheck::NextTurn
                 || (!self.loans.is_empty()
                     && (self.limits.appetite.records <= 0 || self.limits.max_bytes == 0))
             {
@@ -267,40 +277,40 @@ impl<'a> Gathering<'a> {
         }
         if self.limits.min_bytes > 0 && self.deferred_bytes >= self.limits.min_bytes {
             self.limits.min_bytes = 0;
-            return Again::Now;
+            return Recheck::Now;
         }
         again
     }
 
-    async fn visit_partition(&mut self, key: Key, rules: ShareRules) -> Result<Again, Refusal> {
+    async fn visit_partition(&mut self, key: Key, rules: ShareRules) -> Result<Recheck, Refusal> {
         let replica = match find_readable(self.cx, key) {
             Ok(replica) => replica,
-            Err(Missing::NotApplied) => return Ok(Again::Soon),
+            Err(Missing::NotApplied) => return Ok(Recheck::Soon),
             Err(missing) => {
                 self.session.drop_lender(key);
                 return Err(missing.error_code().into());
             }
         };
         let Some(lender) = self.session.lender(self.cx, key, &replica) else {
-            return Ok(Again::Never);
+            return Ok(Recheck::Never);
         };
         match lender.check_or_enqueue(&self.session.inbox, rules) {
             Availability::From(offset, led) => Ok(self
                 .read_and_reserve(key, lender, (offset, &led), rules)
                 .await?),
-            Availability::Nothing => Ok(Again::Never),
+            Availability::Nothing => Ok(Recheck::Never),
             Availability::Loading => {
                 self.loading.insert(key);
-                Ok(Again::Never)
+                Ok(Recheck::Never)
             }
             Availability::Unsettled => {
                 replica.ask_open();
                 lender.work.notify_one();
-                Ok(Again::Soon)
+                Ok(Recheck::Soon)
             }
             Availability::Ended(refusal) => {
                 self.session.drop_lender(key);
-                refusal.map_or(Ok(Again::Now), Err)
+                refusal.map_or(Ok(Recheck::Now), Err)
             }
         }
     }
@@ -313,11 +323,11 @@ impl<'a> Gathering<'a> {
         lender: Arc<Lender>,
         (from, led): (i64, &Led),
         rules: ShareRules,
-    ) -> Result<Again, ErrorCode> {
+    ) -> Result<Recheck, ErrorCode> {
         let (cx, limits) = (self.cx, &mut self.limits);
         let log_start = log::start(&cx.broker, &lender.replica, led);
         if from < log_start {
-            let skipped = lender.change(|window, _| window.follow_log_start(log_start));
+            let skipped = lender.change_and_save(|window, _| window.follow_log_start(log_start));
             if let Some(count @ 1..) = skipped {
                 let (group, topic) = (shortened(lender.group.as_str()), &**lender.replica.topic());
                 tracing::warn!(
@@ -328,22 +338,23 @@ impl<'a> Gathering<'a> {
                     "share groups: skipped offsets that were deleted before the group had processed them"
                 );
             }
-            return Ok(Again::Now);
+            return Ok(Recheck::Now);
         }
-        if lender.peek(|window, _| window.is_next_alone(&rules)) == Some(true)
+        if lender.read_window(|window, _| window.is_next_alone(&rules)) == Some(true)
             && self.session.holding() != Holding::Nothing
         {
-            self.session.inbox.repeat_turn();
+            self.session.inbox.revisit_last_partition();
             self.must_drain = true;
-            return Ok(Again::Now);
+            return Ok(Recheck::Now);
         }
-        let is_rationed = lender.peek(|window, _| window.is_next_rationed(&rules)) == Some(true);
+        let is_rationed =
+            lender.read_window(|window, _| window.is_next_rationed(&rules)) == Some(true);
         if self.loans.is_empty() && !bidding::take_turn(&cx.broker, self.session, is_rationed).await
         {
-            self.session.inbox.repeat_turn();
-            return Ok(Again::NextTurn);
+            self.session.inbox.revisit_last_partition();
+            return Ok(Recheck::NextTurn);
         }
-        let wanted = log::Wanted {
+        let wanted = log::ReadRequest {
             from,
             end: log::visible_end(led, &rules),
             records: limits.appetite.records.min(rules.locks_max),
@@ -354,21 +365,26 @@ impl<'a> Gathering<'a> {
         if from < led.log.log_start().get() {
             match found {
                 Some(_) => downloads::forget(&cx.broker, &lender.group, lender.replica.key()),
-                None => downloads::missed(&cx.broker, &lender.group, lender.replica.key(), from),
+                None => downloads::record_cache_miss(
+                    &cx.broker,
+                    &lender.group,
+                    lender.replica.key(),
+                    from,
+                ),
             }
         }
         let Some(found) = found else {
-            return Ok(Again::Soon);
+            return Ok(Recheck::Soon);
         };
         if self.loans.is_empty() && !found.has_more && found.size() < limits.min_bytes {
             self.deferred_bytes += found.size();
-            return Ok(Again::Later);
+            return Ok(Recheck::Later);
         }
         if !self.loans.is_empty() && found.size() > limits.max_bytes {
             // Only the first batch of a response may exceed `max_bytes`. Leave this partition to the next fetch, which visits it first.
-            self.session.inbox.repeat_turn();
+            self.session.inbox.revisit_last_partition();
             limits.max_bytes = 0;
-            return Ok(Again::Never);
+            return Ok(Recheck::Never);
         }
         let extents = found.extents();
         // Records that failed repeatedly ("rationed" records) may have become available during the read. If `take_turn` asked only for
@@ -377,7 +393,8 @@ impl<'a> Gathering<'a> {
             has_records: limits.appetite.has_records || !is_rationed,
             ..limits.appetite
         };
-        let reserved = lender.change(|window, _| window.reserve(from, &extents, appetite, &rules));
+        let reserved =
+            lender.change_and_save(|window, _| window.reserve(from, &extents, appetite, &rules));
         if let Some(reserved) = reserved.flatten() {
             let records = found.slice(&reserved.offsets);
             limits.appetite.records -= reserved.count;
@@ -391,7 +408,7 @@ impl<'a> Gathering<'a> {
             limits.max_bytes = limits.max_bytes.saturating_sub(records.len.into());
             self.loans.insert(
                 key,
-                Loan {
+                ReservedRecords {
                     lender,
                     reservation: Some(reserved.revision),
                     records,
@@ -399,10 +416,10 @@ impl<'a> Gathering<'a> {
             );
         } else if limits.appetite.has_records {
             // Records that have failed repeatedly must not be mixed with other records. Leave them to the next fetch, which starts here.
-            self.session.inbox.repeat_turn();
+            self.session.inbox.revisit_last_partition();
             limits.appetite.records = 0;
         }
-        Ok(Again::Now)
+        Ok(Recheck::Now)
     }
 }
 

@@ -64,13 +64,13 @@ impl Inbox {
     }
 
     /// Moves the cursor back, so that `next` repeats the partition that it returned most recently.
-    pub(super) fn repeat_turn(&self) {
+    pub(super) fn revisit_last_partition(&self) {
         let index = &mut self.0.lock().cursor.1;
         *index = index.saturating_sub(1);
     }
 
     /// Returns `Ready` if `list` or `interrupt` was called since `begin_pass`. Otherwise registers `waker`.
-    pub(super) fn poll_news(&self, waker: &Waker) -> Poll<()> {
+    pub(super) fn poll_notified(&self, waker: &Waker) -> Poll<()> {
         let mut state = self.0.lock();
         if state.has_news {
             return Poll::Ready(());

@@ -57,10 +57,14 @@ pub(crate) async fn ask_all_leaders(
         let cx = cx.clone();
         let call = async move {
             if leader == cx.broker.id {
-                return here(&cx, &request).await;
+                return inspect_local_partitions(&cx, &request).await;
             }
             let read = |response: InspectSharePartitionsResponse<'_>| {
-                response.partitions.into_iter().map(owned).collect()
+                response
+                    .partitions
+                    .into_iter()
+                    .map(into_owned_partition)
+                    .collect()
             };
             cx.broker
                 .ask_peer(leader, request, |_| true, read)
@@ -85,7 +89,7 @@ pub(crate) async fn ask_all_leaders(
     inspected
 }
 
-fn owned(partition: InspectedPartition<'_>) -> InspectedPartition<'static> {
+fn into_owned_partition(partition: InspectedPartition<'_>) -> InspectedPartition<'static> {
     let InspectedPartition {
         error_code,
         log_start_offset,
@@ -103,7 +107,7 @@ fn owned(partition: InspectedPartition<'_>) -> InspectedPartition<'static> {
 }
 
 /// Answers `InspectSharePartitions` on this broker. The results are in the order of the request's partitions.
-pub(crate) async fn here(
+pub(crate) async fn inspect_local_partitions(
     cx: &Context,
     request: &InspectSharePartitionsRequest<'_>,
 ) -> Vec<InspectedPartition<'static>> {
@@ -142,7 +146,7 @@ async fn inspect(
             .dead_letter_error
             .lock()
             .as_ref()
-            .map(|reason| problems::explain(reason).into());
+            .map(|reason| problems::dead_letter_failure_message(reason).into());
         if wanted.has_work {
             // Wake the partition's background task, because the group's settings may have changed.
             lender.work.notify_one();
@@ -156,7 +160,8 @@ async fn inspect(
     if was_reset {
         downloads::forget(&cx.broker, group, replica.key());
     } else if answer.trouble.is_none() {
-        answer.trouble = downloads::explain(&cx.broker, group, &replica, &led).map(Into::into);
+        answer.trouble =
+            downloads::explain_if_overdue(&cx.broker, group, &replica, &led).map(Into::into);
     }
     Ok(answer)
 }

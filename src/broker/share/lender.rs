@@ -125,7 +125,7 @@ impl Lender {
 
     /// Forces a save, to detect whether the group's progress was reset or deleted. If so, the save fails and the lender stops.
     pub(super) fn force_save(&self) -> Option<Revision> {
-        self.change(|window, _| window.touch())
+        self.change_and_save(|window, _| window.touch())
     }
 
     pub(super) fn set_rules(&self, rules: ShareRules) {
@@ -192,7 +192,7 @@ impl Lender {
     }
 
     /// Reads the delivery state without waking any task. Returns `None` if the lender is still loading or has ended.
-    pub(super) fn peek<T>(&self, read: impl FnOnce(&Window, &ShareRules) -> T) -> Option<T> {
+    pub(super) fn read_window<T>(&self, read: impl FnOnce(&Window, &ShareRules) -> T) -> Option<T> {
         let state = self.state.lock();
         let Phase::Serving(_, window) = &state.phase else {
             return None;
@@ -216,7 +216,10 @@ impl Lender {
     }
 
     /// Like `with_window`, but also wakes the background task to save the change.
-    pub(super) fn change<T>(&self, act: impl FnOnce(&mut Window, &ShareRules) -> T) -> Option<T> {
+    pub(super) fn change_and_save<T>(
+        &self,
+        act: impl FnOnce(&mut Window, &ShareRules) -> T,
+    ) -> Option<T> {
         let result = self.with_window(act);
         self.work.notify_one();
         result
@@ -224,7 +227,7 @@ impl Lender {
 
     /// Like `with_window`, but the change is saved soon. Use this if no request is waiting for the save yet. Shortly after another save,
     /// the background task is not woken, so that several changes share one save.
-    pub(super) fn change_lazily<T>(
+    pub(super) fn change_and_save_lazily<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
     ) -> Option<T> {
@@ -270,23 +273,23 @@ impl Lender {
         }
     }
 
-    pub(super) fn saved(&self, revision: Revision) {
+    pub(super) fn mark_saved(&self, revision: Revision) {
         self.with_window(|window, _| window.saved(revision));
         self.state.lock().saved = revision;
         self.saves.notify_waiters();
     }
 
-    pub(super) fn serve(&self, epoch: LeaderEpoch, window: Window) {
-        self.enter(&mut self.state.lock(), Phase::Serving(epoch, window));
+    pub(super) fn start_serving(&self, epoch: LeaderEpoch, window: Window) {
+        self.enter_phase(&mut self.state.lock(), Phase::Serving(epoch, window));
     }
 
     pub(super) fn end(&self, refusal: Option<Refusal>) {
-        self.enter(&mut self.state.lock(), Phase::Ended(refusal));
+        self.enter_phase(&mut self.state.lock(), Phase::Ended(refusal));
     }
 
     /// Stops the lender if no session uses it and no work is left. Returns whether the lender was stopped.
     /// With `may_abandon`, unfinished work does not prevent the stop, and is left to the partition's next leader.
-    pub(super) fn retire(&self, may_abandon: bool) -> bool {
+    pub(super) fn stop_if_unused(&self, may_abandon: bool) -> bool {
         let mut state = self.state.lock();
         let is_idle = state.session_count == 0
             && (may_abandon
@@ -297,7 +300,7 @@ impl Lender {
         is_idle
     }
 
-    fn enter(&self, state: &mut State, phase: Phase) {
+    fn enter_phase(&self, state: &mut State, phase: Phase) {
         state.phase = phase;
         for inbox in state.waiting_sessions.drain(..) {
             inbox.list(self.key(), Weak::new());

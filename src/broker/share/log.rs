@@ -25,14 +25,14 @@ const BATCHES_MAX: usize = 2000;
 const BYTES_MAX: u64 = 8 << 20;
 /// A read stops once its partly compacted batches reach this many bytes on disk, because the records of such batches must be parsed.
 /// `UNPACKED_BYTES_MAX` limits the size of these batches after decompression.
-const SPARSE_BYTES_MAX: usize = 64 << 10;
+const COMPACTED_BATCH_BYTES_MAX: usize = 64 << 10;
 const UNPACKED_BYTES_MAX: usize = 2 << 20;
 /// The timeout for looking up a timestamp in the object store.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+const TIMESTAMP_SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The offsets and limits of a read. The first batch is returned even if it exceeds `records` or `bytes`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct ReadRequest {
     pub(super) from: i64,
     pub(super) end: Offset,
     pub(super) records: i64,
@@ -40,7 +40,7 @@ pub(super) struct Wanted {
     pub(super) skips_aborted: bool,
 }
 
-impl Wanted {
+impl ReadRequest {
     fn start(&self) -> Offset {
         Offset::from_wire(self.from).unwrap_or_default()
     }
@@ -56,7 +56,7 @@ impl Wanted {
 
 /// The consecutive batches that a read has found.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct FoundBatches {
     pub(super) batches: Vec<Extent>,
     /// Whether the read stopped at a limit, so that waiting would not yield more records.
     pub(super) has_more: bool,
@@ -67,7 +67,7 @@ pub(super) struct Found {
     range: FileRange,
 }
 
-impl Found {
+impl FoundBatches {
     pub(super) fn size(&self) -> u64 {
         self.bounds[self.batches.len()]
     }
@@ -169,7 +169,7 @@ pub(super) async fn initial_offset(
         OffsetReset::Latest => return Ok(latest.get()),
         OffsetReset::ByDuration(age) => clock::wall().saturating_sub(age),
     };
-    let deadline = clock::mono().saturating_add(SEARCH_TIMEOUT);
+    let deadline = clock::mono().saturating_add(TIMESTAMP_SEARCH_TIMEOUT);
     let hit = cx
         .broker
         .find_by_timestamp(
@@ -187,8 +187,8 @@ pub(super) async fn read(
     cx: &Context,
     replica: &Replica,
     led: &Led,
-    wanted: Wanted,
-) -> Result<Option<Found>, ErrorCode> {
+    wanted: ReadRequest,
+) -> Result<Option<FoundBatches>, ErrorCode> {
     let from = wanted.start();
     let is_remote = from < led.log.log_start();
     let log = if is_remote {
@@ -197,12 +197,12 @@ pub(super) async fn read(
         Some(led.log.clone())
     };
     let Some(log) = log else { return Ok(None) };
-    let found = match find_on_core(cx, &log, wanted).transpose() {
+    let found = match read_if_cached(cx, &log, wanted).transpose() {
         Some(found) => found,
         None => {
             cx.broker
                 .cold_reads
-                .run(move || find_on_cold_thread(&log, wanted))
+                .run(move || read_blocking(&log, wanted))
                 .await
         }
     };
@@ -212,7 +212,11 @@ pub(super) async fn read(
 }
 
 /// Tries to read on the request's own thread. Returns `None` if the data may not be in the page cache, so that reading could block.
-fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Found>, ReadError> {
+fn read_if_cached(
+    cx: &Context,
+    log: &LogView,
+    wanted: ReadRequest,
+) -> Result<Option<FoundBatches>, ReadError> {
     if cold_reads::is_expected(cx) {
         return Ok(None);
     }
@@ -229,7 +233,7 @@ fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Fo
 }
 
 /// Reads on a thread that may block on the disk. Only the batches within the fetch's limits are verified and loaded into the page cache.
-fn find_on_cold_thread(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
+fn read_blocking(log: &LogView, wanted: ReadRequest) -> Result<FoundBatches, ReadError> {
     let before = DiskReads::now();
     let found = scan_batch_headers(log, wanted, log.locate(wanted.start(), wanted.limits())?)?;
     if before.have_grown() {
@@ -244,7 +248,11 @@ fn find_on_cold_thread(log: &LogView, wanted: Wanted) -> Result<Found, ReadError
 }
 
 /// Reads batch headers of `range` until a limit is reached.
-fn scan_batch_headers(log: &LogView, wanted: Wanted, range: FileRange) -> Result<Found, ReadError> {
+fn scan_batch_headers(
+    log: &LogView,
+    wanted: ReadRequest,
+    range: FileRange,
+) -> Result<FoundBatches, ReadError> {
     let mut aborted = if wanted.skips_aborted {
         log.aborted_in(wanted.start(), &range)?
     } else {
@@ -278,10 +286,12 @@ fn scan_batch_headers(log: &LogView, wanted: Wanted, range: FileRange) -> Result
             offsets,
             is_deliverable,
         });
-        count < wanted.records && batches.len() < BATCHES_MAX && sparse_bytes < SPARSE_BYTES_MAX
+        count < wanted.records
+            && batches.len() < BATCHES_MAX
+            && sparse_bytes < COMPACTED_BATCH_BYTES_MAX
     })?;
     let has_more = range.has_more() || size < range.len() || count >= wanted.records;
-    Ok(Found {
+    Ok(FoundBatches {
         batches,
         has_more,
         bounds,

@@ -7,12 +7,12 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_security::shortened;
 use ottla_telemetry::problems::{Code, Problem};
 
-use super::dead_letters::{configured_topic, settings_of};
+use super::dead_letters::{configured_topic, dead_letter_config};
 use crate::Broker;
 
 /// Returns a problem for each group that this broker coordinates and whose dead-letter topic is unusable.
 /// The check needs only the metadata, so it works before any member has fetched.
-pub(crate) fn of_settings(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+pub(crate) fn dead_letter_config_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     configured_groups(broker, image)
         .filter_map(|group| {
             Some(dead_letter_problem(
@@ -39,7 +39,7 @@ pub(super) fn configured_groups<'a>(
 
 /// Returns a problem for each group whose dead letters this broker, as a partition leader, has failed to write.
 /// Groups with a `settings_error` are left out, because their coordinator reports them.
-pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+pub(crate) fn dead_letter_write_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let failing: BTreeMap<_, _> = broker
         .shares
         .lenders
@@ -67,7 +67,7 @@ pub(crate) fn settings_error(
     image: &MetadataImage,
     group: &str,
 ) -> Option<String> {
-    let config = settings_of(broker, image, group);
+    let config = dead_letter_config(broker, image, group);
     if config.topic.is_empty() {
         return None;
     }
@@ -83,7 +83,7 @@ fn dead_letter_problem(group: &str, reason: &str) -> Problem {
 }
 
 /// Builds the message that tells a client why dead letters cannot be written, and what the consequence is.
-pub(crate) fn explain(reason: &str) -> String {
+pub(crate) fn dead_letter_failure_message(reason: &str) -> String {
     format!(
         "Dead letters cannot be written, so their records are kept: {reason}. \
          A partition stops its deliveries once it keeps share.partition.max.record.locks records."

@@ -31,7 +31,8 @@ const UNKNOWN_PARTITIONS_MAX: usize = 1000;
 const SESSION_BYTES: u64 = 1024;
 const PARTITION_BYTES: u64 = 256;
 /// How the node's list of problems names the limit when a new share session is refused.
-const LIMIT_NAME: &str = "its limit of share sessions (group.share.max.share.sessions)";
+const SESSION_LIMIT_DESCRIPTION: &str =
+    "its limit of share sessions (group.share.max.share.sessions)";
 
 pub(crate) type Name = (GroupId, MemberId);
 pub(super) type Sessions = Mutex<BTreeMap<Name, Arc<Session>>>;
@@ -70,7 +71,7 @@ impl State {
     fn holding(&mut self, member: &MemberId) -> Holding {
         while let Some(key) = self.borrowed.first().copied() {
             let is_alone = self.lenders.get(&key).and_then(|lender| {
-                lender.peek(|window, rules| {
+                lender.read_window(|window, rules| {
                     window
                         .has_lent_to(member)
                         .then(|| window.isolates(member, rules))
@@ -108,7 +109,7 @@ impl Session {
             previous.end()
         } else {
             let max = cx.broker.config.group.share.sessions_max;
-            admit(sessions.len(), max, &holder)?;
+            check_session_limits(sessions.len(), max, &holder)?;
             BTreeMap::new()
         };
         let (group, member) = name.clone();
@@ -207,7 +208,7 @@ impl Session {
             }
         }
         for lender in self.end().into_values() {
-            lender.change(|window, rules| window.release(&self.member, rules));
+            lender.change_and_save(|window, rules| window.release(&self.member, rules));
             lender.detach();
         }
     }
@@ -237,7 +238,7 @@ impl Session {
     }
 
     /// The next partition in the inbox that the member still fetches.
-    pub(super) fn next_listed(&self) -> Option<Key> {
+    pub(super) fn next_partition_to_visit(&self) -> Option<Key> {
         let state = self.state.lock();
         state.epoch?;
         loop {
@@ -275,7 +276,7 @@ impl Session {
         }
     }
 
-    pub(super) fn note_loan(&self, key: Key) {
+    pub(super) fn note_locked_records(&self, key: Key) {
         self.state.lock().borrowed.insert(key);
     }
 
@@ -306,10 +307,10 @@ impl Session {
 }
 
 /// Checks that the client may open another session on a broker that already has `count` sessions.
-fn admit(count: usize, max: usize, holder: &Holder) -> Result<(), Refusal> {
+fn check_session_limits(count: usize, max: usize, holder: &Holder) -> Result<(), Refusal> {
     let refused = |message: String| Refusal::new(ErrorCode::ShareSessionLimitReached, message);
     if count >= max {
-        holder.report_refusal(Kind::Sessions, LIMIT_NAME);
+        holder.report_refusal(Kind::Sessions, SESSION_LIMIT_DESCRIPTION);
         return Err(refused(format!(
             "This broker already has {max} share sessions. Stop some members, or raise group.share.max.share.sessions."
         )));

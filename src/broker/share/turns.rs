@@ -15,11 +15,11 @@ use std::time::Duration;
 use ottla_storage::time::MonoMillis;
 
 /// After this many consecutive fetches without a slow acknowledgement or a redelivery, a broker normally delivers without asking others.
-const SMOOTH_FETCHES: u32 = 8;
+const FAST_FETCHES_TO_SKIP_BIDS: u32 = 8;
 /// An acknowledgement counts as slow if it arrives more than `lock_duration / SLOW_DIVISOR` after the delivery: 300 ms for a 30 s lock.
 const SLOW_DIVISOR: u32 = 100;
 /// Each time in a row that this broker is refused its turn, it waits this much longer before asking again, for up to [`PAUSE_STEPS`] steps.
-const PAUSE: Duration = Duration::from_millis(10);
+const REBID_PAUSE_STEP: Duration = Duration::from_millis(10);
 const PAUSE_STEPS: u32 = 25;
 
 /// Which records a member has locked on this broker. A *lone record* is one that had to be delivered alone.
@@ -33,7 +33,7 @@ pub(super) enum Holding {
 /// How strictly a fetch's records are kept apart from the records that other brokers deliver to the same member.
 /// If the fetches on two brokers have different values, the stricter value applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Care {
+pub(super) enum Separation {
     #[default]
     Together = 0,
     /// The later fetch waits until the member has sent an acknowledgement for the earlier fetch. A lock renewal counts as an
@@ -43,7 +43,7 @@ pub(super) enum Care {
     Isolated = 2,
 }
 
-impl Care {
+impl Separation {
     pub(super) fn from_code(code: i8) -> Option<Self> {
         [Self::Together, Self::InTurn, Self::Isolated]
             .into_iter()
@@ -56,7 +56,7 @@ impl Care {
 pub(super) struct Bid {
     pub(super) last_turn: i64,
     pub(super) broker: i32,
-    pub(super) care: Care,
+    pub(super) care: Separation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ enum Phase {
         bid: Bid,
         has_yielded: bool,
     },
-    Lending(Care),
+    Lending(Separation),
 }
 
 /// This broker's state for one member, used to agree with the other brokers on which broker delivers records to the member next.
@@ -86,12 +86,12 @@ pub(super) struct Turns {
     /// A Lamport timestamp of the last bid that this broker won. It exceeds the `last_turn` of every bid that this broker had seen by then.
     last_turn: i64,
     highest_seen: i64,
-    /// Whether another broker has sent a bid stricter than `Care::Together` since this broker last won a bid.
+    /// Whether another broker has sent a bid stricter than `Separation::Together` since this broker last won a bid.
     is_contested: bool,
     failed_bids: u32,
     smooth_fetches: u32,
     /// `lent_with`, `lent_at` and `awaits_acknowledgement` describe the latest fetch that delivered records.
-    lent_with: Care,
+    lent_with: Separation,
     lent_at: MonoMillis,
     awaits_acknowledgement: bool,
 }
@@ -100,16 +100,16 @@ impl Turns {
     /// Returns the request for permission to send to the other brokers, or `None` if this broker may deliver records without asking.
     pub(super) fn bid(&mut self, broker: i32, is_rationed: bool) -> Option<Bid> {
         let care = if is_rationed {
-            Care::Isolated
-        } else if self.smooth_fetches < SMOOTH_FETCHES {
-            Care::InTurn
+            Separation::Isolated
+        } else if self.smooth_fetches < FAST_FETCHES_TO_SKIP_BIDS {
+            Separation::InTurn
         } else {
-            Care::Together
+            Separation::Together
         };
         if matches!(self.phase, Phase::Lending(won) if won >= care) {
             return None;
         }
-        if care == Care::Together && !self.is_contested {
+        if care == Separation::Together && !self.is_contested {
             self.phase = Phase::Lending(care);
             return None;
         }
@@ -126,7 +126,7 @@ impl Turns {
     }
 
     /// Records whether any broker objected to this broker's bid. Returns whether this broker may now deliver records.
-    pub(super) fn conclude(&mut self, has_objection: bool) -> bool {
+    pub(super) fn conclude_bid(&mut self, has_objection: bool) -> bool {
         match self.phase {
             Phase::Waiting { bid, has_yielded } if !has_yielded && !has_objection => {
                 self.phase = Phase::Lending(bid.care);
@@ -143,8 +143,8 @@ impl Turns {
     }
 
     /// How long to wait after a failed bid.
-    pub(super) fn pause(&self) -> Duration {
-        PAUSE * self.failed_bids
+    pub(super) fn pause_before_next_bid(&self) -> Duration {
+        REBID_PAUSE_STEP * self.failed_bids
     }
 
     /// Gives up this broker's bid or turn, because the fetch is over or has no records to deliver.
@@ -154,16 +154,16 @@ impl Turns {
 
     pub(super) fn answer(&mut self, other: Bid, holding: Holding) -> Answer {
         self.highest_seen = self.highest_seen.max(other.last_turn);
-        self.is_contested |= other.care > Care::Together;
+        self.is_contested |= other.care > Separation::Together;
         let is_busy = match (holding, self.lent_with.max(other.care)) {
-            (Holding::Nothing, _) | (Holding::Records, Care::Together) => false,
-            (Holding::Records, Care::InTurn) => self.awaits_acknowledgement,
-            (Holding::Records, Care::Isolated) | (Holding::LoneRecord, _) => true,
+            (Holding::Nothing, _) | (Holding::Records, Separation::Together) => false,
+            (Holding::Records, Separation::InTurn) => self.awaits_acknowledgement,
+            (Holding::Records, Separation::Isolated) | (Holding::LoneRecord, _) => true,
         };
         if is_busy {
             return Answer::Busy;
         }
-        let conflicts = |own: Care| own.max(other.care) > Care::Together;
+        let conflicts = |own: Separation| own.max(other.care) > Separation::Together;
         match self.phase {
             Phase::Lending(own) if conflicts(own) => Answer::Busy,
             Phase::Waiting { bid, .. } if conflicts(bid.care) && bid < other => Answer::Outbid,
@@ -179,7 +179,7 @@ impl Turns {
     }
 
     /// Notes that a fetch has delivered records. `has_repeats` says whether any of them was a redelivery.
-    pub(super) fn lent(&mut self, now: MonoMillis, has_repeats: bool) {
+    pub(super) fn note_delivery(&mut self, now: MonoMillis, has_repeats: bool) {
         if let Phase::Lending(care) = self.phase {
             self.lent_with = care;
         }
@@ -192,7 +192,7 @@ impl Turns {
         };
     }
 
-    pub(super) fn acknowledged(&mut self, now: MonoMillis, lock_duration: Duration) {
+    pub(super) fn note_acknowledgement(&mut self, now: MonoMillis, lock_duration: Duration) {
         self.awaits_acknowledgement = false;
         if now.since(self.lent_at) > lock_duration / SLOW_DIVISOR {
             self.smooth_fetches = 0;
@@ -204,27 +204,27 @@ impl Turns {
 mod tests {
     use super::*;
 
-    const LOCK: Duration = Duration::from_secs(30);
+    const LOCK_DURATION: Duration = Duration::from_secs(30);
 
     /// Simulates a fetch to which no other broker objects. Returns whether the broker had to ask for its turn.
-    fn serve(turns: &mut Turns, has_repeats: bool) -> bool {
+    fn serve_fetch(turns: &mut Turns, has_repeats: bool) -> bool {
         let has_bid = turns.bid(1, false).is_some();
-        assert!(!has_bid || turns.conclude(false));
-        turns.lent(MonoMillis::ZERO, has_repeats);
+        assert!(!has_bid || turns.conclude_bid(false));
+        turns.note_delivery(MonoMillis::ZERO, has_repeats);
         turns.withdraw();
         has_bid
     }
 
-    fn smooth() -> Turns {
+    fn turns_after_fast_fetches() -> Turns {
         let mut turns = Turns::default();
-        for _ in 0..SMOOTH_FETCHES {
-            assert!(serve(&mut turns, false));
+        for _ in 0..FAST_FETCHES_TO_SKIP_BIDS {
+            assert!(serve_fetch(&mut turns, false));
         }
-        assert!(!serve(&mut turns, false));
+        assert!(!serve_fetch(&mut turns, false));
         turns
     }
 
-    fn rival(care: Care) -> Bid {
+    fn rival_bid(care: Separation) -> Bid {
         Bid {
             last_turn: 0,
             broker: 2,
@@ -234,34 +234,49 @@ mod tests {
 
     #[test]
     fn bids_resume_after_a_slow_fetch_a_repeated_record_or_another_brokers_bid() {
-        let mut slow = smooth();
-        slow.acknowledged(MonoMillis::from_millis(1000), LOCK);
-        let mut failing = smooth();
-        serve(&mut failing, true);
-        let mut contested = smooth();
-        contested.answer(rival(Care::InTurn), Holding::Nothing);
+        let mut slow = turns_after_fast_fetches();
+        slow.note_acknowledgement(MonoMillis::from_millis(1000), LOCK_DURATION);
+        let mut failing = turns_after_fast_fetches();
+        serve_fetch(&mut failing, true);
+        let mut contested = turns_after_fast_fetches();
+        contested.answer(rival_bid(Separation::InTurn), Holding::Nothing);
         for mut turns in [slow, failing, contested] {
-            assert!(serve(&mut turns, false));
+            assert!(serve_fetch(&mut turns, false));
         }
-        assert!(smooth().bid(1, true).is_some());
+        assert!(turns_after_fast_fetches().bid(1, true).is_some());
     }
 
     #[test]
     fn a_broker_objects_while_the_member_is_busy_with_its_records() {
         for (holding, is_acknowledged, care, expected) in [
-            (Holding::Nothing, false, Care::Isolated, Answer::Agreed),
-            (Holding::Records, false, Care::Together, Answer::Agreed),
-            (Holding::Records, false, Care::InTurn, Answer::Busy),
-            (Holding::Records, true, Care::InTurn, Answer::Agreed),
-            (Holding::Records, true, Care::Isolated, Answer::Busy),
-            (Holding::LoneRecord, true, Care::Together, Answer::Busy),
+            (
+                Holding::Nothing,
+                false,
+                Separation::Isolated,
+                Answer::Agreed,
+            ),
+            (
+                Holding::Records,
+                false,
+                Separation::Together,
+                Answer::Agreed,
+            ),
+            (Holding::Records, false, Separation::InTurn, Answer::Busy),
+            (Holding::Records, true, Separation::InTurn, Answer::Agreed),
+            (Holding::Records, true, Separation::Isolated, Answer::Busy),
+            (
+                Holding::LoneRecord,
+                true,
+                Separation::Together,
+                Answer::Busy,
+            ),
         ] {
-            let mut turns = smooth();
+            let mut turns = turns_after_fast_fetches();
             if is_acknowledged {
-                turns.acknowledged(MonoMillis::ZERO, LOCK);
+                turns.note_acknowledgement(MonoMillis::ZERO, LOCK_DURATION);
             }
             assert_eq!(
-                turns.answer(rival(care), holding),
+                turns.answer(rival_bid(care), holding),
                 expected,
                 "{holding:?} {care:?}"
             );
@@ -284,7 +299,8 @@ mod tests {
                         answers[at] = Some(brokers[1 - at].answer(bid, Holding::Nothing))
                     }
                     (_, answer) => {
-                        winners += u32::from(brokers[at].conclude(answer != Some(Answer::Agreed)))
+                        winners +=
+                            u32::from(brokers[at].conclude_bid(answer != Some(Answer::Agreed)))
                     }
                 }
             }
@@ -297,13 +313,13 @@ mod tests {
         let mut turns = Turns::default();
         turns.bid(1, false);
         assert_eq!(
-            turns.answer(rival(Care::InTurn), Holding::Nothing),
+            turns.answer(rival_bid(Separation::InTurn), Holding::Nothing),
             Answer::Outbid
         );
-        serve(&mut turns, false);
+        serve_fetch(&mut turns, false);
         turns.bid(1, false);
         assert_eq!(
-            turns.answer(rival(Care::InTurn), Holding::Nothing),
+            turns.answer(rival_bid(Separation::InTurn), Holding::Nothing),
             Answer::Agreed
         );
     }

@@ -15,7 +15,7 @@ use super::{inspect, problems, rules};
 use crate::Broker;
 use crate::context::Context;
 
-const INTERVAL: Duration = Duration::from_secs(5);
+const PENDING_WORK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Broker {
     /// Periodically tells partition leaders about pending dead letters and retry delays of the share groups that this broker coordinates.
@@ -23,7 +23,7 @@ impl Broker {
     pub async fn attend_share_groups(self: Arc<Self>) {
         let (mut version, mut groups) = (None, Vec::new());
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(PENDING_WORK_CHECK_INTERVAL).await;
             let image = self.metadata.image();
             if version.replace(image.version()) != Some(image.version()) {
                 groups = problems::configured_groups(&self, &image)
@@ -35,7 +35,7 @@ impl Broker {
                 });
             }
             for group in &groups {
-                attend(&self, group.clone()).await;
+                notify_leaders_of_pending_work(&self, group.clone()).await;
             }
         }
     }
@@ -43,14 +43,14 @@ impl Broker {
 
 /// Notifies the leaders of the partitions in which the group has pending dead letters or retries.
 /// Returns `None` on a failure, which the caller ignores because it calls again periodically.
-async fn attend(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
+async fn notify_leaders_of_pending_work(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
     let (partition, _) = broker
         .coordinators
         .locate(&broker.metadata.load(), group.as_str())?;
     let asked = broker
         .coordinators
         .ask(partition, FetchShareOffsets(group.clone()));
-    let mut offsets = tokio::time::timeout(INTERVAL, asked.answer())
+    let mut offsets = tokio::time::timeout(PENDING_WORK_CHECK_INTERVAL, asked.answer())
         .await
         .ok()?
         .ok()?;

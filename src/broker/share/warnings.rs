@@ -13,7 +13,7 @@ use ottla_telemetry::clock;
 use super::lender::Lender;
 use crate::Broker;
 
-const PERIOD: Duration = Duration::from_mins(1);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -24,7 +24,7 @@ enum Kind {
 
 /// The warnings that have been logged in the current period.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
+pub(super) struct RecentlyLogged {
     since: Option<MonoMillis>,
     logged: BTreeSet<(GroupId, Kind)>,
 }
@@ -33,7 +33,10 @@ pub(super) struct Recent {
 /// Returns `None` if a warning of this `kind` was already logged for the group in the current period.
 fn names_unless_logged(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
     let (mut recent, now) = (broker.shares.warned.lock(), clock::mono());
-    if recent.since.is_none_or(|since| now.since(since) >= PERIOD) {
+    if recent
+        .since
+        .is_none_or(|since| now.since(since) >= WARNING_INTERVAL)
+    {
         recent.since = Some(now);
         recent.logged.clear();
     }

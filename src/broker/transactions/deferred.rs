@@ -19,17 +19,17 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::defer_txn_marker::DeferTxnMarkerRequest;
 
-use super::sender::{Failures, send_all};
+use super::sender::{Failures, send_to_all_leaders};
 use crate::Broker;
 use crate::kept_topics::ask_controller;
 use crate::partitions::catch_up;
 
 /// How long the controller may take to record a transaction's outcome. After a timeout, the transaction coordinator retries.
-const TIMEOUT_MS: i32 = 5000;
+const RECORD_OUTCOME_TIMEOUT_MS: i32 = 5000;
 
 /// Asks the controller to record the transaction's outcome (commit or abort) for each deleted topic that may lack the marker.
 /// Returns the failures. `before` is the metadata from before the transaction's first marker was sent.
-pub(super) async fn defer(
+pub(super) async fn defer_markers_of_deleted_topics(
     broker: &Broker,
     before: &MetadataImage,
     marker: &MarkerAppend,
@@ -65,7 +65,7 @@ pub(super) async fn defer(
             failures.push((of, format!("the topic is deleted, and {reason}")));
         }
     }
-    if !is_coordinator_informed(broker, producer_id).await {
+    if !await_deferred_marker_metadata(broker, producer_id).await {
         let reason = "this broker has not applied the metadata about a deleted topic yet";
         failures.extend(partitions.first().map(|of| (of.clone(), reason.to_owned())));
     }
@@ -74,7 +74,7 @@ pub(super) async fn defer(
 
 /// Waits briefly until this broker has applied the metadata with the producer's deferred markers. Returns `false` if the wait fails.
 /// The coordinator must know of these markers before it lets the producer begin another transaction.
-async fn is_coordinator_informed(broker: &Broker, producer_id: i64) -> bool {
+async fn await_deferred_marker_metadata(broker: &Broker, producer_id: i64) -> bool {
     let image = broker.metadata.image();
     let has_deferred = image
         .deletions()
@@ -101,7 +101,7 @@ async fn record_outcome(
             TxnVersion::V1 => 1,
             TxnVersion::V2 => 2,
         },
-        timeout_ms: TIMEOUT_MS,
+        timeout_ms: RECORD_OUTCOME_TIMEOUT_MS,
     };
     let is_awaited = |image: &MetadataImage| {
         let deletion = image.deletions().find(topic);
@@ -134,7 +134,7 @@ pub(crate) fn change_of(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
 }
 
 /// Tries once to write each deferred transaction marker whose topic has been restored. Returns whether any marker must be retried.
-pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
+pub(crate) async fn write_deferred_markers(broker: &Arc<Broker>) -> bool {
     let image = broker.metadata.image();
     let mut is_left = false;
     for deletion in image.deletions().iter() {
@@ -154,7 +154,8 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
                 ErrorCode::PolicyViolation,
             ];
             let marker = to_marker_append(producer_id, marker);
-            let failures = send_all(broker, &image, marker, partitions.collect_tree(), ended).await;
+            let failures =
+                send_to_all_leaders(broker, &image, marker, partitions.collect_tree(), ended).await;
             let written = AlterKeptTopics::MarkerWritten {
                 id: deletion.id,
                 producer_id,
@@ -217,11 +218,17 @@ mod tests {
                 topic: "t".into(),
                 partition: 0,
             }]);
-            let failures = defer(broker, &before, &marker, &partitions).await;
+            let failures =
+                defer_markers_of_deleted_topics(broker, &before, &marker, &partitions).await;
             assert!(failures.is_empty(), "{failures:?}");
             // Pretend that the broker has not yet applied the metadata record with the deferred marker.
             broker.applied.send_replace(before.version());
-            assert_eq!(defer(broker, &before, &marker, &partitions).await.len(), 1);
+            assert_eq!(
+                defer_markers_of_deleted_topics(broker, &before, &marker, &partitions)
+                    .await
+                    .len(),
+                1
+            );
         });
     }
 }

@@ -9,12 +9,12 @@ use ottla_metadata::TRANSACTION_TOPIC;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::sender::complete;
+use super::sender::complete_transaction;
 use crate::Broker;
 
 /// How long a backup waits for the transaction markers that are being written. After that wait, new markers are held back for at most
 /// `HOLD_MAX`, even if the backup hangs.
-const DRAIN_MAX: Duration = Duration::from_millis(700);
+const MARKER_DRAIN_TIMEOUT: Duration = Duration::from_millis(700);
 const HOLD_MAX: Duration = Duration::from_millis(1300);
 
 /// A backup's request to pause transaction markers, in the form of the channel for the reply. The channel is dropped without a reply
@@ -49,7 +49,7 @@ impl Broker {
 
 /// Writes the markers of all decided transactions, sends the backup its `HeldMarkers` guard, and waits until that guard is dropped or
 /// expires. The caller must not start to send other markers meanwhile.
-pub(super) async fn serve(
+pub(super) async fn drain_and_hold_markers(
     broker: &Arc<Broker>,
     hold: Hold,
     jobs: &mut mpsc::UnboundedReceiver<Job<TransactionMachine>>,
@@ -74,14 +74,14 @@ pub(super) async fn serve(
             ));
         }
         while let Ok(job) = jobs.try_recv() {
-            running.spawn_local(complete(broker.clone(), job));
+            running.spawn_local(complete_transaction(broker.clone(), job));
         }
         while let Some(is_complete) = running.join_next().await {
             is_complete.ok().filter(|it| *it)?;
         }
         Some(coordinators)
     };
-    if let Ok(Some(coordinators)) = tokio::time::timeout(DRAIN_MAX, drained).await {
+    if let Ok(Some(coordinators)) = tokio::time::timeout(MARKER_DRAIN_TIMEOUT, drained).await {
         let (release, released) = oneshot::channel();
         drop(hold.send(HeldMarkers {
             coordinators,

@@ -25,7 +25,7 @@ use crate::partitions::{Named, await_local_leader};
 use crate::wait::{Wait, outcome_or_timeout};
 
 /// How long the replication of a marker may take. After a timeout, the transaction's coordinator sends the marker again.
-const COMMIT_WITHIN: Duration = Duration::from_secs(5);
+const MARKER_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of a marker's write to one partition: rejected, submitted to the replica, or submitted to the group coordinator.
 enum MarkerWrite {
@@ -43,7 +43,7 @@ pub(crate) async fn write_markers(
     let Ok(bytes) = batch::encode_marker(marker, clock::wall()) else {
         return vec![ErrorCode::UnknownServerError; partitions.len()];
     };
-    let deadline = clock::mono().saturating_add(COMMIT_WITHIN);
+    let deadline = clock::mono().saturating_add(MARKER_COMMIT_TIMEOUT);
     let wait = Wait::new(partitions.len());
     let mut begun = Vec::with_capacity(partitions.len());
     for (part, of) in partitions.iter().enumerate() {
@@ -61,7 +61,7 @@ pub(crate) async fn write_markers(
                 MarkerWrite::WithGroups(broker.coordinators.ask(index, *marker))
             }
             (Ok(replica), None) => {
-                submit(&replica, marker, &bytes, deadline, wait.ask(part)).await;
+                submit_marker(&replica, marker, &bytes, deadline, wait.ask(part)).await;
                 MarkerWrite::InLog(replica)
             }
         });
@@ -92,7 +92,7 @@ pub(crate) async fn write_markers(
 }
 
 /// Submits the marker to the replica. The marker is dropped if the replica's queue stays full until `deadline`.
-async fn submit(
+async fn submit_marker(
     replica: &Replica,
     marker: &MarkerAppend,
     bytes: &[u8],

@@ -31,7 +31,7 @@ use crate::partitions::{Named, find_partition, find_topic};
 /// The first and the longest pause before markers are sent again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
 /// How often a warning is logged for a transaction that does not complete.
-const WARN_EVERY: Duration = Duration::from_mins(1);
+const STUCK_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Partitions that still lack the marker, each with the reason.
 pub(super) type Failures = Vec<(TopicPartition, String)>;
@@ -48,10 +48,10 @@ pub async fn send_markers(broker: Arc<Broker>) {
         tokio::select! {
             biased;
             Some(_) = running.join_next() => {}
-            Some(hold) = holds.recv() => super::hold::serve(&broker, hold, &mut jobs, &mut running).await,
+            Some(hold) = holds.recv() => super::hold::drain_and_hold_markers(&broker, hold, &mut jobs, &mut running).await,
             job = jobs.recv() => {
                 let Some(job) = job else { return };
-                running.spawn_local(complete(broker.clone(), job));
+                running.spawn_local(complete_transaction(broker.clone(), job));
             }
         }
     }
@@ -59,7 +59,10 @@ pub async fn send_markers(broker: Arc<Broker>) {
 
 /// Sends one transaction's markers until all are written. Returns `false` if this broker stops being the coordinator first, in which
 /// case the next coordinator writes the rest.
-pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) -> bool {
+pub(super) async fn complete_transaction(
+    broker: Arc<Broker>,
+    mut job: Job<TransactionMachine>,
+) -> bool {
     let marker = MarkerAppend {
         id: ProducerId::from_wire(job.work.producer.id).unwrap_or_default(),
         epoch: ProducerEpoch::from_wire(job.work.producer.epoch).unwrap_or_default(),
@@ -77,10 +80,12 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     let (mut backoff, mut warned) = (BACKOFF, clock::mono());
     let mut reporter = broker.problem_list().reporter();
     while job.is_wanted() {
-        let mut failures = send_all(&broker, &broker.metadata.image(), marker, left, ended).await;
+        let mut failures =
+            send_to_all_leaders(&broker, &broker.metadata.image(), marker, left, ended).await;
         left = failures.iter().map(|(of, _)| of.clone()).collect_tree();
         if failures.is_empty() {
-            failures = deferred::defer(&broker, &before, &marker, &all).await;
+            failures =
+                deferred::defer_markers_of_deleted_topics(&broker, &before, &marker, &all).await;
         }
         let Some((of, reason)) = failures.first() else {
             job.done();
@@ -94,7 +99,7 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
             .iter()
             .map(|(of, _)| format!("{}-{}", of.topic, of.partition));
         reporter.raise(Problem::new(Code::TransactionStuck, message).affecting("partition", names));
-        if clock::mono().since(warned) >= WARN_EVERY {
+        if clock::mono().since(warned) >= STUCK_WARNING_INTERVAL {
             warned = clock::mono();
             tracing::warn!(
                 transactional_id = &*job.work.id,
@@ -118,7 +123,7 @@ fn leader_of(image: &MetadataImage, of: &TopicPartition) -> Option<Option<Broker
 }
 
 /// Sends the marker once to all leaders in parallel. The error codes in `ended` mean that a partition no longer needs the marker.
-pub(super) async fn send_all(
+pub(super) async fn send_to_all_leaders(
     broker: &Arc<Broker>,
     image: &MetadataImage,
     marker: MarkerAppend,
@@ -163,7 +168,8 @@ async fn send_to_leader(
                 .iter()
                 .any(|of| leader_of(image, of) == Some(Some(leader)))
         };
-        let read = |response: WriteTxnMarkersResponse<'_>| codes_of(&response, &partitions);
+        let read =
+            |response: WriteTxnMarkersResponse<'_>| partition_error_codes(&response, &partitions);
         broker
             .ask_peer(
                 leader,
@@ -215,7 +221,7 @@ fn markers_request(
 }
 
 /// The error code for each of `partitions`. A partition that is missing from the response counts as failed.
-fn codes_of(
+fn partition_error_codes(
     response: &WriteTxnMarkersResponse<'_>,
     partitions: &[TopicPartition],
 ) -> Vec<ErrorCode> {

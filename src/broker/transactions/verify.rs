@@ -29,7 +29,7 @@ use crate::partitions::await_leader_view;
 
 /// How many times to ask a coordinator that is still writing the previous transaction's markers. The coordinator holds each attempt for
 /// up to 100 ms. Retrying on the broker is faster than returning an error, after which the franz-go client sleeps for five seconds.
-const TRIES_MAX: u32 = 20;
+const CONCURRENT_TRANSACTION_TRIES_MAX: u32 = 20;
 
 /// The transaction to which a request claims to belong.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub(crate) enum Unverified {
 }
 
 impl Unverified {
-    fn of(code: ErrorCode) -> Option<Self> {
+    fn from_error_code(code: ErrorCode) -> Option<Self> {
         Some(match code {
             ErrorCode::None => return None,
             ErrorCode::ConcurrentTransactions => Self::Concurrent,
@@ -117,7 +117,7 @@ pub(crate) async fn confirm(
     claim: &Claim,
     partitions: &BTreeSet<TopicPartition>,
 ) -> BTreeMap<TopicPartition, Unverified> {
-    let mut tries_left = TRIES_MAX;
+    let mut tries_left = CONCURRENT_TRANSACTION_TRIES_MAX;
     loop {
         let refusals = ask_coordinator(broker, claim, partitions).await;
         tries_left -= 1;
@@ -175,7 +175,7 @@ async fn ask_coordinator(
         }
         None => ErrorCode::CoordinatorNotAvailable,
     };
-    let why = Unverified::of(code);
+    let why = Unverified::from_error_code(code);
     partitions
         .iter()
         .filter_map(|of| Some((of.clone(), why?)))
@@ -238,10 +238,10 @@ fn unverified_partitions(
         partitions.map(|it| ((&*topic.name, it.partition_index), it.partition_error_code))
     });
     let codes: BTreeMap<_, _> = codes.collect_tree();
-    let of_all = Unverified::of(response.error_code).unwrap_or(Unverified::NoAnswer);
+    let of_all = Unverified::from_error_code(response.error_code).unwrap_or(Unverified::NoAnswer);
     let refusals = partitions.iter().filter_map(|of| {
         let code = codes.get(&(&*of.topic, of.partition));
-        let why = code.map_or(Some(of_all), |code| Unverified::of(*code))?;
+        let why = code.map_or(Some(of_all), |code| Unverified::from_error_code(*code))?;
         Some((of.clone(), why))
     });
     refusals.collect_tree()

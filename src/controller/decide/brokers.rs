@@ -67,7 +67,7 @@ pub(super) fn register(
         return Decision::last(Vec::new(), Err(RegisterError::NoEpochLeft));
     }
     let departure = |partition: &PartitionImage| departure_after_restart(old, command, partition);
-    let (mut records, is_last) = depart(settings, image, command.broker, departure);
+    let (mut records, is_last) = remove_from_isrs(settings, image, command.broker, departure);
     if is_last {
         let registered = BrokerImage {
             id: command.broker,
@@ -84,7 +84,11 @@ pub(super) fn register(
         };
         records.push(Record::BrokerRegistration(registered.to_record()));
         let newcomer = [(command.broker, command.feature.max)];
-        records.extend(features::first_level(settings, image, newcomer.into()));
+        records.extend(features::initial_level_record(
+            settings,
+            image,
+            newcomer.into(),
+        ));
     }
     Decision {
         records,
@@ -175,7 +179,7 @@ fn check_directories(directories: &[DirectoryId]) -> Result<(), RegisterError> {
 }
 
 /// Changes a broker's state.
-pub(super) fn change(
+pub(super) fn change_state(
     settings: &Settings,
     image: &MetadataImage,
     command: &ChangeBroker,
@@ -205,9 +209,9 @@ pub(super) fn fence(
     broker: &BrokerImage,
 ) -> (Vec<Record>, bool) {
     let candidates = Candidates::new(image).with_leaving(broker.id);
-    let (mut records, is_last) = depart_cleanly(settings, image, broker.id, candidates);
+    let (mut records, is_last) = remove_from_isrs_cleanly(settings, image, broker.id, candidates);
     if is_last && !broker.is_fenced {
-        records.push(change_record(broker, |change| {
+        records.push(broker_change_record(broker, |change| {
             change.fenced = Some(true);
             change.in_controlled_shutdown = broker.in_controlled_shutdown.then_some(false);
         }));
@@ -223,7 +227,7 @@ pub(super) fn unfence(
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
     if broker.is_fenced || broker.in_controlled_shutdown {
-        records.push(change_record(broker, |change| {
+        records.push(broker_change_record(broker, |change| {
             change.fenced = Some(false);
             change.in_controlled_shutdown = broker.in_controlled_shutdown.then_some(false);
         }));
@@ -250,12 +254,12 @@ pub(super) fn shut_down(
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
     if !broker.in_controlled_shutdown {
-        records.push(change_record(broker, |change| {
+        records.push(broker_change_record(broker, |change| {
             change.in_controlled_shutdown = Some(true);
         }));
     }
     let candidates = Candidates::new(image).with_stopping(broker.id);
-    let (moves, is_last) = depart_cleanly(settings, image, broker.id, candidates);
+    let (moves, is_last) = remove_from_isrs_cleanly(settings, image, broker.id, candidates);
     records.extend(moves);
     (records, is_last)
 }
@@ -265,7 +269,8 @@ fn unregister(
     image: &MetadataImage,
     broker: &BrokerImage,
 ) -> (Vec<Record>, bool) {
-    let (mut records, is_last) = depart(settings, image, broker.id, |_| Departure::Unclean);
+    let (mut records, is_last) =
+        remove_from_isrs(settings, image, broker.id, |_| Departure::Unclean);
     if is_last {
         let epoch = broker.epoch.get();
         records.push(Record::BrokerRemoval {
@@ -277,7 +282,10 @@ fn unregister(
 }
 
 /// Builds a record that changes the broker's registration. `set` fills in the changed fields.
-pub(super) fn change_record(broker: &BrokerImage, set: impl FnOnce(&mut BrokerChange)) -> Record {
+pub(super) fn broker_change_record(
+    broker: &BrokerImage,
+    set: impl FnOnce(&mut BrokerChange),
+) -> Record {
     let mut change = BrokerChange {
         broker: broker.id.get(),
         epoch: broker.epoch.get(),
@@ -304,7 +312,7 @@ enum Departure {
 
 /// Removes a broker that has lost no records from its ISRs, so its replicas can stay eligible to lead.
 /// This runs for every heartbeat of a fenced or stopping broker, so the scan of the partitions is skipped once the broker is in no ISR.
-fn depart_cleanly(
+fn remove_from_isrs_cleanly(
     settings: &Settings,
     image: &MetadataImage,
     broker: BrokerId,
@@ -325,7 +333,7 @@ fn depart_cleanly(
 
 /// Removes a broker from its ISRs and leaderships. `departure` says for each partition whether the replica may have lost records.
 /// Returns the metadata records, and `true` unless more partitions remain to be changed in another step.
-fn depart(
+fn remove_from_isrs(
     settings: &Settings,
     image: &MetadataImage,
     broker: BrokerId,

@@ -25,7 +25,7 @@ pub(super) fn apply_checkup(
             .map(|_| remove_silent_follower(settings, image, id)),
         Checkup::Health(id, epoch, ailment) => registration(image, id, epoch)
             .ok()
-            .and_then(|broker| sideline(settings, image, broker, ailment)),
+            .and_then(|broker| set_broker_health(settings, image, broker, ailment)),
         Checkup::Settings(node, ref values) => {
             let is_new =
                 image.has_node(node) && image.declared_settings().all(|it| it != (node, values));
@@ -55,14 +55,14 @@ fn remove_silent_follower(
         &mut records,
         Candidates::new(image),
         |partition| partition.isr.contains(&silent) && partition.leader != Some(silent),
-        |update| update.leave_isr_if_spare(silent),
+        |update| update.leave_isr_if_above_minimum(silent),
     );
     (records, is_last)
 }
 
 /// Marks a broker as unhealthy, and takes it out of leaderships and ISRs where that is safe. If `ailment` is `None`, removes the mark.
 /// Returns `None`, and changes nothing, if too few healthy brokers would remain.
-fn sideline(
+fn set_broker_health(
     settings: &Settings,
     image: &MetadataImage,
     broker: &BrokerImage,

@@ -35,7 +35,7 @@ use crate::command::{
 };
 use crate::decide::brokers::update_partitions;
 use crate::decide::partitions::Candidates;
-use crate::decide::spread::BALANCE;
+use crate::decide::spread::BALANCE_ENABLE_KEY;
 use crate::decide::topics::check_name;
 use crate::decide::{Decision, Settings, check_leaving, throttles};
 
@@ -57,7 +57,7 @@ pub(super) fn alter(
         if named.get(&change.resource).is_some_and(|count| *count > 1) {
             return Err(AlterConfigsError::DuplicateResource);
         }
-        let facts = alter_one(settings, (image, &records), change)?;
+        let facts = alter_resource_configs(settings, (image, &records), change)?;
         if records.len() + facts.len() > settings.operation_records_max {
             return Err(OperationTooLarge {
                 max: settings.operation_records_max,
@@ -71,7 +71,7 @@ pub(super) fn alter(
     if command.validate_only {
         records.clear();
     }
-    if records.iter().any(changes_elections) {
+    if records.iter().any(is_election_config_change) {
         let mut after = image.clone();
         // Ignoring an error is safe: these records were just validated, and the controller checks them again before it commits them.
         let _ = after.apply_records(&records);
@@ -88,7 +88,7 @@ pub(super) fn alter(
     Decision::last(records, outcome)
 }
 
-fn changes_elections(record: &Record) -> bool {
+fn is_election_config_change(record: &Record) -> bool {
     matches!(record, Record::Config { key, .. } if key == MIN_INSYNC_REPLICAS || key == UNCLEAN_ELECTION)
 }
 
@@ -115,7 +115,7 @@ fn reevaluate_partitions(settings: &Settings, image: &MetadataImage) -> (Vec<Rec
 
 /// Validates the config changes of one resource, and returns their metadata records.
 /// `earlier` holds the records for the preceding resources of the request.
-fn alter_one(
+fn alter_resource_configs(
     settings: &Settings,
     (image, earlier): (&MetadataImage, &[Record]),
     change: &AlterResource,
@@ -181,7 +181,7 @@ fn alter_one(
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
             let new = check_broker_values(&resource, &old, &new)?;
-            check_conflicts(settings, image, &resource, &new)?;
+            check_broker_config_conflicts(settings, image, &resource, &new)?;
             new
         }
         ConfigResource::Group(_) => {
@@ -213,7 +213,7 @@ fn alter_one(
     if resource == ConfigResource::Cluster && new.contains_key(http_produce::KEY) {
         require_feature(image, Feature::HttpProduce)?;
     }
-    let mut facts = change_records(&resource, &old, &new);
+    let mut facts = config_diff_records(&resource, &old, &new);
     if is_for_move {
         facts.extend(throttles::mark_for_removal(
             image,
@@ -248,10 +248,10 @@ fn alter_one(
     let are_limited =
         assignments.is_some_and(|value| Assignments::parse(value) != Assignments::All);
     if are_limited && old.get(ASSIGNMENTS) != assignments {
-        check_assignments((image, earlier), &facts)?;
+        check_enough_nodes_remain((image, earlier), &facts)?;
     }
     if old.get(DEFAULT_CLEANUP_POLICY) != new.get(DEFAULT_CLEANUP_POLICY) {
-        check_default_policy((image, earlier), &facts)?;
+        check_default_cleanup_policy((image, earlier), &facts)?;
     }
     Ok(facts)
 }
@@ -285,7 +285,7 @@ fn is_tiered_with_default_policy(overrides: &Overrides) -> bool {
 }
 
 /// Refuses a change of `log.cleanup.policy` that would make a tiered topic inherit compaction.
-fn check_default_policy(
+fn check_default_cleanup_policy(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
 ) -> Result<(), AlterConfigsError> {
@@ -331,7 +331,7 @@ fn require_feature(image: &MetadataImage, feature: Feature) -> Result<(), AlterC
 
 /// Checks that after a broker is drained or decommissioned, some broker can still lead partitions, some node can still vote in the
 /// quorum, and enough brokers remain to hold the replicas.
-fn check_assignments(
+fn check_enough_nodes_remain(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
 ) -> Result<(), AlterConfigsError> {
@@ -447,7 +447,7 @@ fn apply_incremental_ops(
             ConfigOp::Append(items) => ("APPEND", items.as_ref().ok_or_else(null)?),
             ConfigOp::Subtract(items) => ("SUBTRACT", items.as_ref().ok_or_else(null)?),
         };
-        let current = current_list(settings, image, resource, old, key).ok_or_else(|| {
+        let current = current_list_value(settings, image, resource, old, key).ok_or_else(|| {
             AlterConfigsError::NotAList {
                 op: word,
                 key: key.clone(),
@@ -470,7 +470,7 @@ fn apply_incremental_ops(
 }
 
 /// The current value of a list config, which is the override or else the inherited value. Returns `None` if `key` is not a list.
-fn current_list(
+fn current_list_value(
     settings: &Settings,
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -602,7 +602,7 @@ fn check_broker_values(
         if is_one_broker
             && [
                 MIN_INSYNC_REPLICAS,
-                BALANCE,
+                BALANCE_ENABLE_KEY,
                 DELETED_TOPIC_RETENTION,
                 registry::ENABLE,
                 http_produce::KEY,
@@ -618,7 +618,7 @@ fn check_broker_values(
 
 /// Rejects broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
 /// know the full static configuration of other nodes.
-fn check_conflicts(
+fn check_broker_config_conflicts(
     settings: &Settings,
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -641,7 +641,7 @@ fn check_conflicts(
         .map_err(|error| AlterConfigsError::Conflict(error.to_string()))
 }
 
-pub(super) fn change_records(
+pub(super) fn config_diff_records(
     resource: &ConfigResource,
     old: &Overrides,
     new: &Overrides,

@@ -29,7 +29,7 @@ pub(super) fn assign(
         Ok(broker) => broker,
         Err(error) => return Decision::last(Vec::new(), Err(error)),
     };
-    let mut assignment = Assignment {
+    let mut assignment = DirectoryAssigner {
         settings,
         image,
         broker,
@@ -51,7 +51,7 @@ pub(super) fn assign(
 }
 
 /// The working state for one `AssignReplicas` request.
-struct Assignment<'a> {
+struct DirectoryAssigner<'a> {
     settings: &'a Settings,
     image: &'a MetadataImage,
     broker: &'a BrokerImage,
@@ -59,7 +59,7 @@ struct Assignment<'a> {
     seen: BTreeSet<(TopicId, i32)>,
 }
 
-impl Assignment<'_> {
+impl DirectoryAssigner<'_> {
     fn assign_partition(
         &mut self,
         directory: DirectoryId,

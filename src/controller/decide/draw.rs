@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_seeds_draw_alike_and_others_do_not() {
+    fn only_equal_seeds_produce_the_same_sequence() {
         let draws = |seed| {
             let mut draw = Draw::new(seed);
             [draw.bits(), draw.bits(), draw.bits()]

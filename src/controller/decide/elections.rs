@@ -39,7 +39,7 @@ pub(super) fn elect(
         None => image
             .topics()
             .iter()
-            .filter_map(|topic| elections.elect_all_partitions(topic))
+            .filter_map(|topic| elections.elect_where_needed(topic))
             .collect(),
         Some(topics) => without_duplicates(topics)
             .into_iter()
@@ -69,7 +69,7 @@ pub(super) fn balance(
     image: &MetadataImage,
     sizes: Option<&LogSizes>,
 ) -> Decision<()> {
-    let mut records = spread::begin(settings, image, sizes);
+    let mut records = spread::start_automatic_moves(settings, image, sizes);
     if records.is_empty() {
         records = super::growth::add_replicas(settings, image);
     }
@@ -94,7 +94,7 @@ pub(super) fn balance(
         is_concerned,
         |update| {
             if is_wanted {
-                update.prefer_first();
+                update.elect_preferred_replica();
             }
         },
     );
@@ -122,7 +122,7 @@ pub(super) fn return_leaders(
         Candidates::new(image),
         is_displaced,
         |update| {
-            update.prefer_first();
+            update.elect_preferred_replica();
         },
     );
     Decision {
@@ -147,7 +147,7 @@ struct Elections<'a> {
 
 impl Elections<'_> {
     /// Holds an election in each of the topic's partitions that needs an election. Returns `None` if there is no such partition.
-    fn elect_all_partitions(&mut self, topic: &TopicImage) -> Option<TopicElections> {
+    fn elect_where_needed(&mut self, topic: &TopicImage) -> Option<TopicElections> {
         let partitions = topic.partitions().filter_map(|(index, partition)| {
             let result = self.elect(topic, index, partition);
             (result != Err(ElectionError::NotNeeded)).then_some((index.get(), result))
@@ -200,7 +200,7 @@ impl Elections<'_> {
             is_unclean_allowed,
         );
         if self.kind == ElectionKind::Preferred {
-            update.prefer_first();
+            update.elect_preferred_replica();
         }
         let needs_answers = self.kind == ElectionKind::Unclean
             && update.needs_log_comparison()

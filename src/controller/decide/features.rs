@@ -21,7 +21,7 @@ use crate::decide::{Decision, Settings};
 
 /// Returns the record that sets a new cluster's feature level. Returns `None` if the cluster already has a level, or if the registered
 /// brokers and `nodes` together are fewer than the initial nodes. `nodes` maps a node's id to the highest level that the node supports.
-pub(super) fn first_level(
+pub(super) fn initial_level_record(
     settings: &Settings,
     image: &MetadataImage,
     mut nodes: BTreeMap<BrokerId, u16>,
@@ -39,7 +39,7 @@ pub(super) fn first_level(
 /// If `records` raise the feature level, adds records that disable restorable deletion, the schema registry and producing over HTTP.
 /// A feature is disabled only if it is newly available and the operator has not configured it.
 /// The reason: after an upgrade, deleting a topic must still free disk space, and clients must not gain a new way to write.
-pub(super) fn turn_off_at_upgrade(
+pub(super) fn disable_new_features_on_upgrade(
     settings: &Settings,
     image: &MetadataImage,
     records: &mut Vec<Record>,
@@ -79,7 +79,7 @@ pub fn update(
     let mut records = Vec::new();
     for update in &command.updates {
         let facts = if named.insert(&update.feature) {
-            update_one(image, update)
+            update_feature_level(image, update)
         } else {
             Err(FeatureErrorKind::Duplicate)
         };
@@ -101,7 +101,7 @@ pub fn update(
     Decision::last(records, Ok(()))
 }
 
-fn update_one(
+fn update_feature_level(
     image: &MetadataImage,
     update: &FeatureUpdate,
 ) -> Result<Vec<Record>, FeatureErrorKind> {

@@ -12,11 +12,11 @@ use super::Settings;
 use super::partitions::PartitionUpdate;
 use crate::command::NewTopic;
 
-const TARGET_FACTOR: usize = 3;
+const TARGET_REPLICATION_FACTOR: usize = 3;
 
 /// Returns the record that marks a new topic to get more replicas as brokers join. `factor` is the topic's initial replication factor.
-/// Only internal topics and the schema registry's topic qualify, and only with a default factor below `TARGET_FACTOR`.
-pub(super) fn start_record(
+/// Only internal topics and the schema registry's topic qualify, and only with a default factor below `TARGET_REPLICATION_FACTOR`.
+pub(super) fn start_growth_record(
     settings: &Settings,
     image: &MetadataImage,
     (id, topic): (TopicId, &NewTopic),
@@ -27,8 +27,9 @@ pub(super) fn start_record(
         || settings.replication_factor_default.is_some();
     let is_registry = topic.name == schemas::TOPIC
         && topic.configs.iter().any(|(key, _)| key == schemas::MANAGED);
-    let is_growing =
-        (is_internal(&topic.name) || is_registry) && !is_chosen && factor < TARGET_FACTOR;
+    let is_growing = (is_internal(&topic.name) || is_registry)
+        && !is_chosen
+        && factor < TARGET_REPLICATION_FACTOR;
     (is_growing && image.supports(Feature::Checkups)).then(|| {
         Condition::Growing {
             topic: id.to_bytes(),
@@ -48,7 +49,7 @@ pub(super) fn end(topic: TopicId) -> Record {
 }
 
 /// For the topics that are marked to gain replicas, starts reassignments that add one replica to partitions with too few replicas.
-/// Removes the mark from topics that have reached `TARGET_FACTOR`.
+/// Removes the mark from topics that have reached `TARGET_REPLICATION_FACTOR`.
 pub(super) fn add_replicas(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     let takes_replicas = |it: &&BrokerImage| {
         it.is_active()
@@ -68,7 +69,7 @@ pub(super) fn add_replicas(settings: &Settings, image: &MetadataImage) -> Vec<Re
         let is_short = |topic: &&TopicImage| {
             topic
                 .partitions()
-                .any(|(_, it)| it.settled_count() < TARGET_FACTOR)
+                .any(|(_, it)| it.settled_count() < TARGET_REPLICATION_FACTOR)
         };
         let Some(topic) = image.topics().by_id(id).map(|it| &**it).filter(is_short) else {
             records.push(end(id));
@@ -125,5 +126,7 @@ fn wanted_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
     };
     chosen(own)
         .or_else(|| chosen(broker_keys::DEFAULT_REPLICATION_FACTOR.name))
-        .map_or(TARGET_FACTOR, |it: usize| it.min(TARGET_FACTOR))
+        .map_or(TARGET_REPLICATION_FACTOR, |it: usize| {
+            it.min(TARGET_REPLICATION_FACTOR)
+        })
 }

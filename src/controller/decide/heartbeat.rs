@@ -13,7 +13,7 @@ use ottla_storage::ids::DirectoryId;
 use crate::Sessions;
 use crate::command::{ChangeBrokerError, Heartbeat, HeartbeatAnswer};
 use crate::decide::brokers::{
-    change_record, fence, registration, shut_down, unfence, update_partitions,
+    broker_change_record, fence, registration, shut_down, unfence, update_partitions,
 };
 use crate::decide::partitions::Candidates;
 use crate::decide::{Decision, Settings};
@@ -34,7 +34,11 @@ pub(super) fn handle_heartbeat(
         let records = remove_failed_directories(settings, image, broker, failed);
         return Decision {
             records,
-            outcome: Ok(answer(broker, command.applied, current_state(broker))),
+            outcome: Ok(heartbeat_answer(
+                broker,
+                command.applied,
+                current_state(broker),
+            )),
             is_last: false,
         };
     }
@@ -47,7 +51,7 @@ pub(super) fn handle_heartbeat(
     };
     Decision {
         records,
-        outcome: Ok(answer(broker, command.applied, next)),
+        outcome: Ok(heartbeat_answer(broker, command.applied, next)),
         is_last,
     }
 }
@@ -97,7 +101,7 @@ fn next_state(
     }
 }
 
-fn answer(broker: &BrokerImage, applied: ImageVersion, next: State) -> HeartbeatAnswer {
+fn heartbeat_answer(broker: &BrokerImage, applied: ImageVersion, next: State) -> HeartbeatAnswer {
     HeartbeatAnswer {
         is_caught_up: is_caught_up(broker, applied),
         is_fenced: matches!(next, State::Fenced | State::ShutDown),
@@ -146,7 +150,7 @@ fn remove_failed_directories(
             .iter()
             .filter(|dir| !failed.contains(dir));
         let left = left.map(|dir| dir.uuid().into_bytes()).collect();
-        records.push(change_record(broker, |change| {
+        records.push(broker_change_record(broker, |change| {
             change.directories = Some(left)
         }));
     }

@@ -32,7 +32,7 @@ pub(super) fn alter(
     if let Err(error) = registration(image, command.broker, command.epoch) {
         return Decision::last(Vec::new(), Err(error));
     }
-    let mut alteration = Alteration {
+    let mut alteration = IsrChanges {
         settings,
         image,
         sender: command.broker,
@@ -51,7 +51,7 @@ pub(super) fn alter(
 }
 
 /// The working state for one `AlterPartition` request.
-struct Alteration<'a> {
+struct IsrChanges<'a> {
     settings: &'a Settings,
     image: &'a MetadataImage,
     sender: BrokerId,
@@ -59,7 +59,7 @@ struct Alteration<'a> {
     seen: BTreeSet<(TopicId, i32)>,
 }
 
-impl Alteration<'_> {
+impl IsrChanges<'_> {
     fn alter_partition(
         &mut self,
         id: TopicId,
@@ -74,14 +74,14 @@ impl Alteration<'_> {
         let index = PartitionIndex::from_wire(wanted.partition);
         let found = index.and_then(|index| Some((index, topic.partition(index)?)));
         let (index, partition) = found.ok_or(AlterPartitionError::UnknownPartition)?;
-        self.check_epochs(partition, wanted)?;
+        self.check_leader_and_epochs(partition, wanted)?;
         let is_proposed = |id: BrokerId| wanted.isr.iter().any(|(it, _)| *it == id.get());
         let is_granted = partition.is_handing_over && !is_proposed(self.sender);
         let mut update = PartitionUpdate::of(self.settings, self.image, topic, partition);
         if is_granted {
             update.grant_handover();
         } else {
-            update.set_isr(&check_members(partition, self.sender, wanted)?);
+            update.set_isr(&validate_proposed_isr(partition, self.sender, wanted)?);
         }
         update.set_recovery_state(check_recovery_state(partition, wanted)?);
         if self.records.len() >= STEP_RECORDS_MAX {
@@ -104,7 +104,7 @@ impl Alteration<'_> {
         }
     }
 
-    fn check_epochs(
+    fn check_leader_and_epochs(
         &self,
         partition: &PartitionImage,
         wanted: &AlterPartitionOne,
@@ -162,7 +162,7 @@ impl Alteration<'_> {
 }
 
 /// Returns the proposed ISR, provided that it consists of distinct replicas and includes the leader.
-fn check_members(
+fn validate_proposed_isr(
     partition: &PartitionImage,
     leader: BrokerId,
     wanted: &AlterPartitionOne,

@@ -26,17 +26,17 @@ use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
 /// After a topic is restored, the metadata remembers its deletion until this long past `kept_until`, so that transactions that were open at
 /// the deletion can end. The value is four times the default of `transaction.max.timeout.ms`.
-const TRANSACTIONS_END_WITHIN: Duration = Duration::from_hours(1);
+const OPEN_TRANSACTION_GRACE: Duration = Duration::from_hours(1);
 /// How long the metadata remembers that a topic was purged. A broker that is down for longer does not learn of the purge, and sets the
 /// topic's logs aside instead of deleting them.
-const PURGE_REMEMBERED: Duration = Duration::from_hours(7 * 24);
+const PURGE_RECORD_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// If the metadata remembers more purged topics than this, the oldest are forgotten early, provided that all brokers are running.
-const PURGES_MAX: usize = 1000;
+const PURGE_RECORDS_MAX: usize = 1000;
 /// The metadata remembers a purged topic for at least this long, so that the running brokers and their coordinators can clean up.
-const PURGE_REMEMBERED_MIN: Duration = Duration::from_mins(5);
+const PURGE_RECORD_RETENTION_MIN: Duration = Duration::from_mins(5);
 
 /// Returns the record that deletes a topic but keeps it restorable, or `None` if the topic should be removed immediately.
-pub(super) fn keep(
+pub(super) fn restorable_deletion_record(
     settings: &Settings,
     image: &MetadataImage,
     topic: &DeletedTopic,
@@ -65,7 +65,7 @@ pub(super) fn keep(
 /// The topics whose recorded deletion has expired by `now`. The controller purges such a topic if it is still restorable.
 /// If the topic was already purged or restored, the controller removes the deletion from the metadata.
 pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = TopicId> {
-    let surplus = surplus_purges(image, now);
+    let surplus = purges_to_forget_early(image, now);
     let expired = image.deletions().iter().filter(move |deletion| {
         if deletion.topic.is_some() {
             return deletion.kept_until <= now;
@@ -74,20 +74,20 @@ pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = T
             return true;
         }
         let longer = if image.is_purged(deletion.id) {
-            PURGE_REMEMBERED
+            PURGE_RECORD_RETENTION
         } else {
-            TRANSACTIONS_END_WITHIN
+            OPEN_TRANSACTION_GRACE
         };
         deletion.kept_until.saturating_add(longer) <= now && deletion.unwritten().next().is_none()
     });
     expired.map(|deletion| deletion.id)
 }
 
-/// The oldest purged topics beyond `PURGES_MAX`. They are forgotten early, so that frequent deletions do not bloat the metadata.
+/// The oldest purged topics beyond `PURGE_RECORDS_MAX`. They are forgotten early, so that frequent deletions do not bloat the metadata.
 ///
 /// Nothing is forgotten early while a broker is down, because that broker must learn of all purges when it returns. The purge of the
 /// schema registry's topic is never forgotten early, because the registry relies on that entry to avoid reusing schema ids.
-fn surplus_purges(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
+fn purges_to_forget_early(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
     let are_all_running = image.brokers().iter().all(|broker| broker.is_active());
     if !are_all_running {
         return BTreeSet::new();
@@ -95,12 +95,13 @@ fn surplus_purges(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
     let is_purge =
         |it: &&Arc<Deletion>| it.topic.is_none() && image.topics().by_id(it.id).is_none();
     let mut purges: Vec<_> = image.deletions().iter().filter(is_purge).collect();
-    let surplus = purges.len().saturating_sub(PURGES_MAX);
+    let surplus = purges.len().saturating_sub(PURGE_RECORDS_MAX);
     if surplus == 0 {
         return BTreeSet::new();
     }
     let (oldest, ..) = purges.select_nth_unstable_by_key(surplus, |it| it.kept_until);
-    let has_settled = |it: &Deletion| it.kept_until.saturating_add(PURGE_REMEMBERED_MIN) <= now;
+    let has_settled =
+        |it: &Deletion| it.kept_until.saturating_add(PURGE_RECORD_RETENTION_MIN) <= now;
     let forgotten = oldest
         .iter()
         .filter(|it| has_settled(it) && *it.name != *schemas::TOPIC);

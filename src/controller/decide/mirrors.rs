@@ -26,7 +26,7 @@ use crate::command::{
 use crate::decide::{Decision, Draw, Settings, configs, kept, topics};
 
 /// How long a topic that a mirror has deleted stays restorable, unless the cluster keeps deleted topics for longer.
-const KEPT_AT_LEAST: Duration = Duration::from_hours(7 * 24);
+const DELETED_TOPIC_RETENTION_MIN: Duration = Duration::from_hours(7 * 24);
 
 pub(super) fn update(
     settings: &Settings,
@@ -34,7 +34,7 @@ pub(super) fn update(
     command: &UpdateMirror,
     draw: &mut Draw,
 ) -> Decision<Result<(), MirrorError>> {
-    let mut plan = Plan {
+    let mut plan = MirrorChangePlan {
         settings,
         name: &command.name,
         image: image.clone(),
@@ -65,14 +65,14 @@ pub(super) fn release_acls(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<
 }
 
 /// The records collected for a mirror change so far, and an image with those records applied.
-struct Plan<'a> {
+struct MirrorChangePlan<'a> {
     settings: &'a Settings,
     name: &'a str,
     image: MetadataImage,
     records: Vec<Record>,
 }
 
-impl Plan<'_> {
+impl MirrorChangePlan<'_> {
     fn update(
         &mut self,
         UpdateMirror { change, .. }: &UpdateMirror,
@@ -103,7 +103,7 @@ impl Plan<'_> {
         // Write the topics' states first. A large change spans several log entries, and a mirror must not appear promoted before
         // its topics.
         for (id, state) in &change.states {
-            self.set_state(*id, state)?;
+            self.set_topic_state(*id, state)?;
         }
         let before = self.image.clone();
         for id in &change.addition.keep {
@@ -121,14 +121,14 @@ impl Plan<'_> {
                         .topics()
                         .by_name(&topic.name)
                         .and_then(|it| i16::try_from(it.replication_factor()).ok());
-                    self.create(topic, state, factor.or(replication_factor), draw)?;
+                    self.create_mirrored_topic(topic, state, factor.or(replication_factor), draw)?;
                 }
                 _ => self.align_with_source(topic, draw)?,
             }
         }
 
         if change.is_removal {
-            self.remove()?;
+            self.remove_mirror()?;
         }
         Ok(())
     }
@@ -161,10 +161,10 @@ impl Plan<'_> {
                 .iter()
                 .map(|it| Record::of_mirror_history(name, it)),
         );
-        self.add(records);
+        self.add_records(records);
     }
 
-    fn add(&mut self, records: Vec<Record>) {
+    fn add_records(&mut self, records: Vec<Record>) {
         // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
         let _ = self.image.apply_records(&records);
         self.records.extend(records);
@@ -205,18 +205,24 @@ impl Plan<'_> {
             id: topic.id(),
             name: topic.name().to_string(),
         };
-        let deletion = kept::keep(self.settings, &self.image, &topic, now, KEPT_AT_LEAST)
-            .ok_or(MirrorError::Outdated)?;
+        let deletion = kept::restorable_deletion_record(
+            self.settings,
+            &self.image,
+            &topic,
+            now,
+            DELETED_TOPIC_RETENTION_MIN,
+        )
+        .ok_or(MirrorError::Outdated)?;
         let protection = Record::Config {
             resource: Resource::Topic(id),
             key: DELETE_PROTECTION.to_owned(),
             value: Some("true".to_owned()),
         };
-        self.add([deletion, protection].into_iter().chain(release).collect());
+        self.add_records([deletion, protection].into_iter().chain(release).collect());
         Ok(())
     }
 
-    fn create(
+    fn create_mirrored_topic(
         &mut self,
         source: &SourceTopic,
         state: &MirroredTopic,
@@ -241,7 +247,7 @@ impl Plan<'_> {
         );
         let (created, mut records) = created.map_err(|error| topic_error(&source.name, error))?;
         records.push(Record::of_mirrored_topic(created.id, state));
-        self.add(beginning_in(epoch, records));
+        self.add_records(beginning_in(epoch, records));
         Ok(())
     }
 
@@ -271,7 +277,7 @@ impl Plan<'_> {
                 });
             }
             (Some(state), None) => {
-                self.add(vec![Record::of_mirrored_topic(id, state)]);
+                self.add_records(vec![Record::of_mirrored_topic(id, state)]);
                 let leader_epoch = self.raise_leader_epochs(&topic, epoch)?;
                 // Invariant R9: record an unclean election. The local topic may have committed records that its new source never
                 // received, and followers may remove committed records from their logs only after an unclean election.
@@ -282,7 +288,7 @@ impl Plan<'_> {
                         partition: index.get(),
                         leader_epoch,
                     });
-                self.add(elections.collect());
+                self.add_records(elections.collect());
             }
             (None, Some(writer)) if writer == self.name => {
                 if source.is_near_epochs_of(&topic) {
@@ -307,7 +313,7 @@ impl Plan<'_> {
                 too_large,
                 draw,
             );
-            self.add(beginning_in(
+            self.add_records(beginning_in(
                 epoch,
                 added.map_err(|error| topic_error(&source.name, error))?,
             ));
@@ -321,7 +327,7 @@ impl Plan<'_> {
             &source.settings_of_copy(&old, self.image.mirrors().is_standby(self.name)),
         )
         .map_err(|error| topic_error(&source.name, error))?;
-        self.add(configs::change_records(
+        self.add_records(configs::config_diff_records(
             &ConfigResource::Topic(id),
             &old,
             &new,
@@ -329,7 +335,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn set_state(&mut self, id: [u8; 16], new: &MirroredTopic) -> Result<(), MirrorError> {
+    fn set_topic_state(&mut self, id: [u8; 16], new: &MirroredTopic) -> Result<(), MirrorError> {
         let id = TopicId::from_wire(id).ok_or(MirrorError::Outdated)?;
         let old = self
             .image
@@ -350,13 +356,13 @@ impl Plan<'_> {
         }
         let next = new.promotion().map_or(0, |it| it.first_producer_id);
         if next > self.image.next_producer_id() {
-            self.add(vec![Record::ProducerIds {
+            self.add_records(vec![Record::ProducerIds {
                 broker: -1,
                 broker_epoch: -1,
                 next,
             }]);
         }
-        self.add(vec![Record::of_mirrored_topic(id, new)]);
+        self.add_records(vec![Record::of_mirrored_topic(id, new)]);
         if !is_same_phase {
             self.raise_leader_epochs(&topic, 0)?;
         }
@@ -367,12 +373,12 @@ impl Plan<'_> {
     fn raise_leader_epochs(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
         let raised = epochs::raise_topic(topic, least);
         let (leader_epoch, changes) = raised.map_err(|error| topic_error(topic.name(), error))?;
-        self.add(changes);
+        self.add_records(changes);
         Ok(leader_epoch)
     }
 
     /// Removes the mirror. Promoted topics keep their `MirroredTopic` state, which tells the source cluster's producer ids from local ids.
-    fn remove(&mut self) -> Result<(), MirrorError> {
+    fn remove_mirror(&mut self) -> Result<(), MirrorError> {
         let mut records = Vec::new();
         for (id, state) in self.image.mirrors().topics_of(self.name) {
             if !state.is_read_only() {
@@ -390,7 +396,7 @@ impl Plan<'_> {
             name: self.name.to_owned(),
             value: None,
         });
-        self.add(records);
+        self.add_records(records);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::command::{AlterNodes, NodeError};
 use crate::decide::{Decision, Settings, features};
 
 /// Automatically assigned node ids are higher than this, as in Kafka, so that they do not collide with ids that operators choose later.
-const CHOSEN_ID_MAX: i32 = 1000;
+const MANUAL_NODE_ID_MAX: i32 = 1000;
 
 /// Handles an `AlterNodes` command. For `AlterNodes::Reserve`, the outcome holds the reserved node id.
 pub(super) fn alter(
@@ -29,15 +29,17 @@ fn records_for_command(
     command: &AlterNodes,
 ) -> Result<(Vec<Record>, Option<BrokerId>), NodeError> {
     let records = match command {
-        AlterNodes::Begin(founders) => {
-            Vec::from_iter(features::first_level(settings, image, founders.clone()))
-        }
+        AlterNodes::Begin(founders) => Vec::from_iter(features::initial_level_record(
+            settings,
+            image,
+            founders.clone(),
+        )),
         _ if image.feature_level() == 0 => return Err(NodeError::NotBegun),
         _ if !image.supports(Feature::Nodes) => return Err(NodeError::Level),
-        AlterNodes::Describe(node, value) => store_description(image, *node, value)?,
+        AlterNodes::Describe(node, value) => node_description_records(image, *node, value)?,
         AlterNodes::Reserve(above, value) => {
             let node = unused_id(image, *above).ok_or(NodeError::NoIdLeft)?;
-            return Ok((store_description(image, node, value)?, Some(node)));
+            return Ok((node_description_records(image, node, value)?, Some(node)));
         }
         AlterNodes::Seats(seats) => {
             let seats = seats.iter();
@@ -48,7 +50,7 @@ fn records_for_command(
                         node,
                         NodeRecord {
                             seat,
-                            ..stored_or_default(image, node)
+                            ..node_record_or_default(image, node)
                         },
                     )
                 })
@@ -61,7 +63,7 @@ fn records_for_command(
     Ok((records, None))
 }
 
-fn store_description(
+fn node_description_records(
     image: &MetadataImage,
     node: BrokerId,
     value: &NodeRecord,
@@ -86,7 +88,7 @@ fn store_description(
             epoch: old.epoch.get(),
         }));
     }
-    let seat = stored_or_default(image, node).seat;
+    let seat = node_record_or_default(image, node).seat;
     records.extend(record_if_changed(
         image,
         node,
@@ -98,17 +100,20 @@ fn store_description(
     Ok(records)
 }
 
-/// Returns a node id higher than `above`, `CHOSEN_ID_MAX` and the id of every known node, including decommissioned nodes.
+/// Returns a node id higher than `above`, `MANUAL_NODE_ID_MAX` and the id of every known node, including decommissioned nodes.
 fn unused_id(image: &MetadataImage, above: BrokerId) -> Option<BrokerId> {
     let brokers = image.brokers().iter().map(|broker| broker.id);
     let known = brokers
         .chain(image.nodes().map(|(id, _)| id))
         .chain(image.configs().brokers());
-    let highest = known.fold(above, BrokerId::max).get().max(CHOSEN_ID_MAX);
+    let highest = known
+        .fold(above, BrokerId::max)
+        .get()
+        .max(MANUAL_NODE_ID_MAX);
     BrokerId::from_wire(highest.checked_add(1)?)
 }
 
-fn stored_or_default(image: &MetadataImage, node: BrokerId) -> NodeRecord {
+fn node_record_or_default(image: &MetadataImage, node: BrokerId) -> NodeRecord {
     image.node(node).cloned().unwrap_or_default()
 }
 

@@ -79,7 +79,7 @@ impl<'a> Candidates<'a> {
     }
 
     /// Whether the broker should get leaderships. A drained, decommissioned, slow or unreachable broker leads only as a last resort.
-    pub(super) fn is_wanted(self, broker: BrokerId) -> bool {
+    pub(super) fn should_get_leaderships(self, broker: BrokerId) -> bool {
         self.image.assignments(broker) == Assignments::All
             && self
                 .image
@@ -187,7 +187,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Elects the preferred replica if it is eligible, even if the partition has another leader.
-    pub(super) const fn prefer_first(&mut self) {
+    pub(super) const fn elect_preferred_replica(&mut self) {
         self.is_first_preferred = true;
     }
 
@@ -203,7 +203,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Like [`Self::leave_isr`], but does nothing if the ISR would fall below `min.insync.replicas`.
     /// Below that minimum, `acks=all` writes would fail instead of waiting for the broker.
-    pub(super) fn leave_isr_if_spare(&mut self, broker: BrokerId) {
+    pub(super) fn leave_isr_if_above_minimum(&mut self, broker: BrokerId) {
         if self.isr.len() > self.min_isr() {
             self.leave_isr(broker);
         }
@@ -234,7 +234,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Makes a replica the leader in a new leader epoch, whether or not it is eligible.
-    pub(super) const fn appoint(&mut self, broker: BrokerId) {
+    pub(super) const fn force_leader(&mut self, broker: BrokerId) {
         self.appointed = Some(broker);
     }
 
@@ -273,9 +273,13 @@ impl<'a> PartitionUpdate<'a> {
         }
         let adding = std::mem::take(&mut self.adding);
         self.removing.clear();
-        let has_intact = |update: &Self| update.members().any(|id| !update.is_damaged(id));
+        let has_intact = |update: &Self| {
+            update
+                .isr_and_elr_members()
+                .any(|id| !update.is_damaged(id))
+        };
         let had_intact = has_intact(self);
-        let drops_member = self.members().any(|id| adding.contains(&id));
+        let drops_member = self.isr_and_elr_members().any(|id| adding.contains(&id));
         for list in [&mut self.replicas, &mut self.isr, &mut self.elr] {
             list.retain(|id| !adding.contains(id));
         }
@@ -313,8 +317,8 @@ impl<'a> PartitionUpdate<'a> {
     ) -> Option<PartitionRecords> {
         match self.appointed {
             Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
-            Some(leader) => self.lead_uncleanly(leader),
-            None => self.settle_or_ask_leader(topic),
+            Some(leader) => self.set_unclean_leader(leader),
+            None => self.elect_or_request_handover(topic),
         }
         let old = self.old;
         let changed = |new: &[BrokerId], old: &[BrokerId]| {
@@ -359,13 +363,13 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Derives the final ISR, ELR and leader, and completes a reassignment if possible.
-    fn settle(&mut self, topic: TopicId) {
+    fn derive_isr_and_leader(&mut self, topic: TopicId) {
         self.eject_damaged();
         self.complete_reassignment();
         self.eject_full();
         self.eject_sidelined(topic);
         self.update_elr();
-        if !self.keeps_full_coordinator(topic) {
+        if !self.coordinator_stays_on_full_disk(topic) {
             self.elect();
         }
     }
@@ -401,7 +405,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// The members of the ISR followed by the members of the ELR, without the replicas that this update marks as `unclean`.
-    fn members(&self) -> impl Iterator<Item = BrokerId> {
+    fn isr_and_elr_members(&self) -> impl Iterator<Item = BrokerId> {
         let members = self.isr.iter().chain(&self.elr).copied();
         members.filter(|id| !self.unclean.contains(id))
     }
@@ -414,11 +418,15 @@ impl<'a> PartitionUpdate<'a> {
         if damaged.is_empty() {
             return;
         }
-        if !self.members().any(|id| self.is_active_and_online(id)) {
+        if !self
+            .isr_and_elr_members()
+            .any(|id| self.is_active_and_online(id))
+        {
             let leader = self.leader.filter(|leader| self.isr.contains(leader));
             let is_available = |id: &BrokerId| self.is_available(*id);
             let leader = leader.filter(is_available);
-            let Some(last) = leader.or_else(|| self.members().find(is_available)) else {
+            let Some(last) = leader.or_else(|| self.isr_and_elr_members().find(is_available))
+            else {
                 return;
             };
             damaged.retain(|id| *id != last);
@@ -476,12 +484,12 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Whether the leader of an internal topic keeps leading although its disk is full. As the leader, the replica can still append the
     /// coordinator's records. As a follower it could not, and while it is needed in the ISR, a new leader could commit nothing.
-    fn keeps_full_coordinator(&self, topic: TopicId) -> bool {
+    fn coordinator_stays_on_full_disk(&self, topic: TopicId) -> bool {
         let stays = |id: BrokerId| {
             self.is_full(id)
                 && self.isr.contains(&id)
                 && self.is_active_and_online(id)
-                && self.candidates.is_wanted(id)
+                && self.candidates.should_get_leaderships(id)
         };
         let topics = self.candidates.image.topics();
         self.leader.is_some_and(stays)
@@ -553,7 +561,7 @@ impl<'a> PartitionUpdate<'a> {
         if self.candidates.can_describe_logs() {
             self.update_last_known_elr(last_leader);
         } else {
-            self.remember_leader(last_leader);
+            self.update_legacy_last_known_elr(last_leader);
         }
     }
 
@@ -574,7 +582,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Updates the last known ELR as feature levels below 7 require. At those levels the list holds only the last leader, because that
     /// replica probably has the longest log.
-    fn remember_leader(&mut self, last_leader: Option<BrokerId>) {
+    fn update_legacy_last_known_elr(&mut self, last_leader: Option<BrokerId>) {
         if let Some(leader) = last_leader {
             self.last_known_elr = vec![leader];
         }
@@ -590,7 +598,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn elect(&mut self) {
-        let is_wanted = |id: &BrokerId| self.candidates.is_wanted(*id);
+        let is_wanted = |id: &BrokerId| self.candidates.should_get_leaderships(*id);
         let is_fit = |id: BrokerId| {
             self.is_electable(id) && !(self.is_full(id) && self.has_candidate_with_space())
         };
@@ -605,15 +613,15 @@ impl<'a> PartitionUpdate<'a> {
             .or(stays)
             .or_else(|| self.first_replica_where(|_, id| is_fit(id)));
         if let Some(leader) = fit.or_else(|| self.first_replica_where(Self::can_lead)) {
-            self.take_lead(leader);
-        } else if let Some(unclean) = self.unclean_winner() {
-            self.lead_uncleanly(unclean);
+            self.set_clean_leader(leader);
+        } else if let Some(unclean) = self.choose_unclean_leader() {
+            self.set_unclean_leader(unclean);
         } else {
             self.leader = None;
         }
     }
 
-    fn lead_uncleanly(&mut self, leader: BrokerId) {
+    fn set_unclean_leader(&mut self, leader: BrokerId) {
         self.leader = Some(leader);
         self.isr = vec![leader];
         self.elr.clear();
@@ -621,7 +629,7 @@ impl<'a> PartitionUpdate<'a> {
         self.recovery_state = RecoveryState::Recovering;
     }
 
-    fn take_lead(&mut self, leader: BrokerId) {
+    fn set_clean_leader(&mut self, leader: BrokerId) {
         self.leader = Some(leader);
         if self.isr.contains(&leader) {
             return;
@@ -641,7 +649,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Chooses a leader from outside the ISR and the ELR. Returns `None` if the logs must be compared first. If both sets are empty, the
     /// last known leader is preferred. Any other available replica is chosen only if unclean elections are allowed.
-    fn unclean_winner(&self) -> Option<BrokerId> {
+    fn choose_unclean_leader(&self) -> Option<BrokerId> {
         if self.needs_log_comparison() {
             return None;
         }

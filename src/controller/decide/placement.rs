@@ -19,13 +19,13 @@ use crate::decide::Draw;
 
 /// A list of brokers that are selected in round-robin order.
 #[derive(Debug, Default)]
-struct Ring {
+struct BrokerRing {
     brokers: Vec<BrokerId>,
     start: usize,
     taken: usize,
 }
 
-impl Ring {
+impl BrokerRing {
     fn take(&mut self) -> Option<BrokerId> {
         if self.taken >= self.brokers.len() {
             return None;
@@ -46,17 +46,17 @@ impl Ring {
 
 #[derive(Debug, Default)]
 struct Rack {
-    unfenced: Ring,
-    fenced: Ring,
+    unfenced: BrokerRing,
+    fenced: BrokerRing,
 }
 
 /// Chooses the replicas for one partition at a time.
 #[derive(Debug)]
 pub(super) struct Placer {
     racks: Vec<Rack>,
-    full: Ring,
+    full: BrokerRing,
     /// The brokers with full disks whose rack has no usable broker with free space. `full` holds the other brokers with full disks.
-    full_racks: Ring,
+    full_racks: BrokerRing,
     cordoned_count: usize,
     start: usize,
     unfenced_count: usize,
@@ -85,7 +85,7 @@ impl Placer {
             Vacancy::Full
         };
         let has_leaders = active(best).any(|it| it == Assignments::All);
-        let (mut full, mut cordoned_count) = (Ring::default(), 0);
+        let (mut full, mut cordoned_count) = (BrokerRing::default(), 0);
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in image.brokers().iter() {
             let assignments = assignments_of(broker.id);
@@ -110,7 +110,7 @@ impl Placer {
             };
             ring.brokers.push(broker.id);
         }
-        let mut full_racks = Ring::default();
+        let mut full_racks = BrokerRing::default();
         let is_in_full_rack = |id: &mut BrokerId| {
             let broker = image.brokers().find(*id);
             broker.is_some_and(|it| !racks.contains_key(&it.rack.as_deref()))
@@ -139,13 +139,13 @@ impl Placer {
     /// The number of brokers that count for the default replication factor. Full and cordoned brokers are included, because a temporary
     /// condition must not lower a topic's factor permanently.
     pub(super) fn broker_count(&self) -> usize {
-        self.striped_count()
+        self.count_brokers_in_racks()
             + self.full.brokers.len()
             + self.full_racks.brokers.len()
             + self.cordoned_count
     }
 
-    fn striped_count(&self) -> usize {
+    fn count_brokers_in_racks(&self) -> usize {
         let of = |rack: &Rack| rack.unfenced.brokers.len() + rack.fenced.brokers.len();
         self.racks.iter().map(of).sum()
     }
@@ -202,7 +202,8 @@ impl Placer {
         // This applies to one replica, and only if the partition has at least two other replicas.
         let needs_rack =
             replication_factor > self.racks.len().max(2) && !self.full_racks.brokers.is_empty();
-        let striped = (replication_factor - usize::from(needs_rack)).min(self.striped_count());
+        let striped =
+            (replication_factor - usize::from(needs_rack)).min(self.count_brokers_in_racks());
         while replicas.len() < striped {
             at = at.wrapping_add(1) % self.racks.len();
             if let Some(rack) = self.racks.get_mut(at) {

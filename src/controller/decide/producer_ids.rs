@@ -7,7 +7,7 @@ use crate::command::{AllocateError, ProducerIdBlock};
 use crate::decide::{Decision, brokers};
 
 /// The number of producer ids that a broker gets with one request.
-const BLOCK_COUNT: i32 = 1_000;
+const IDS_PER_BLOCK: i32 = 1_000;
 
 /// Allocates the next block of producer ids to `broker`, provided that `epoch` is the broker's current epoch.
 pub(super) fn allocate(
@@ -19,7 +19,7 @@ pub(super) fn allocate(
         return Decision::last(Vec::new(), Err(error.into()));
     }
     let first = image.next_producer_id();
-    let Some(next) = first.checked_add(i64::from(BLOCK_COUNT)) else {
+    let Some(next) = first.checked_add(i64::from(IDS_PER_BLOCK)) else {
         return Decision::last(Vec::new(), Err(AllocateError::NoneLeft));
     };
     let record = Record::ProducerIds {
@@ -31,7 +31,7 @@ pub(super) fn allocate(
         vec![record],
         Ok(ProducerIdBlock {
             first,
-            count: BLOCK_COUNT,
+            count: IDS_PER_BLOCK,
         }),
     )
 }

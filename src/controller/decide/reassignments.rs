@@ -28,7 +28,7 @@ pub(super) fn alter(
     for wanted in &command.partitions {
         let is_new = named.insert((&wanted.topic, wanted.partition));
         let result = if is_new {
-            alter_one(settings, image, wanted, command.allows_other_factor)
+            reassign_partition(settings, image, wanted, command.allows_other_factor)
         } else {
             Err(ReassignError::Duplicate {
                 topic: wanted.topic.clone(),
@@ -69,7 +69,7 @@ pub(super) fn alter(
     Decision::last(records, outcome)
 }
 
-fn alter_one(
+fn reassign_partition(
     settings: &Settings,
     image: &MetadataImage,
     wanted: &Reassignment,

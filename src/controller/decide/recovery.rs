@@ -95,7 +95,7 @@ pub(crate) fn current_report<'a>(
 }
 
 /// The replicas that were last known to hold all acknowledged records.
-fn members(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+fn last_complete_replicas(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
     partition
         .last_known_elr
         .iter()
@@ -104,7 +104,7 @@ fn members(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
 }
 
 /// The logs to compare in an unclean recovery: one for each available replica that has a current report in `reports`.
-fn candidates<'a>(
+fn candidate_logs<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
     reports: &'a [LogReport],
@@ -115,8 +115,8 @@ fn candidates<'a>(
         let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
         log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
         log.is_in_doubt = it.is_in_doubt;
-        log.is_member = members(partition).any(|id| id == it.broker);
-        log.is_wanted = Candidates::new(image).is_wanted(it.broker);
+        log.is_member = last_complete_replicas(partition).any(|id| id == it.broker);
+        log.is_wanted = Candidates::new(image).should_get_leaderships(it.broker);
         (it.broker, log)
     });
     logs.collect()
@@ -148,7 +148,7 @@ pub(crate) fn replica_to_elect(
     if partition.leader.is_some() || !partition.isr.is_empty() {
         return None;
     }
-    let logs = candidates(image, partition, reports);
+    let logs = candidate_logs(image, partition, reports);
     let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
 
     let all_active_answered = available_replicas(image, partition).all(has_answered);
@@ -161,7 +161,7 @@ pub(crate) fn replica_to_elect(
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
     let is_complete = logs.len() == partition.replicas.len()
         || (has_credible_member
-            && members(partition).all(has_answered)
+            && last_complete_replicas(partition).all(has_answered)
             && all_active_answered
             && is_grace_over);
     let has_synced_member = has_synced_member(partition, policy, &logs);
@@ -192,9 +192,9 @@ pub(crate) fn lossless_partitions(
         let topic = image.topics().by_id(one.topic)?;
         let partition = topic.partition(one.partition)?;
         let policy = Policy::of(settings, image, topic, partition, command.is_chosen);
-        let logs = candidates(image, partition, &one.reports);
-        let has_all_members =
-            members(partition).all(|id| logs.iter().any(|(broker, _)| *broker == id));
+        let logs = candidate_logs(image, partition, &one.reports);
+        let has_all_members = last_complete_replicas(partition)
+            .all(|id| logs.iter().any(|(broker, _)| *broker == id));
         let has_sound_member = logs
             .iter()
             .any(|(_, log)| log.is_member && log.is_sound(partition.leader_epoch));
@@ -225,7 +225,8 @@ pub(super) fn recover(
         if let Some(leader) = replica_to_elect(image, partition, policy, &logs.reports, logs.waited)
         {
             let place = (&**topic, logs.partition, &**partition);
-            let elected = appoint(settings, image, place, leader, policy.is_unclean_allowed);
+            let elected =
+                forced_election_records(settings, image, place, leader, policy.is_unclean_allowed);
             records.extend(elected.into_iter().flat_map(|(records, _)| records));
         }
     }
@@ -267,13 +268,13 @@ fn elect_named_replica(
     if !available_replicas(image, partition).any(|id| id == leader) {
         return Err(ElectReplicaError::NotAvailable(leader));
     }
-    appoint(settings, image, (topic, index, partition), leader, true)
+    forced_election_records(settings, image, (topic, index, partition), leader, true)
         .ok_or(ElectReplicaError::NoEpochLeft)
 }
 
 /// Elects `leader`, and returns the metadata records and the new leader epoch. With `is_chosen`, the election is recorded as unclean,
 /// which lets followers truncate committed records that the new leader lacks.
-fn appoint(
+fn forced_election_records(
     settings: &Settings,
     image: &MetadataImage,
     (topic, index, partition): (&TopicImage, PartitionIndex, &PartitionImage),
@@ -281,7 +282,7 @@ fn appoint(
     is_chosen: bool,
 ) -> Option<(Vec<Record>, LeaderEpoch)> {
     let mut update = PartitionUpdate::of(settings, image, topic, partition);
-    update.appoint(leader);
+    update.force_leader(leader);
     let change = update.build(topic.id(), index)?.change;
     let epoch = LeaderEpoch::from_wire(change.leader_epoch)?;
     let election = Record::UncleanElection {

@@ -42,7 +42,7 @@ fn records_for_change(
     let mut records = Vec::new();
     match change {
         RemoteChange::Claim { id, now_ms } => {
-            check_id(id)?;
+            check_store_id(id)?;
             if store.id.is_none() {
                 (store.id, store.swept_at_ms) = (Some(id.clone()), *now_ms);
             }
@@ -69,7 +69,7 @@ fn records_for_change(
                 .ok_or(RemoteError::Invalid)?;
             records.push(Record::of_remote_log(
                 key,
-                changed_log(image, &store, key, *leader_epoch, change)?,
+                remote_log_after_change(image, &store, key, *leader_epoch, change)?,
             ));
             // After a quorum recovery, the leader may have found uploads that the metadata had lost, so the remote log may now end
             // beyond the local log. The local log has accepted no writes since the recovery. A new leader epoch makes the leader
@@ -144,15 +144,17 @@ fn records_for_change(
             }));
         }
         _ if !image.supports(Feature::Stamps) => return Err(RemoteError::StampsLevel),
-        RemoteChange::Stamp { base, next } => return history::stamp(image, *base, *next),
-        RemoteChange::Overtake(partitions) => return Ok(history::overtake(image, partitions)),
+        RemoteChange::Stamp { base, next } => return history::replace_stamp(image, *base, *next),
+        RemoteChange::Overtake(partitions) => {
+            return Ok(history::mark_overtaken(image, partitions));
+        }
         RemoteChange::Attach {
             id,
             generation,
             tiered,
-        } => return history::attach(settings, image, id, *generation, tiered),
+        } => return history::attach_store_prefix(settings, image, id, *generation, tiered),
         RemoteChange::BeginRestore(topic) => return restore::begin(settings, image, topic, draw),
-        RemoteChange::ThawRestore(topic) => return restore::thaw(image, *topic),
+        RemoteChange::ThawRestore(topic) => return restore::start_copying(image, *topic),
         RemoteChange::FinishRestore {
             topic,
             ends,
@@ -162,12 +164,12 @@ fn records_for_change(
     Ok(records)
 }
 
-fn check_id(id: &str) -> Result<(), RemoteError> {
+fn check_store_id(id: &str) -> Result<(), RemoteError> {
     let is_valid = !id.is_empty() && id.bytes().all(|it| it.is_ascii_alphanumeric());
     is_valid.then_some(()).ok_or(RemoteError::Invalid)
 }
 
-fn changed_log(
+fn remote_log_after_change(
     image: &MetadataImage,
     store: &RemoteStore,
     (topic, index): (TopicId, PartitionIndex),

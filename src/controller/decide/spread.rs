@@ -19,7 +19,7 @@ use crate::decide::partitions::PartitionUpdate;
 use crate::decide::{STEP_RECORDS_MAX, Settings};
 
 /// The name of the setting that enables automatic balancing of replicas.
-pub(super) const BALANCE: &str = broker_keys::BALANCE_ENABLE.name;
+pub(super) const BALANCE_ENABLE_KEY: &str = broker_keys::BALANCE_ENABLE.name;
 /// The maximum number of partitions that balancing copies at the same time.
 const CONCURRENT_MOVES_MAX: usize = 8;
 
@@ -43,13 +43,16 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
 
 /// Returns the records that start automatic reassignments, for at most `STEP_RECORDS_MAX` partitions.
 /// Moving replicas off decommissioned brokers takes priority over balancing.
-pub(super) fn begin(
+pub(super) fn start_automatic_moves(
     settings: &Settings,
     image: &MetadataImage,
     sizes: Option<&LogSizes>,
 ) -> Vec<Record> {
     let mut moves = plan_moves(image, Extent::Needed, sizes).unwrap_or_default();
-    if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_stable(image)
+    if moves.is_empty()
+        && sizes.is_some()
+        && spreads_replicas(settings, image)
+        && is_ready_for_balancing(image)
     {
         moves = self::plan_moves(image, Extent::Even, sizes).unwrap_or_default();
         // A move that changes only the preferred leader copies no data, so it does not count towards `CONCURRENT_MOVES_MAX`.
@@ -78,7 +81,7 @@ pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
 }
 
 /// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in progress.
-fn is_stable(image: &MetadataImage) -> bool {
+fn is_ready_for_balancing(image: &MetadataImage) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     image.brokers().iter().all(|broker| broker.is_active())
         && partitions.all(|(_, one)| {

@@ -103,7 +103,7 @@ pub(super) fn create_one(
     for (index, replicas) in (0..).zip(&replicas) {
         records.push(new_partition(image, id, index, replicas));
     }
-    records.extend(super::growth::start_record(
+    records.extend(super::growth::start_growth_record(
         settings,
         image,
         (id, topic),
@@ -400,8 +400,15 @@ pub(super) fn delete(
     let deleted = resolved.iter().flatten();
     let records = deleted
         .map(|topic| {
-            let kept = now
-                .and_then(|now| kept::keep(settings, image, topic, now, std::time::Duration::ZERO));
+            let kept = now.and_then(|now| {
+                kept::restorable_deletion_record(
+                    settings,
+                    image,
+                    topic,
+                    now,
+                    std::time::Duration::ZERO,
+                )
+            });
             kept.unwrap_or_else(|| Record::TopicRemoval {
                 id: topic.id.to_bytes(),
             })
@@ -431,7 +438,9 @@ fn find_deletable_topic(
     // A standby cluster ignores `delete.protection` on mirrored topics: the value is copied from the source, and cannot be changed here.
     let writer = image.mirrors().writer_of(found.id());
     let is_copy_of_standby = writer.is_some_and(|it| image.mirrors().is_standby(it));
-    if !is_copy_of_standby && settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {
+    if !is_copy_of_standby
+        && settings.is_topic_config_true(image, found, topic_keys::DELETE_PROTECTION)
+    {
         return Err(DeleteTopicError::Protected);
     }
     Ok(DeletedTopic {

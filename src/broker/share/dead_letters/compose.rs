@@ -17,12 +17,12 @@ const UNPACKED_BYTES_MAX: usize = 128 << 20;
 /// Limits the memory for copied headers. If a record has more headers than this, its dead letter gets at most the record's key.
 const HEADERS_MAX: u32 = 1 << 19;
 /// A batch of several letters is no larger than this, whatever the topic allows.
-const BATCH_BYTES: usize = 1 << 20;
+const MULTI_LETTER_BATCH_BYTES_MAX: usize = 1 << 20;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct LetterBatchDraft {
     pub(super) group: GroupId,
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
@@ -34,7 +34,7 @@ pub(super) struct Draft {
 }
 
 #[derive(Debug)]
-pub(super) struct Composed {
+pub(super) struct LetterBatch {
     pub(super) batch: Vec<u8>,
     /// The batch contains the letters for all dead records below this offset.
     pub(super) end: i64,
@@ -44,7 +44,7 @@ pub(super) struct Composed {
 
 /// Which parts of the original record are copied into a dead letter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Content {
+enum CopiedParts {
     Nothing,
     Key,
     KeyAndHeaders,
@@ -65,8 +65,8 @@ struct OpenBatch {
 }
 
 impl OpenBatch {
-    fn finish(self, end: i64) -> Result<Composed, Error> {
-        Ok(Composed {
+    fn finish(self, end: i64) -> Result<LetterBatch, Error> {
+        Ok(LetterBatch {
             batch: self.builder.build()?,
             end,
             incomplete: self.incomplete,
@@ -74,10 +74,10 @@ impl OpenBatch {
     }
 }
 
-impl Draft {
+impl LetterBatchDraft {
     /// Builds a batch with as many dead letters as fit. `source` holds the batches with the original records.
     /// A record that is missing from `source` still gets a letter, but without the record's content.
-    pub(super) fn compose(&self, source: &[u8]) -> Result<Composed, Error> {
+    pub(super) fn compose(&self, source: &[u8]) -> Result<LetterBatch, Error> {
         let mut filling = OpenBatch {
             builder: BatchBuilder::new(),
             incomplete: Vec::new(),
@@ -98,7 +98,7 @@ impl Draft {
             while let Some((offset, death)) = pending.next_if(|(offset, _)| *offset < end) {
                 while records.next_if(|it| it.offset.get() < offset).is_some() {}
                 let record = records.peek().filter(|it| it.offset.get() == offset);
-                if !self.add(
+                if !self.try_add_letter(
                     &mut filling,
                     Letter {
                         offset,
@@ -111,7 +111,7 @@ impl Draft {
             }
         }
         for (offset, death) in pending {
-            if !self.add(
+            if !self.try_add_letter(
                 &mut filling,
                 Letter {
                     offset,
@@ -126,11 +126,11 @@ impl Draft {
     }
 
     /// Adds a letter to the batch. Returns `false` if the letter does not fit and must go into the next batch.
-    fn add(&self, filling: &mut OpenBatch, letter: Letter<'_>) -> Result<bool, Error> {
+    fn try_add_letter(&self, filling: &mut OpenBatch, letter: Letter<'_>) -> Result<bool, Error> {
         let mut content = match letter.record {
-            Some(record) if record.headers.count() > HEADERS_MAX => Content::Key,
-            Some(_) => Content::Whole,
-            None => Content::Nothing,
+            Some(record) if record.headers.count() > HEADERS_MAX => CopiedParts::Key,
+            Some(_) => CopiedParts::Whole,
+            None => CopiedParts::Nothing,
         };
         if filling.builder.record_count() == 0 {
             (filling.builder, content) = self.begin_batch(letter, content)?;
@@ -141,13 +141,13 @@ impl Draft {
             // Leave an eighth of the limit free, because the topic may compress the batch, and compression can enlarge data.
             let size_max = (self.batch_size_max() / 8 * 7)
                 .min(self.policy.record_size_max)
-                .min(BATCH_BYTES);
+                .min(MULTI_LETTER_BATCH_BYTES_MAX);
             if filling.builder.size_uncompressed() + size > size_max {
                 return Ok(false);
             }
             self.append(&mut filling.builder, letter, content)?;
         }
-        if self.copies_record && content != Content::Whole {
+        if self.copies_record && content != CopiedParts::Whole {
             filling.incomplete.push(letter.offset);
         }
         Ok(true)
@@ -164,14 +164,18 @@ impl Draft {
     fn begin_batch(
         &self,
         letter: Letter<'_>,
-        most: Content,
-    ) -> Result<(BatchBuilder, Content), Error> {
+        most: CopiedParts,
+    ) -> Result<(BatchBuilder, CopiedParts), Error> {
         let policy = &self.policy;
         let codecs = match &policy.compression {
             Some(codec) => std::slice::from_ref(codec),
             None => &[Compression::None, Compression::Zstd],
         };
-        let contents = [Content::Whole, Content::KeyAndHeaders, Content::Key];
+        let contents = [
+            CopiedParts::Whole,
+            CopiedParts::KeyAndHeaders,
+            CopiedParts::Key,
+        ];
         for content in contents.into_iter().filter(|it| *it <= most) {
             let plain = self.single_letter_batch(letter, content)?;
             if plain.size_uncompressed() - HEADER_SIZE
@@ -187,15 +191,15 @@ impl Draft {
             }
         }
         Ok((
-            self.single_letter_batch(letter, Content::Nothing)?,
-            Content::Nothing,
+            self.single_letter_batch(letter, CopiedParts::Nothing)?,
+            CopiedParts::Nothing,
         ))
     }
 
     fn single_letter_batch(
         &self,
         letter: Letter<'_>,
-        content: Content,
+        content: CopiedParts,
     ) -> Result<BatchBuilder, Error> {
         let mut builder = BatchBuilder::new();
         self.append(&mut builder, letter, content)?;
@@ -206,7 +210,7 @@ impl Draft {
         &self,
         builder: &mut BatchBuilder,
         letter: Letter<'_>,
-        content: Content,
+        content: CopiedParts,
     ) -> Result<(), Error> {
         let Letter {
             offset,
@@ -218,7 +222,7 @@ impl Draft {
             Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         }
         .to_owned();
-        if self.copies_record && content != Content::Whole {
+        if self.copies_record && content != CopiedParts::Whole {
             message.push_str(if record.is_some() {
                 TOO_LARGE
             } else {
@@ -226,8 +230,8 @@ impl Draft {
             });
         }
         let record_for = |part| record.filter(|_| content >= part);
-        let mut key = record_for(Content::Key).and_then(|it| it.key);
-        let mut value = record_for(Content::Whole).and_then(|it| it.value);
+        let mut key = record_for(CopiedParts::Key).and_then(|it| it.key);
+        let mut value = record_for(CopiedParts::Whole).and_then(|it| it.value);
         let unique_key;
         if self.policy.is_compacted && key.is_none() {
             unique_key = format!("{}:{}:{}:{offset}", self.group, self.topic, self.partition);
@@ -252,7 +256,7 @@ impl Draft {
             .into_iter()
             .zip(texts)
             .map(|(key, text)| (key.as_bytes(), Some(text.as_bytes())));
-        let own = record_for(Content::KeyAndHeaders)
+        let own = record_for(CopiedParts::KeyAndHeaders)
             .into_iter()
             .flat_map(|it| it.headers);
         let headers: Vec<_> = own.map(|it| (it.key, it.value)).chain(added).collect();

@@ -42,7 +42,7 @@ pub(super) fn prepare(
 
 /// The result of checking, before a downgrade, whether the cluster uses a feature in one particular way (a `Usage`).
 #[derive(Default)]
-struct Found {
+struct UsageCheck {
     /// The reason to reject the downgrade, or `None` if the cluster does not depend on the feature.
     refusal: Option<FeatureErrorKind>,
     /// The records that remove the feature's metadata. Even a safe downgrade writes these records, to remove metadata that nothing
@@ -50,7 +50,7 @@ struct Found {
     removals: Vec<Record>,
 }
 
-impl Found {
+impl UsageCheck {
     /// A result without removal records.
     const fn without_removals(refusal: Option<FeatureErrorKind>) -> Self {
         Self {
@@ -59,7 +59,7 @@ impl Found {
         }
     }
 
-    fn when(is_used: bool, refusal: FeatureErrorKind) -> Self {
+    fn refuse_if(is_used: bool, refusal: FeatureErrorKind) -> Self {
         Self::without_removals(is_used.then_some(refusal))
     }
 
@@ -73,75 +73,80 @@ impl Found {
     }
 }
 
-fn check_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
+fn check_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> UsageCheck {
     use FeatureErrorKind as E;
     match usage {
-        Usage::RecoveredQuorum => Found::when(image.is_recovered(), E::Recovered),
-        Usage::Handovers => Found::when(has_handovers(image), E::HandingOver),
-        Usage::Standby => Found::when(image.read_only().is_some(), E::ReadOnly),
-        Usage::Stamps => Found::when(needs_stamps(image), E::NeedsStamps),
-        Usage::Restores => Found::when(restore_needs_level(image), E::Restoring),
+        Usage::RecoveredQuorum => UsageCheck::refuse_if(image.is_recovered(), E::Recovered),
+        Usage::Handovers => UsageCheck::refuse_if(has_handovers(image), E::HandingOver),
+        Usage::Standby => UsageCheck::refuse_if(image.read_only().is_some(), E::ReadOnly),
+        Usage::Stamps => UsageCheck::refuse_if(
+            has_restoring_overtaken_or_excluded_topic(image),
+            E::NeedsStamps,
+        ),
+        Usage::Restores => UsageCheck::refuse_if(restore_blocks_downgrade(image), E::Restoring),
         Usage::TieredMirroredTopics => {
-            Found::when(tiers_mirrored_topic(image), E::TiersMirroredTopic)
+            UsageCheck::refuse_if(has_tiered_mirrored_topic(image), E::TiersMirroredTopic)
         }
-        Usage::MirrorLogins => Found::when(has_mirror_login(image), E::HasMirrorLogin),
-        Usage::Mirrors => Found::when(has_mirrors(image), E::HasMirrors),
-        Usage::ObjectStore => Found::when(uses_store(image), E::HasRemote),
+        Usage::MirrorLogins => {
+            UsageCheck::refuse_if(has_version_2_mirror_secret(image), E::HasMirrorLogin)
+        }
+        Usage::Mirrors => UsageCheck::refuse_if(has_mirrors(image), E::HasMirrors),
+        Usage::ObjectStore => UsageCheck::refuse_if(uses_object_store(image), E::HasRemote),
         Usage::SafestSettings => {
             let deleting = agreement::differences(image)
                 .find(|it| it.used.is_some() && it.name != agreement::SIDELINE_ENABLE);
-            Found::without_removals(deleting.map(|it| E::SettingsDiffer { setting: it.name }))
+            UsageCheck::without_removals(deleting.map(|it| E::SettingsDiffer { setting: it.name }))
         }
         Usage::Transactions => {
             let has_topic = image.topics().by_name(TRANSACTION_TOPIC).is_some();
-            Found::when(has_topic, E::LosesTransactions)
+            UsageCheck::refuse_if(has_topic, E::LosesTransactions)
         }
         Usage::NodeRecords => {
             let first = image.nodes().next();
-            Found::without_removals(first.map(|(node, _)| E::HasNodeRecord { node }))
+            UsageCheck::without_removals(first.map(|(node, _)| E::HasNodeRecord { node }))
         }
         Usage::Cordons => {
             let first = image.brokers().iter().find(|it| has_cordon(image, it.id));
-            Found::without_removals(first.map(|it| E::Cordoned { broker: it.id }))
+            UsageCheck::without_removals(first.map(|it| E::Cordoned { broker: it.id }))
         }
         Usage::Moves => {
             let count = count_reassigning_partitions(image);
-            Found::when(count > 0, E::Moving { count })
+            UsageCheck::refuse_if(count > 0, E::Moving { count })
         }
         Usage::LimitedBrokers => {
             let brokers = image.configs().brokers();
             let limited = brokers.filter(|id| image.assignments(*id) != Assignments::All);
             let count = limited.count();
-            Found::when(count > 0, E::Limited { count })
+            UsageCheck::refuse_if(count > 0, E::Limited { count })
         }
         Usage::GroupConfigs => {
             let (count, removals) = config_removals(image, is_group);
-            Found::removable(removals, E::Loses { count })
+            UsageCheck::removable(removals, E::Loses { count })
         }
         Usage::Subscriptions => {
             let (count, removals) =
                 config_removals(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
-            Found::removable(removals, E::LosesSubscriptions { count })
+            UsageCheck::removable(removals, E::LosesSubscriptions { count })
         }
         // Do not remove these settings twice. The downgrade also drops an older feature, whose check already removes them.
-        Usage::ShareSettings if !Feature::GroupConfigs.exists_at(wanted) => Found::default(),
-        Usage::RetrySettings if !Feature::ShareGroups.exists_at(wanted) => Found::default(),
+        Usage::ShareSettings if !Feature::GroupConfigs.exists_at(wanted) => UsageCheck::default(),
+        Usage::RetrySettings if !Feature::ShareGroups.exists_at(wanted) => UsageCheck::default(),
         Usage::ShareSettings => {
-            Found::removable(share_settings(image, wanted), E::LosesShareGroups)
+            UsageCheck::removable(share_setting_removals(image, wanted), E::LosesShareGroups)
         }
         Usage::RetrySettings => {
-            Found::removable(share_settings(image, wanted), E::LosesRetryDelays)
+            UsageCheck::removable(share_setting_removals(image, wanted), E::LosesRetryDelays)
         }
-        Usage::RegistrySettings => registry_settings(image),
-        Usage::KeptTopics => kept_topics(image),
+        Usage::RegistrySettings => check_registry_settings(image),
+        Usage::KeptTopics => check_kept_topics(image),
         Usage::SecurityRecords => {
-            Found::removable(image.security_records(false).collect(), E::LosesSecurity)
+            UsageCheck::removable(image.security_records(false).collect(), E::LosesSecurity)
         }
-        Usage::MoveThrottles => Found::when(
+        Usage::MoveThrottles => UsageCheck::refuse_if(
             image.move_throttles().next().is_some(),
             E::LosesMoveThrottles,
         ),
-        Usage::HttpProduce => http_produce_setting(image),
+        Usage::HttpProduce => check_http_produce_setting(image),
     }
 }
 
@@ -168,7 +173,7 @@ fn has_mirrors(image: &MetadataImage) -> bool {
             .any(|it| mirrors.writer_of(it.id()).is_some())
 }
 
-fn tiers_mirrored_topic(image: &MetadataImage) -> bool {
+fn has_tiered_mirrored_topic(image: &MetadataImage) -> bool {
     let mirrors = image.mirrors();
     mirrors
         .iter()
@@ -176,7 +181,7 @@ fn tiers_mirrored_topic(image: &MetadataImage) -> bool {
         .any(|(id, state)| state.is_read_only() && image.is_tiered(id))
 }
 
-fn needs_stamps(image: &MetadataImage) -> bool {
+fn has_restoring_overtaken_or_excluded_topic(image: &MetadataImage) -> bool {
     let mut settings = image
         .topics()
         .iter()
@@ -187,17 +192,17 @@ fn needs_stamps(image: &MetadataImage) -> bool {
 }
 
 /// Whether a topic is being restored from a backup while the cluster supports `Feature::Standby`. Such a restore may rely on that level.
-fn restore_needs_level(image: &MetadataImage) -> bool {
+fn restore_blocks_downgrade(image: &MetadataImage) -> bool {
     image.supports(Feature::Standby) && image.restoring_topics().next().is_some()
 }
 
-fn uses_store(image: &MetadataImage) -> bool {
+fn uses_object_store(image: &MetadataImage) -> bool {
     let kept = image.deletions().iter().map(|it| it.id);
     let mut topics = image.topics().iter().map(|it| it.id()).chain(kept);
     image.remote().backups().next().is_some() || topics.any(|id| image.is_tiered(id))
 }
 
-fn has_mirror_login(image: &MetadataImage) -> bool {
+fn has_version_2_mirror_secret(image: &MetadataImage) -> bool {
     let mut mirrors = image.mirrors().iter();
     mirrors.any(|(_, it)| it.secret.is_version_2())
 }
@@ -212,7 +217,7 @@ fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
 }
 
 /// Returns the records that remove each share group setting that needs a higher feature level than `wanted`.
-fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
+fn share_setting_removals(image: &MetadataImage, wanted: u16) -> Vec<Record> {
     let (_, mut removals) = config_removals(image, is_group);
     removals.retain(
         |it| matches!(it, Record::Config { key, .. } if share::level_of(key) > Some(wanted)),
@@ -222,15 +227,15 @@ fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
 
 /// Checks the schema registry's settings before a downgrade, which removes all of these settings.
 /// Only a topic setting with the value `true` blocks a safe downgrade, because it shows that clients depend on the registry.
-fn registry_settings(image: &MetadataImage) -> Found {
-    let mut found = Found::default();
+fn check_registry_settings(image: &MetadataImage) -> UsageCheck {
+    let mut found = UsageCheck::default();
     for (resource, values) in image.configs().iter() {
         for (key, value) in values {
             if is_topic_setting(key) && value == "true" {
                 found.refusal = Some(FeatureErrorKind::LosesRegistry);
             }
             if is_topic_setting(key) || key == registry::ENABLE {
-                found.removals.push(removal(resource, key));
+                found.removals.push(config_removal_record(resource, key));
             }
         }
     }
@@ -239,20 +244,23 @@ fn registry_settings(image: &MetadataImage) -> Found {
 
 /// Checks `http.produce` before a downgrade, which removes the setting. Any value blocks a safe downgrade except `off`, which an upgrade
 /// sets automatically.
-fn http_produce_setting(image: &MetadataImage) -> Found {
+fn check_http_produce_setting(image: &MetadataImage) -> UsageCheck {
     let values = image.cluster_overrides();
     let Some(value) = values.and_then(|it| it.get(http_produce::KEY)) else {
-        return Found::default();
+        return UsageCheck::default();
     };
-    Found {
+    UsageCheck {
         refusal: (value != "off").then_some(FeatureErrorKind::LosesHttpProduce),
-        removals: vec![removal(&ConfigResource::Cluster, http_produce::KEY)],
+        removals: vec![config_removal_record(
+            &ConfigResource::Cluster,
+            http_produce::KEY,
+        )],
     }
 }
 
 /// Checks the recorded topic deletions before a downgrade, which purges all of them. A deletion blocks a safe downgrade only if the topic
 /// is still restorable, or if it still lacks transaction markers.
-fn kept_topics(image: &MetadataImage) -> Found {
+fn check_kept_topics(image: &MetadataImage) -> UsageCheck {
     let all = || image.deletions().iter();
     let needed = all().filter(|it| it.topic.is_some() || it.unwritten().next().is_some());
     let count = needed.count();
@@ -260,7 +268,7 @@ fn kept_topics(image: &MetadataImage) -> Found {
         id: deletion.id.to_bytes(),
         purged_at: None,
     });
-    Found {
+    UsageCheck {
         refusal: (count > 0).then_some(FeatureErrorKind::LosesKeptTopics { count }),
         removals: purges.collect(),
     }
@@ -276,7 +284,11 @@ fn config_removals(
     for (resource, values) in image.configs().iter() {
         if is_of_kind(resource) {
             count += 1;
-            removals.extend(values.keys().map(|key| removal(resource, key)));
+            removals.extend(
+                values
+                    .keys()
+                    .map(|key| config_removal_record(resource, key)),
+            );
         }
     }
     (count, removals)
@@ -286,7 +298,7 @@ const fn is_group(resource: &ConfigResource) -> bool {
     matches!(resource, ConfigResource::Group(_))
 }
 
-fn removal(resource: &ConfigResource, key: &str) -> Record {
+fn config_removal_record(resource: &ConfigResource, key: &str) -> Record {
     Record::Config {
         resource: resource.to_record(),
         key: key.to_owned(),

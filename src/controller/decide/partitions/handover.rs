@@ -61,16 +61,16 @@ impl PartitionUpdate<'_> {
         (is_running && has_log && can_hand_over).then_some(leader)
     }
 
-    pub(super) fn settle_or_ask_leader(&mut self, topic: TopicId) {
+    pub(super) fn elect_or_request_handover(&mut self, topic: TopicId) {
         let Some(leader) = self.running_leader() else {
-            return self.settle(topic);
+            return self.derive_isr_and_leader(topic);
         };
         let mut asking = self.clone();
         let is_stopping = !self.is_active_and_online(leader);
         if is_stopping {
             self.leave_isr(leader);
         }
-        self.settle(topic);
+        self.derive_isr_and_leader(topic);
         let is_replaced = self.leader.is_some_and(|new| new != leader);
         if is_replaced && self.handover != Handover::Granted {
             asking.request_handover(leader, self);

@@ -49,7 +49,7 @@ fn image(state: PartitionState, active: &[i32]) -> MetadataImage {
     outcome.image
 }
 
-fn state(replicas: &[i32], isr: &[i32], leader: i32) -> PartitionState {
+fn partition_state(replicas: &[i32], isr: &[i32], leader: i32) -> PartitionState {
     PartitionState {
         replicas: replicas.to_vec(),
         directories: vec![],
@@ -65,20 +65,20 @@ fn state(replicas: &[i32], isr: &[i32], leader: i32) -> PartitionState {
     }
 }
 
-struct Rules {
+struct ElectionRules {
     min_isr: u32,
     is_unclean_election_allowed: bool,
 }
 
-const CLEAN: Rules = Rules {
+const CLEAN_ELECTIONS: ElectionRules = ElectionRules {
     min_isr: 1,
     is_unclean_election_allowed: false,
 };
 
 /// Applies `update` to the image's only partition. Returns the partition's new state, or `None` if nothing changed.
-fn change(
+fn apply_update(
     image: &MetadataImage,
-    rules: &Rules,
+    rules: &ElectionRules,
     update: impl FnOnce(&mut PartitionUpdate<'_>),
 ) -> Option<PartitionImage> {
     let topic = TopicId::from_wire(TOPIC).unwrap();
@@ -113,20 +113,23 @@ fn change(
 
 #[test]
 fn an_update_without_changes_produces_no_record() {
-    let image = image(state(&[1, 2], &[1, 2], 1), &[1, 2]);
-    assert_eq!(change(&image, &CLEAN, |_| ()), None);
+    let image = image(partition_state(&[1, 2], &[1, 2], 1), &[1, 2]);
+    assert_eq!(apply_update(&image, &CLEAN_ELECTIONS, |_| ()), None);
 }
 
 #[test]
 fn the_current_leader_stays_although_another_is_preferred() {
-    let image = image(state(&[1, 2], &[2, 1], 2), &[1, 2]);
-    assert_eq!(change(&image, &CLEAN, |_| ()), None);
+    let image = image(partition_state(&[1, 2], &[2, 1], 2), &[1, 2]);
+    assert_eq!(apply_update(&image, &CLEAN_ELECTIONS, |_| ()), None);
 }
 
 #[test]
 fn the_first_in_sync_replica_in_assignment_order_is_elected() {
-    let image = image(state(&[3, 2, 1], &[1, 2, 3], 3), &[1, 2]);
-    let after = change(&image, &CLEAN, |update| update.leave_isr(broker(3))).unwrap();
+    let image = image(partition_state(&[3, 2, 1], &[1, 2, 3], 3), &[1, 2]);
+    let after = apply_update(&image, &CLEAN_ELECTIONS, |update| {
+        update.leave_isr(broker(3))
+    })
+    .unwrap();
     assert_eq!(after.leader, Some(broker(2)));
     assert_eq!(
         (after.leader_epoch.get(), after.partition_epoch.get()),
@@ -141,24 +144,30 @@ fn a_replica_on_an_offline_directory_is_not_elected() {
     let directories = vec![online, offline, online];
     let with = PartitionState {
         directories,
-        ..state(&[1, 2, 3], &[1, 2, 3], 1)
+        ..partition_state(&[1, 2, 3], &[1, 2, 3], 1)
     };
     let image = image(with, &[2, 3]);
-    let after = change(&image, &CLEAN, |update| update.leave_isr(broker(1))).unwrap();
+    let after = apply_update(&image, &CLEAN_ELECTIONS, |update| {
+        update.leave_isr(broker(1))
+    })
+    .unwrap();
     assert_eq!(after.leader, Some(broker(3)));
 }
 
 #[test]
-fn an_unclean_election_only_where_it_is_allowed() {
-    let image = image(state(&[1, 2], &[1], 1), &[2]);
-    let after = change(&image, &CLEAN, |update| update.leave_isr(broker(1))).unwrap();
+fn an_out_of_sync_replica_is_elected_only_if_unclean_elections_are_allowed() {
+    let image = image(partition_state(&[1, 2], &[1], 1), &[2]);
+    let after = apply_update(&image, &CLEAN_ELECTIONS, |update| {
+        update.leave_isr(broker(1))
+    })
+    .unwrap();
     assert_eq!((after.leader, after.isr.as_slice()), (None, [].as_slice()));
     assert_eq!(after.elr, [broker(1)]);
-    let allowed = Rules {
+    let allowed = ElectionRules {
         is_unclean_election_allowed: true,
-        ..CLEAN
+        ..CLEAN_ELECTIONS
     };
-    let after = change(&image, &allowed, |update| update.leave_isr(broker(1))).unwrap();
+    let after = apply_update(&image, &allowed, |update| update.leave_isr(broker(1))).unwrap();
     assert_eq!(
         (after.leader, after.isr.as_slice()),
         (Some(broker(2)), [broker(2)].as_slice())
@@ -168,15 +177,15 @@ fn an_unclean_election_only_where_it_is_allowed() {
 }
 
 #[test]
-fn the_last_leader_is_elected_only_if_it_is_acceptable() {
+fn the_last_known_leader_is_elected_once_its_broker_is_unfenced() {
     let last = PartitionState {
         last_known_elr: vec![1],
-        ..state(&[1, 2], &[], -1)
+        ..partition_state(&[1, 2], &[], -1)
     };
     let gone = image(last.clone(), &[2]);
-    assert_eq!(change(&gone, &CLEAN, |_| ()), None);
+    assert_eq!(apply_update(&gone, &CLEAN_ELECTIONS, |_| ()), None);
     let back = image(last, &[1, 2]);
-    let after = change(&back, &CLEAN, |_| ()).unwrap();
+    let after = apply_update(&back, &CLEAN_ELECTIONS, |_| ()).unwrap();
     assert_eq!(after.leader, Some(broker(1)));
     assert_eq!(after.recovery_state, RecoveryState::Recovering);
 }
@@ -185,18 +194,18 @@ fn the_last_leader_is_elected_only_if_it_is_acceptable() {
 fn electing_from_the_elr_keeps_its_other_members_while_below_the_minimum() {
     let eligible = PartitionState {
         elr: vec![2, 3],
-        ..state(&[1, 2, 3], &[], -1)
+        ..partition_state(&[1, 2, 3], &[], -1)
     };
     let image = image(eligible, &[3]);
-    let two = Rules {
+    let two = ElectionRules {
         min_isr: 2,
-        ..CLEAN
+        ..CLEAN_ELECTIONS
     };
-    let after = change(&image, &two, |_| ()).unwrap();
+    let after = apply_update(&image, &two, |_| ()).unwrap();
     assert_eq!(after.leader, Some(broker(3)));
     assert_eq!((after.isr, after.elr), (vec![broker(3)], vec![broker(2)]));
     // Once the ISR reaches its minimum, the high watermark can advance, so the ELR is cleared.
-    let after = change(&image, &CLEAN, |_| ()).unwrap();
+    let after = apply_update(&image, &CLEAN_ELECTIONS, |_| ()).unwrap();
     assert!(after.elr.is_empty());
 }
 
@@ -206,12 +215,12 @@ fn a_reassignment_completes_when_all_targets_are_in_sync() {
     let going = |isr: &[i32]| PartitionState {
         adding: vec![3],
         removing: vec![1],
-        ..state(&[3, 2, 1], isr, 1)
+        ..partition_state(&[3, 2, 1], isr, 1)
     };
     let waiting = image(going(&[1, 3]), &[1, 2, 3]);
-    assert_eq!(change(&waiting, &CLEAN, |_| ()), None);
+    assert_eq!(apply_update(&waiting, &CLEAN_ELECTIONS, |_| ()), None);
     let ready = image(going(&[1, 2, 3]), &[1, 2, 3]);
-    let after = change(&ready, &CLEAN, |_| ()).unwrap();
+    let after = apply_update(&ready, &CLEAN_ELECTIONS, |_| ()).unwrap();
     assert_eq!(after.replicas, [broker(3), broker(2)]);
     assert_eq!(after.isr, [broker(2), broker(3)]);
     assert!(!after.is_reassigning());
@@ -233,9 +242,9 @@ proptest! {
         is_unclean_election_allowed in any::<bool>(),
     ) {
         let leader = if is_led { isr.first().copied().unwrap_or(-1) } else { -1 };
-        let image = image(state(&[1, 2, 3], &isr, leader), &active);
-        let rules = Rules { min_isr, is_unclean_election_allowed };
-        let after = change(&image, &rules, |update| {
+        let image = image(partition_state(&[1, 2, 3], &isr, leader), &active);
+        let rules = ElectionRules { min_isr, is_unclean_election_allowed };
+        let after = apply_update(&image, &rules, |update| {
             if is_lost { update.remove_uncleanly(broker(leaving)) } else { update.leave_isr(broker(leaving)) }
         });
         // `MetadataImage::apply` has already checked invariants M2 and M3.

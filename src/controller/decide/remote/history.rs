@@ -13,9 +13,9 @@ use ottla_metadata::{ConfigResource, MetadataImage, PartitionIndex, TopicId};
 use crate::command::RemoteError;
 use crate::decide::{Settings, configs};
 
-type Key = ([u8; 16], i32);
+type WirePartitionKey = ([u8; 16], i32);
 
-pub(super) fn stamp(
+pub(super) fn replace_stamp(
     image: &MetadataImage,
     base: Option<Stamp>,
     next: Stamp,
@@ -26,7 +26,7 @@ pub(super) fn stamp(
     }
     // For an overtaken partition, another copy of the cluster has uploaded later records. After a quorum recovery, such a partition keeps
     // rejecting writes until its leader has chosen between the local and the uploaded records.
-    let is_undecided = |key: &Key| {
+    let is_undecided = |key: &WirePartitionKey| {
         parse_partition_key(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
         })
@@ -50,7 +50,10 @@ pub(super) fn stamp(
     Ok(records)
 }
 
-pub(super) fn overtake(image: &MetadataImage, partitions: &[Key]) -> Vec<Record> {
+pub(super) fn mark_overtaken(
+    image: &MetadataImage,
+    partitions: &[WirePartitionKey],
+) -> Vec<Record> {
     let old = image.remote().history();
     history_records(
         image,
@@ -59,7 +62,7 @@ pub(super) fn overtake(image: &MetadataImage, partitions: &[Key]) -> Vec<Record>
     )
 }
 
-fn parse_partition_key((topic, index): Key) -> Option<(TopicId, PartitionIndex)> {
+fn parse_partition_key((topic, index): WirePartitionKey) -> Option<(TopicId, PartitionIndex)> {
     TopicId::from_wire(topic).zip(PartitionIndex::from_wire(index))
 }
 
@@ -69,7 +72,7 @@ fn parse_partition_key((topic, index): Key) -> Option<(TopicId, PartitionIndex)>
 fn history_records(
     image: &MetadataImage,
     stamp: Option<Stamp>,
-    overtaken: BTreeSet<Key>,
+    overtaken: BTreeSet<WirePartitionKey>,
 ) -> Vec<Record> {
     let old = image.remote().history().overtaken.iter().copied().collect();
     let changes = overtaken.symmetric_difference(&old).filter_map(|key| {
@@ -95,14 +98,14 @@ fn history_records(
     records
 }
 
-pub(super) fn attach(
+pub(super) fn attach_store_prefix(
     settings: &Settings,
     image: &MetadataImage,
     id: &str,
     generation: u64,
     tiered: &[[u8; 16]],
 ) -> Result<Vec<Record>, RemoteError> {
-    super::check_id(id)?;
+    super::check_store_id(id)?;
     let (mut store, mut records) = (
         image.remote().store().cloned().unwrap_or_default(),
         Vec::new(),
@@ -138,7 +141,7 @@ pub(super) fn attach(
             && new.insert(TIERING.to_owned(), "true".to_owned()).is_none()
             && configs::check_topic_values(settings, image, topic.name(), &old, &new).is_ok()
         {
-            records.extend(configs::change_records(
+            records.extend(configs::config_diff_records(
                 &ConfigResource::Topic(topic.id()),
                 &old,
                 &new,

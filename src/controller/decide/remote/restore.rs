@@ -59,7 +59,10 @@ pub(super) fn begin(
     Ok(epochs::beginning_in(epoch, records))
 }
 
-pub(super) fn thaw(image: &MetadataImage, id: [u8; 16]) -> Result<Vec<Record>, RemoteError> {
+pub(super) fn start_copying(
+    image: &MetadataImage,
+    id: [u8; 16],
+) -> Result<Vec<Record>, RemoteError> {
     let found = image
         .restoring_topics()
         .find(|(topic, _)| topic.id().to_bytes() == id && image.awaits_positions(topic.id()));
