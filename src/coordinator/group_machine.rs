@@ -54,7 +54,7 @@ impl GroupMachine {
 
 /// Returns the group whose memory may be charged to the request's sender. That applies to joins, heartbeats, offset commits and changes
 /// of share offsets. `None` for all other requests.
-fn used_group(request: &Request) -> Option<&GroupId> {
+fn group_to_charge(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
         Request::Heartbeat(it) => Some(&it.group),
@@ -133,7 +133,7 @@ impl Machine for GroupMachine {
         request: Request,
         caller: Option<&Caller>,
     ) {
-        let Some((caller, id)) = caller.zip(used_group(&request).cloned()) else {
+        let Some((caller, id)) = caller.zip(group_to_charge(&request).cloned()) else {
             return self.handle(cx, Event::Ask(ask, request));
         };
         let growth = self.shard.groups().growth(&request);

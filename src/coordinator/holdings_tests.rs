@@ -23,7 +23,7 @@ use crate::transaction::request::{self as txn, Init, Operation, TxnError};
 use crate::{Caller, GroupMachine, Machine, Output, TransactionMachine};
 
 /// Longer than any session, and than the retention of offsets and transactional ids.
-const LONG: Duration = Duration::from_hours(8 * 24);
+const LONGER_THAN_ANY_RETENTION: Duration = Duration::from_hours(8 * 24);
 
 /// The test fixture: a coordinator's state machine with a simulated log that commits every batch immediately.
 #[derive(Default)]
@@ -44,7 +44,10 @@ impl<M: Machine<Settings: Default>> World<M> {
     }
 
     /// Runs `act` on the machine, commits its writes, and returns the responses.
-    fn step(&mut self, act: impl FnOnce(&mut M, &Cx<'_, M::Settings>)) -> Vec<M::Response> {
+    fn run_and_commit(
+        &mut self,
+        act: impl FnOnce(&mut M, &Cx<'_, M::Settings>),
+    ) -> Vec<M::Response> {
         let wall = WallMillis::ZERO.saturating_add(self.elapsed);
         let cx = Cx {
             now: MonoMillis::ZERO.saturating_add(self.elapsed),
@@ -81,7 +84,7 @@ impl<M: Machine<Settings: Default>> World<M> {
             let batch = BatchView::parse(bytes).unwrap();
             self.machine.replay(&batch).unwrap();
         }
-        self.step(|machine, cx| {
+        self.run_and_commit(|machine, cx| {
             machine.start(cx);
         });
     }
@@ -91,19 +94,19 @@ impl<M: Machine<Settings: Default>> World<M> {
         self.ask_count += 1;
         let ask = AskId(self.ask_count);
         let caller = client.map(|id| Caller::new("User:a".into(), id, [127, 0, 0, 1].into()));
-        self.step(|machine, cx| machine.handle_request(cx, ask, request, caller.as_ref()))
+        self.run_and_commit(|machine, cx| machine.handle_request(cx, ask, request, caller.as_ref()))
     }
 
-    fn wait_long(&mut self) {
+    fn wait_until_everything_expires(&mut self) {
         for _ in 0..4 {
-            self.elapsed += LONG;
-            self.step(|machine, cx| machine.handle(cx, Event::Tick));
+            self.elapsed += LONGER_THAN_ANY_RETENTION;
+            self.run_and_commit(|machine, cx| machine.handle(cx, Event::Tick));
         }
     }
 
     /// Sets the memory limit on clients' state so that 90% of the limit is in use. The client that holds all existing state can then add
     /// no more, but other clients still can.
-    fn nearly_fill(&self) {
+    fn set_limit_just_above_usage(&self) {
         let used = self.holdings.used(Pool::Memory);
         self.holdings.set_limit(Pool::Memory, used + used / 9);
     }
@@ -111,7 +114,7 @@ impl<M: Machine<Settings: Default>> World<M> {
 
 impl World<GroupMachine> {
     /// Sends the request, and returns whether it is rejected because of the memory limit on clients' state.
-    fn refuses(&mut self, client: Option<&str>, request: Request) -> bool {
+    fn is_refused_for_memory(&mut self, client: Option<&str>, request: Request) -> bool {
         self.ask(client, request).iter().any(|answer| {
             matches!(
                 answer,
@@ -131,7 +134,7 @@ fn client() -> Client {
     }
 }
 
-fn commit(group: &str, metadata: &str) -> Request {
+fn commit_request(group: &str, metadata: &str) -> Request {
     Request::CommitOffsets(CommitOffsets {
         group: group.into(),
         by: Identity {
@@ -204,21 +207,21 @@ fn join_share(group: &str, member: &str) -> Request {
 }
 
 #[test]
-fn only_a_new_member_of_the_largest_holder_is_refused_with_every_protocol() {
+fn near_the_memory_limit_only_the_largest_clients_new_members_are_refused() {
     for join in [join_classic, join_consumer, join_share] {
         let mut world = World::<GroupMachine>::new();
         for index in 0..60 {
-            assert!(!world.refuses(Some("large"), join("g", &format!("m{index}"))));
+            assert!(!world.is_refused_for_memory(Some("large"), join("g", &format!("m{index}"))));
         }
         assert_eq!(world.holdings.total(Kind::Members).count, 60);
-        world.nearly_fill();
-        assert!(world.refuses(Some("large"), join("g", "new")));
-        assert!(world.refuses(Some("large"), join("second", "new")));
-        assert!(!world.refuses(Some("large"), join("g", "m0")));
-        assert!(!world.refuses(Some("small"), join("other", "new")));
+        world.set_limit_just_above_usage();
+        assert!(world.is_refused_for_memory(Some("large"), join("g", "new")));
+        assert!(world.is_refused_for_memory(Some("large"), join("second", "new")));
+        assert!(!world.is_refused_for_memory(Some("large"), join("g", "m0")));
+        assert!(!world.is_refused_for_memory(Some("small"), join("other", "new")));
         assert_eq!(world.holdings.total(Kind::Members).count, 61);
         assert_eq!(world.holdings.total(Kind::Groups).count, 2);
-        world.wait_long();
+        world.wait_until_everything_expires();
         assert_eq!(world.holdings.total(Kind::Members), Size::ZERO);
     }
 }
@@ -228,7 +231,10 @@ fn groups_are_loaded_beyond_the_limit_and_belong_to_the_client_that_uses_them_ne
     let mut world = World::<GroupMachine>::new();
     let commit_all = |world: &mut World<GroupMachine>| {
         for index in 0..60 {
-            assert!(!world.refuses(Some("large"), commit(&format!("g{index}"), "")));
+            assert!(
+                !world
+                    .is_refused_for_memory(Some("large"), commit_request(&format!("g{index}"), ""))
+            );
         }
     };
     commit_all(&mut world);
@@ -236,13 +242,13 @@ fn groups_are_loaded_beyond_the_limit_and_belong_to_the_client_that_uses_them_ne
     world.holdings.set_limit(Pool::Memory, 0);
     world.reload();
     assert_eq!(world.holdings.total(Kind::Groups), before);
-    assert!(!world.refuses(None, commit("mirrored", "")));
+    assert!(!world.is_refused_for_memory(None, commit_request("mirrored", "")));
 
-    world.nearly_fill();
-    assert!(!world.refuses(Some("large"), commit("before-use", "")));
+    world.set_limit_just_above_usage();
+    assert!(!world.is_refused_for_memory(Some("large"), commit_request("before-use", "")));
     commit_all(&mut world);
-    assert!(world.refuses(Some("large"), commit("after-use", "")));
-    world.wait_long();
+    assert!(world.is_refused_for_memory(Some("large"), commit_request("after-use", "")));
+    world.wait_until_everything_expires();
     assert_eq!(world.holdings.used(Pool::Memory), 0);
 }
 
@@ -250,7 +256,7 @@ fn groups_are_loaded_beyond_the_limit_and_belong_to_the_client_that_uses_them_ne
 fn a_groups_memory_charge_tracks_its_offsets_and_is_released_on_unload() {
     let mut world = World::<GroupMachine>::new();
     let mut bytes_with = |metadata: &str| {
-        world.ask(Some("c"), commit("g", metadata));
+        world.ask(Some("c"), commit_request("g", metadata));
         world.holdings.total(Kind::Groups).bytes
     };
     let plain = bytes_with("");
@@ -263,14 +269,14 @@ fn a_groups_memory_charge_tracks_its_offsets_and_is_released_on_unload() {
 /// Regression: when choosing the groups that get lag metrics, a newly loaded coordinator ranked groups only by their last commit. A
 /// group whose consumer had just died, but whose topic was quiet, then ranked below abandoned groups.
 #[test]
-fn a_group_ranks_by_the_loss_of_its_last_member_also_after_a_load() {
+fn the_lag_ranking_counts_a_member_timeout_as_activity_even_after_a_reload() {
     let mut world = World::<GroupMachine>::new();
-    world.ask(None, commit("died", ""));
+    world.ask(None, commit_request("died", ""));
     world.ask(None, join_consumer("died", "m"));
     world.elapsed += Duration::from_secs(1);
-    world.ask(None, commit("abandoned", ""));
+    world.ask(None, commit_request("abandoned", ""));
     world.elapsed += Duration::from_mins(2);
-    world.step(|machine, cx| machine.handle(cx, Event::Tick));
+    world.run_and_commit(|machine, cx| machine.handle(cx, Event::Tick));
     for _ in 0..2 {
         let answers = world.ask(None, Request::TakeCensus(TakeCensus));
         let [Response::TakeCensus(Ok(census))] = &answers[..] else {
@@ -284,7 +290,7 @@ fn a_group_ranks_by_the_loss_of_its_last_member_also_after_a_load() {
 }
 
 #[test]
-fn only_a_new_transactional_id_is_refused_and_an_expired_one_leaves_nothing() {
+fn the_memory_limit_refuses_only_new_transactional_ids_and_expiry_frees_memory() {
     let refuses = |world: &mut World<TransactionMachine>, client: &str, id: &str| {
         let init = Operation::Init(Init {
             timeout_ms: 1000,
@@ -298,13 +304,13 @@ fn only_a_new_transactional_id_is_refused_and_an_expired_one_leaves_nothing() {
     for index in 0..60 {
         assert!(!refuses(&mut world, "large", &format!("leaked-{index}")));
     }
-    world.nearly_fill();
+    world.set_limit_just_above_usage();
     assert!(refuses(&mut world, "large", "new"));
     assert!(!refuses(&mut world, "large", "leaked-0"));
     assert!(!refuses(&mut world, "small", "other"));
     world.reload();
     assert_eq!(world.holdings.total(Kind::TransactionalIds).count, 61);
-    world.wait_long();
+    world.wait_until_everything_expires();
     assert_eq!(world.holdings.used(Pool::Memory), 0);
     assert!(!format!("{:?}", world.machine).contains("leaked"));
 }

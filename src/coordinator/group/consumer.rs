@@ -159,7 +159,7 @@ impl ConsumerGroup {
             };
             fx.note(format_args!("member {id} was removed: {why}"));
             late.push(id);
-            if late.len() == pace::members_at_once(cx.settings) {
+            if late.len() == pace::member_removals_per_step(cx.settings) {
                 self.next_removals_at = cx.now.saturating_add(REMOVAL_PAUSE);
                 break;
             }

@@ -12,7 +12,7 @@ use super::offsets::Expiry;
 use super::record::OffsetValue;
 
 /// Expired offsets of many groups are reported in one log message. The message is written once its text reaches about this size.
-const LINE_BYTES: usize = 4096;
+const LOG_LINE_FLUSH_BYTES: usize = 4096;
 
 /// The time, settings and group state that determine whether an offset expires.
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +99,7 @@ impl Report {
     }
 
     pub(super) const fn is_full(&self) -> bool {
-        self.bytes >= LINE_BYTES
+        self.bytes >= LOG_LINE_FLUSH_BYTES
     }
 
     /// Returns the log message for the expiries added since the last call, or `None` if there are none.

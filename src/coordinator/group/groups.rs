@@ -47,7 +47,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn none(id: &GroupId) -> Self {
+    fn empty_classic(id: &GroupId) -> Self {
         Self::Classic(Box::new(ClassicGroup::new(id.clone())))
     }
 
@@ -116,7 +116,7 @@ struct Group {
     offsets: Offsets,
     /// Keeps an otherwise empty group until the next expiry check, as Kafka does. Set when the group's offsets are deleted, by an
     /// operator or along with their topic. An operator can thus delete first the offsets and then the group without an error.
-    outlives_offsets: bool,
+    is_kept_until_expiry_check: bool,
     /// The timestamp of the last log record that changed the membership state. For an empty consumer group, that is the epoch record
     /// written when the last member left. Compaction keeps the epoch record, so the timestamp survives a reload.
     members_changed_at: Option<WallMillis>,
@@ -132,9 +132,9 @@ struct Group {
 impl Group {
     fn new(id: &GroupId) -> Self {
         Self {
-            kind: Kind::none(id),
+            kind: Kind::empty_classic(id),
             offsets: Offsets::default(),
-            outlives_offsets: false,
+            is_kept_until_expiry_check: false,
             members_changed_at: None,
             metadata_changes: 0,
             closed_until: MonoMillis::ZERO,
@@ -143,7 +143,7 @@ impl Group {
     }
 
     /// Notifies the group if the cluster metadata has changed since the last call. `changes` is the current `Groups::metadata_changes`.
-    fn follow_metadata(&mut self, changes: u64) {
+    fn notify_if_metadata_changed(&mut self, changes: u64) {
         if std::mem::replace(&mut self.metadata_changes, changes) == changes {
             return;
         }
@@ -180,21 +180,21 @@ impl Group {
             Kind::Consumer(group) => group.is_nothing(),
             Kind::Share(_) => false,
         };
-        is_unwritten && self.offsets.is_empty() && !self.outlives_offsets
+        is_unwritten && self.offsets.is_empty() && !self.is_kept_until_expiry_check
     }
 
     /// Writes tombstones for the group and all its offsets. Offsets whose records are not committed yet get tombstones too, because
     /// those records are already in the log.
     fn delete(&mut self, id: &GroupId, fx: &mut Effects) {
         write_offset_tombstones(id, self.offsets.all(), fx);
-        write_all(id, self.kind.tombstones(), fx);
-        self.kind = Kind::none(id);
-        self.outlives_offsets = false;
+        write_facts(id, self.kind.tombstones(), fx);
+        self.kind = Kind::empty_classic(id);
+        self.is_kept_until_expiry_check = false;
         self.closed_until = MonoMillis::ZERO;
     }
 }
 
-fn write_all(group: &GroupId, facts: Vec<Fact>, fx: &mut Effects) {
+fn write_facts(group: &GroupId, facts: Vec<Fact>, fx: &mut Effects) {
     for fact in facts {
         fx.write(Record {
             group: group.clone(),
@@ -209,11 +209,11 @@ fn write_offset_tombstones(
     fx: &mut Effects,
 ) {
     let facts = all.into_iter().map(|of| Fact::Offset(of, None));
-    write_all(group, facts.collect(), fx);
+    write_facts(group, facts.collect(), fx);
 }
 
 /// Returns the group id of a membership request, or of a request to commit, fetch or restore offsets. `None` for other requests.
-fn group_of(request: &Request) -> Option<&GroupId> {
+fn requested_group(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
         Request::Sync(it) => Some(&it.group),
@@ -272,7 +272,7 @@ impl Groups {
                 // A share group never has offset records. This record therefore comes from an older release that ignored the share group
                 // and reused its id for another kind of group. Discard the share group.
                 if value.is_some() && matches!(kind, Kind::Share(_)) {
-                    *kind = Kind::none(&id);
+                    *kind = Kind::empty_classic(&id);
                 }
                 group.offsets.set(&of, value);
             }
@@ -281,7 +281,9 @@ impl Groups {
             }
             (Fact::Classic(None), kind @ Kind::Classic(_))
             | (Fact::Share(ShareFact::Group(None)), kind @ Kind::Share(_))
-            | (Fact::ConsumerEpoch(None), kind @ Kind::Consumer(_)) => *kind = Kind::none(&id),
+            | (Fact::ConsumerEpoch(None), kind @ Kind::Consumer(_)) => {
+                *kind = Kind::empty_classic(&id)
+            }
             (Fact::Classic(None), Kind::Consumer(_)) => {}
             (Fact::Share(fact), Kind::Share(share)) => share.replay(fact),
             (Fact::Share(fact), kind) => {
@@ -372,14 +374,14 @@ impl Groups {
     /// Handles a request. For `List`, `Survey` and `SurveyGroups`, which concern several groups, the returned group id is empty.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
-        if let Some(id) = group_of(&request)
+        if let Some(id) = requested_group(&request)
             && let Some(group) = self.all.get_mut(id)
         {
             if cx.now < group.closed_until {
                 fx.answer(ask, request.refused(GroupError::NotAvailable));
                 return vec![(id.clone(), fx)];
             }
-            group.follow_metadata(self.metadata_changes);
+            group.notify_if_metadata_changed(self.metadata_changes);
         }
         let id = match request {
             Request::Join(join) => {
@@ -394,9 +396,9 @@ impl Groups {
             }
             Request::CommitOffsets(commit) => {
                 let (id, is_in_transaction) = (commit.group.clone(), commit.transaction.is_some());
-                let answer = self.commit(cx, commit, &mut fx);
+                let answer = self.commit_offsets(cx, commit, &mut fx);
                 fx.answer(ask, Response::CommitOffsets(answer));
-                return self.track_outcomes_as(vec![(id, fx)], is_in_transaction);
+                return self.track_outcomes_with_txn_flag(vec![(id, fx)], is_in_transaction);
             }
             Request::FetchOffsets(fetch) => {
                 fx.answer(ask, Response::FetchOffsets(self.fetch(cx.image, &fetch)));
@@ -504,7 +506,7 @@ impl Groups {
     pub fn tick(&mut self, cx: &Cx<'_>) -> Option<(GroupId, Effects)> {
         let id = self.deadlines.pop_due(cx.now)?;
         if let Some(group) = self.all.get_mut(&id) {
-            group.follow_metadata(self.metadata_changes);
+            group.notify_if_metadata_changed(self.metadata_changes);
         }
         let mut fx = Effects::default();
         match self.all.get_mut(&id).map(|group| &mut group.kind) {
@@ -535,7 +537,9 @@ impl Groups {
     pub fn metadata_changed(&mut self, image: &MetadataImage, deleted: &[Arc<str>]) -> Outcomes {
         self.metadata_changes += 1;
         let is_traceless = |name: &&Arc<str>| kept::last_deleted(image, name).is_none();
-        let dropped = deleted.iter().filter(|name| !kept::is_name(name));
+        let dropped = deleted
+            .iter()
+            .filter(|name| !kept::is_placeholder_name(name));
         self.walk
             .dropped
             .extend(dropped.filter(is_traceless).cloned());
@@ -578,10 +582,14 @@ impl Groups {
 
     /// Tracks the offset records in `outcomes` as in flight until they are committed, and updates each group's deadline.
     fn track_outcomes(&mut self, outcomes: Outcomes) -> Outcomes {
-        self.track_outcomes_as(outcomes, false)
+        self.track_outcomes_with_txn_flag(outcomes, false)
     }
 
-    fn track_outcomes_as(&mut self, outcomes: Outcomes, is_in_transaction: bool) -> Outcomes {
+    fn track_outcomes_with_txn_flag(
+        &mut self,
+        outcomes: Outcomes,
+        is_in_transaction: bool,
+    ) -> Outcomes {
         for record in outcomes.iter().flat_map(|(_, fx)| &fx.records) {
             if let (Fact::Offset(of, value), Some(group)) =
                 (&record.fact, self.all.get_mut(&record.group))
@@ -628,8 +636,8 @@ impl Groups {
         if let Kind::Consumer(consumer) = &group.kind
             && consumer.is_empty()
         {
-            write_all(id, consumer.tombstones(), fx);
-            group.kind = Kind::none(id);
+            write_facts(id, consumer.tombstones(), fx);
+            group.kind = Kind::empty_classic(id);
             // Write the record of an empty classic group, because the join may never complete. Without this record, the offsets'
             // retention period would start at their commit, instead of when the group became empty.
             if !group.offsets.is_empty() {
@@ -702,7 +710,7 @@ impl Groups {
         heartbeat: ConsumerHeartbeat,
         fx: &mut Effects,
     ) -> GroupId {
-        match self.consumer_for(cx, &heartbeat, fx) {
+        match self.consumer_group_for_heartbeat(cx, &heartbeat, fx) {
             Ok(consumer) => consumer.heartbeat(cx, ask, &heartbeat, fx),
             Err(error) => fx.answer(ask, Response::ConsumerHeartbeat(Err(error))),
         }
@@ -712,7 +720,7 @@ impl Groups {
 
     /// Returns the consumer group for a heartbeat. For a joining member, this creates the group or upgrades a classic group if
     /// necessary.
-    fn consumer_for(
+    fn consumer_group_for_heartbeat(
         &mut self,
         cx: &Cx<'_>,
         heartbeat: &ConsumerHeartbeat,
@@ -731,7 +739,7 @@ impl Groups {
             classic.check_upgrade_size(cx)?;
             consumer::check_upgrade(&classic.value(), heartbeat, cx)?;
         }
-        let upgraded = match std::mem::replace(&mut group.kind, Kind::none(id)) {
+        let upgraded = match std::mem::replace(&mut group.kind, Kind::empty_classic(id)) {
             Kind::Consumer(consumer) => consumer,
             share @ Kind::Share(_) => {
                 group.kind = share;
@@ -743,7 +751,7 @@ impl Groups {
                 Box::new(ConsumerGroup::of_classic(cx, id.clone(), *classic, fx))
             }
             empty @ Kind::Classic(_) => {
-                write_all(id, empty.tombstones(), fx);
+                write_facts(id, empty.tombstones(), fx);
                 Box::new(ConsumerGroup::create(id.clone(), fx))
             }
         };
@@ -793,7 +801,7 @@ impl Groups {
             {
                 share.write_state(image, of, &stored, fx);
             } else {
-                write_all(
+                write_facts(
                     &group,
                     vec![Fact::Share(ShareFact::Partition(of, None))],
                     fx,
@@ -813,13 +821,14 @@ impl Groups {
             Kind::Classic(_) | Kind::Share(_) => false,
         };
         if is_due
-            && let Kind::Consumer(consumer) = std::mem::replace(&mut group.kind, Kind::none(id))
+            && let Kind::Consumer(consumer) =
+                std::mem::replace(&mut group.kind, Kind::empty_classic(id))
         {
             group.kind = Kind::Classic(Box::new(consumer.into_classic(cx, fx)));
         }
     }
 
-    fn commit(
+    fn commit_offsets(
         &mut self,
         cx: &Cx<'_>,
         commit: CommitOffsets,
@@ -944,7 +953,7 @@ impl Groups {
             Ok(())
         });
         let deleted = deleted.collect();
-        group.outlives_offsets |= !forgotten.is_empty();
+        group.is_kept_until_expiry_check |= !forgotten.is_empty();
         write_offset_tombstones(&delete.group, forgotten, fx);
         Ok(deleted)
     }

@@ -22,13 +22,13 @@ pub(super) const OFFSET: usize = 180;
 pub(super) const MEMBER: usize = 1000;
 
 /// The overhead for each entry in a set of topic names.
-const NAME: usize = 56;
+const NAME_OVERHEAD_BYTES: usize = 56;
 /// The size of each topic in an assignment, without its partitions.
-const ASSIGNED_TOPIC: usize = 140;
-const ASSIGNED_PARTITION: usize = 10;
+const ASSIGNED_TOPIC_BYTES: usize = 140;
+const ASSIGNED_PARTITION_BYTES: usize = 10;
 /// A current assignment uses this many times the memory of a plain set of partitions, because the group also stores each partition's
 /// owner and assignment epoch.
-const CURRENT_FACTOR: usize = 4;
+const CURRENT_ASSIGNMENT_SIZE_FACTOR: usize = 4;
 
 pub(super) fn of_offset(value: &OffsetValue) -> usize {
     OFFSET + value.metadata.len()
@@ -37,12 +37,13 @@ pub(super) fn of_offset(value: &OffsetValue) -> usize {
 pub(super) fn of_assignment(partitions: &Partitions) -> usize {
     let topics = partitions.values();
     topics
-        .map(|indexes| ASSIGNED_TOPIC + ASSIGNED_PARTITION * indexes.len())
+        .map(|indexes| ASSIGNED_TOPIC_BYTES + ASSIGNED_PARTITION_BYTES * indexes.len())
         .sum()
 }
 
-pub(super) fn of_current(value: &ConsumerCurrentValue) -> usize {
-    CURRENT_FACTOR * (of_assignment(&value.assigned) + of_assignment(&value.revoking))
+pub(super) fn of_current_assignment(value: &ConsumerCurrentValue) -> usize {
+    CURRENT_ASSIGNMENT_SIZE_FACTOR
+        * (of_assignment(&value.assigned) + of_assignment(&value.revoking))
 }
 
 pub(super) fn of_pattern(value: &ConsumerRegexValue) -> usize {
@@ -55,5 +56,8 @@ pub(super) fn of_share_member(member: &ShareMember) -> usize {
 }
 
 pub(super) fn of_names(names: &BTreeSet<Arc<str>>) -> usize {
-    names.iter().map(|name| NAME + name.len()).sum()
+    names
+        .iter()
+        .map(|name| NAME_OVERHEAD_BYTES + name.len())
+        .sum()
 }

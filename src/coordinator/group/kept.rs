@@ -13,16 +13,16 @@ use ottla_storage::time::WallMillis;
 
 use super::record::OffsetValue;
 
-const PREFIX: char = '~';
+const PLACEHOLDER_PREFIX: char = '~';
 
 /// The placeholder topic name under which offsets are stored while their topic is deleted but can still be restored.
 pub(crate) fn name(id: TopicId) -> Arc<str> {
-    format!("{PREFIX}{id}").into()
+    format!("{PLACEHOLDER_PREFIX}{id}").into()
 }
 
 /// Whether this is the placeholder for a deleted topic, as returned by [`name`].
-pub(super) fn is_name(name: &str) -> bool {
-    name.starts_with(PREFIX)
+pub(super) fn is_placeholder_name(name: &str) -> bool {
+    name.starts_with(PLACEHOLDER_PREFIX)
 }
 
 /// The topic name that the keys of this topic's offsets should contain: the real name, or a placeholder while the topic is deleted but
@@ -42,7 +42,7 @@ pub(super) fn last_deleted(image: &MetadataImage, name: &Arc<str>) -> Option<Top
 
 /// Guesses the topic of an offset that has no topic id, from the `name` in its key and its commit time `at`. Only topics that were
 /// deleted at or after `at` are considered.
-fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Option<TopicId> {
+fn topic_deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Option<TopicId> {
     let current = image.topics().by_name(name);
     // Prefer the topic that now has this name, if that topic was deleted and restored. The restore moved its offsets to this name, so
     // their commit times may fall in a period when another topic had the name.
@@ -89,11 +89,11 @@ impl Homes<'_> {
     /// The id of the topic that an offset stored under `name` was committed for. `None` if the offset has no topic id, and neither
     /// `name` nor the recorded topic deletions identify the topic.
     pub(super) fn topic(self, name: &Arc<str>, origin: Origin) -> Option<TopicId> {
-        match (origin, name.strip_prefix(PREFIX)) {
+        match (origin, name.strip_prefix(PLACEHOLDER_PREFIX)) {
             (Origin::Topic(id), _) => Some(id),
             (_, Some(id)) => id.parse().ok(),
             (Origin::Unknown, None) => last_deleted(self.image, name),
-            (Origin::CommittedAt(at), None) => deleted_after(self.image, name, at),
+            (Origin::CommittedAt(at), None) => topic_deleted_after(self.image, name, at),
         }
     }
 

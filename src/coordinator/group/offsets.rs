@@ -154,7 +154,7 @@ impl Offsets {
     }
 
     /// The value that the partition will have once all in-flight records are committed, ignoring transactions.
-    fn latest(&self, of: &TopicPartition) -> Option<&OffsetValue> {
+    fn latest_written_value(&self, of: &TopicPartition) -> Option<&OffsetValue> {
         let records = self.in_flight.get(of).into_iter().flatten();
         let last = records.rev().find_map(|written| match written {
             Written::Plain(value) => Some(value.as_ref()),
@@ -172,7 +172,7 @@ impl Offsets {
         let open = self.open_transaction_origins(of);
         let is_needed = open.iter().any(|it| homes.of(&of.topic, *it).is_some());
         let removal = (!is_needed).then(|| Fact::Offset(of.clone(), None));
-        let Some(value) = self.latest(of) else {
+        let Some(value) = self.latest_written_value(of) else {
             return removal.filter(|_| !open.is_empty()).into_iter().collect();
         };
         let Some(topic) = homes.of(&of.topic, Origin::of(value)) else {
@@ -182,31 +182,39 @@ impl Offsets {
             return Vec::new();
         }
         let to = TopicPartition { topic, ..*of };
-        let copy = self.copy(homes, of, &to);
-        let rescue = copy.as_ref().and_then(|_| self.save_displaced(homes, &to));
+        let copy = self.copy_offset_fact(homes, of, &to);
+        let rescue = copy
+            .as_ref()
+            .and_then(|_| self.save_displaced_offset_fact(homes, &to));
         [rescue, copy, removal].into_iter().flatten().collect()
     }
 
     /// Whether an offset under this key must be moved or removed after an open transaction has ended.
     pub(super) fn awaits_transaction(&self, homes: Homes<'_>, of: &TopicPartition) -> bool {
         let open = self.open_transaction_origins(of);
-        let stored = self.latest(of).map(Origin::of);
+        let stored = self.latest_written_value(of).map(Origin::of);
         let is_misplaced = |it: &Origin| homes.of(&of.topic, *it).as_ref() != Some(&of.topic);
         !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
     }
 
     /// Returns the record that copies the offset under `from` to the key `to`. `None` if there is nothing to copy, or if `to` already
     /// holds the same value or a newer offset of the same topic.
-    fn copy(&self, homes: Homes<'_>, from: &TopicPartition, to: &TopicPartition) -> Option<Fact> {
-        let found = self.latest(from)?;
+    fn copy_offset_fact(
+        &self,
+        homes: Homes<'_>,
+        from: &TopicPartition,
+        to: &TopicPartition,
+    ) -> Option<Fact> {
+        let found = self.latest_written_value(from)?;
         let value = OffsetValue {
             topic: homes.topic(&from.topic, Origin::of(found)),
             ..found.clone()
         };
         let home = homes.of(&from.topic, Origin::of(found))?;
-        let is_superseded = self.latest(to).is_some_and(|there| {
+        let is_superseded = self.latest_written_value(to).is_some_and(|there| {
             let is_of_same_topic = homes.of(&to.topic, Origin::of(there)).as_ref() == Some(&home);
-            let wins = precedence(&to.topic, &home, there) > precedence(&from.topic, &home, found);
+            let wins = duplicate_offset_rank(&to.topic, &home, there)
+                > duplicate_offset_rank(&from.topic, &home, found);
             *there == value || (is_of_same_topic && wins)
         });
         (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
@@ -214,13 +222,13 @@ impl Offsets {
 
     /// Called before the key `of` is overwritten. If the key holds an offset of a different topic, returns the record that copies that
     /// offset to the topic's id-based placeholder name. The topic's real name is not safe, as two restored topics may have swapped names.
-    fn save_displaced(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
-        let id = homes.topic(&of.topic, Origin::of(self.latest(of)?))?;
+    fn save_displaced_offset_fact(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
+        let id = homes.topic(&of.topic, Origin::of(self.latest_written_value(of)?))?;
         if kept::home(homes.image, id)? == of.topic {
             return None;
         }
         let topic = kept::name(id);
-        self.copy(homes, of, &TopicPartition { topic, ..*of })
+        self.copy_offset_fact(homes, of, &TopicPartition { topic, ..*of })
     }
 
     /// Stores a transactional offset as pending, once its record is committed in the log.
@@ -252,7 +260,7 @@ impl Offsets {
             !pending.is_empty()
         });
         for (of, value) in counting {
-            self.store(&of, Some(value));
+            self.store_committed(&of, Some(value));
         }
     }
 
@@ -265,10 +273,10 @@ impl Offsets {
         for (_, earlier) in self.pending.get_mut(of).into_iter().flatten() {
             *earlier = None;
         }
-        self.store(of, value);
+        self.store_committed(of, value);
     }
 
-    fn store(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
+    fn store_committed(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
         let old_bytes = self.find(of).map(heap::of_offset);
         self.count -= usize::from(old_bytes.is_some());
         self.heap_bytes -= old_bytes.unwrap_or(0);
@@ -322,14 +330,14 @@ impl Offsets {
         homes: Homes<'_>,
         of: &TopicPartition,
     ) -> Option<&OffsetValue> {
-        if kept::is_name(&of.topic) {
+        if kept::is_placeholder_name(&of.topic) {
             return None;
         }
         let former_names = homes.former_names(&of.topic);
         let found = former_names.iter().chain([&of.topic]).filter_map(|name| {
             let value = self.committed.get(name)?.get(&of.partition)?;
             let belongs = homes.of(name, Origin::of(value))? == of.topic;
-            belongs.then(|| (precedence(name, &of.topic, value), value))
+            belongs.then(|| (duplicate_offset_rank(name, &of.topic, value), value))
         });
         found.max_by_key(|it| it.0).map(|it| it.1)
     }
@@ -343,7 +351,7 @@ impl Offsets {
         let mut all = Vec::with_capacity(stored.len());
         for run in stored.chunk_by(Entry::has_same_origin) {
             let home = run.first().and_then(|it| homes.of(it.topic, it.origin()));
-            let Some(home) = home.filter(|it| !kept::is_name(it)) else {
+            let Some(home) = home.filter(|it| !kept::is_placeholder_name(it)) else {
                 continue;
             };
             for entry in run {
@@ -351,7 +359,11 @@ impl Offsets {
                     topic: home.clone(),
                     partition: entry.partition,
                 };
-                all.push((of, precedence(entry.topic, &home, entry.value), entry.value));
+                all.push((
+                    of,
+                    duplicate_offset_rank(entry.topic, &home, entry.value),
+                    entry.value,
+                ));
             }
         }
         all.sort_by(|(a, a_rank, _), (b, b_rank, _)| a.cmp(b).then(b_rank.cmp(a_rank)));
@@ -411,11 +423,11 @@ impl Offsets {
 
     /// Whether the partition will have an offset once all in-flight records are committed, or may get one from an open transaction.
     pub(super) fn may_have_offset(&self, of: &TopicPartition) -> bool {
-        self.latest(of).is_some() || !self.open_transaction_origins(of).is_empty()
+        self.latest_written_value(of).is_some() || !self.open_transaction_origins(of).is_empty()
     }
 
     /// Whether there are at most `count` committed offsets, and no in-flight or pending offsets.
-    pub(super) fn are_at_most(&self, count: usize) -> bool {
+    pub(super) fn has_only_committed_and_at_most(&self, count: usize) -> bool {
         self.in_flight_or_pending().next().is_none() && self.count <= count
     }
 }
@@ -423,6 +435,10 @@ impl Offsets {
 /// Returns a rank for choosing among the offsets that one partition has under several topic names. The highest rank wins. Later commits
 /// rank higher. Among equal commit times, a real topic name beats a deleted topic's placeholder name, and then the correct name
 /// (`home`) beats the other names.
-fn precedence(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
-    (value.committed_at, !kept::is_name(name), name == home)
+fn duplicate_offset_rank(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
+    (
+        value.committed_at,
+        !kept::is_placeholder_name(name),
+        name == home,
+    )
 }

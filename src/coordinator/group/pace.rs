@@ -10,7 +10,7 @@ use ottla_config::GroupConfig;
 /// The estimated cost of processing one member, in units of work. Processing one partition or one subscribed topic costs one unit.
 pub(super) const MEMBER_WORK: usize = 10;
 /// The length of the pause for every [`GroupConfig::work_at_once`] units of work.
-const PAUSE_MILLIS: usize = 20;
+const PAUSE_MILLIS_PER_WORK_BUDGET: usize = 20;
 /// The longest pause of a large group after costly work. It equals Kafka's default interval between two assignment computations.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -19,12 +19,12 @@ pub(super) fn pause_after(work: usize, settings: &GroupConfig) -> Duration {
     if work <= settings.work_at_once {
         return Duration::ZERO;
     }
-    let millis = work.saturating_mul(PAUSE_MILLIS) / settings.work_at_once.max(1);
+    let millis = work.saturating_mul(PAUSE_MILLIS_PER_WORK_BUDGET) / settings.work_at_once.max(1);
     Duration::from_millis(millis as u64).min(PAUSE_MAX)
 }
 
 /// The maximum number of timed-out members that a group removes in one step.
-pub(super) fn members_at_once(settings: &GroupConfig) -> usize {
+pub(super) fn member_removals_per_step(settings: &GroupConfig) -> usize {
     (settings.work_at_once / MEMBER_WORK).max(1)
 }
 

@@ -95,7 +95,7 @@ impl Readers {
             return Ok(());
         }
         batch::replay(batch, &mut |record| {
-            let Some(record) = self.relevant(record) else {
+            let Some(record) = self.filter_record_for_topic(record) else {
                 return;
             };
             match transaction {
@@ -111,7 +111,7 @@ impl Readers {
             .positions_in(self.topic, &self.names, partition_count)
     }
 
-    fn relevant(&mut self, mut record: Record) -> Option<Record> {
+    fn filter_record_for_topic(&mut self, mut record: Record) -> Option<Record> {
         let is_relevant = match &mut record.fact {
             Fact::Offset(of, value) => {
                 let is_of_topic = value

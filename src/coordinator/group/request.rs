@@ -132,7 +132,7 @@ pub enum Response {
     SurveyGroups(Result<Vec<Surveyed>, GroupError>),
 }
 
-macro_rules! refusals {
+macro_rules! impl_refused {
     ($($kind:ident),*) => {
         impl Request {
             /// Builds the response that rejects this request with `error`.
@@ -162,7 +162,7 @@ macro_rules! refusals {
     };
 }
 
-refusals!(
+impl_refused!(
     Join,
     Sync,
     Heartbeat,
@@ -751,7 +751,7 @@ pub struct DescribeConsumer(pub GroupId);
 #[derive(Clone, Debug)]
 pub struct Survey;
 
-macro_rules! questions {
+macro_rules! impl_question {
     ($($question:ty: $variant:ident($into:expr) -> $answer:ty;)*) => {
         $(
             impl Question for $question {
@@ -773,7 +773,7 @@ macro_rules! questions {
     };
 }
 
-questions! {
+impl_question! {
     Join: Join(|it| it) -> Joined;
     Sync: Sync(|it| it) -> Synced;
     Heartbeat: Heartbeat(|it| it) -> ();

@@ -57,7 +57,7 @@ const GROUPS_PER_TICK_MAX: usize = 64;
 
 /// The changes that take effect when a batch is committed.
 #[derive(Clone, Debug)]
-enum Contents {
+enum BatchContents {
     Offsets(Vec<Record>),
     PendingOffsets(ProducerId, Vec<Record>),
     Marker(MarkerAppend),
@@ -65,11 +65,11 @@ enum Contents {
 
 /// A response or a request that waits for a batch to be committed.
 #[derive(Clone, Debug)]
-enum Held {
+enum CommitWaiter {
     Answer(Response),
     /// A request whose handling is postponed until the earlier batches are committed. This is either an `OffsetFetch` with
     /// `require_stable`, or the deletion of a large group, which takes several steps.
-    Question(Request),
+    DeferredRequest(Request),
 }
 
 /// The group coordinator's state machine for one partition of `__consumer_offsets`.
@@ -77,17 +77,17 @@ enum Held {
 pub struct Shard {
     groups: Groups,
     /// The records for the next batch.
-    open: Vec<Record>,
-    open_bytes: usize,
-    /// The transaction that the records in `open` belong to, if any.
-    open_in: Option<InTransaction>,
-    uncommitted: Uncommitted<Contents, (AskId, Held)>,
+    open_batch: Vec<Record>,
+    open_batch_bytes: usize,
+    /// The transaction that the records in `open_batch` belong to, if any.
+    open_batch_transaction: Option<InTransaction>,
+    uncommitted: Uncommitted<BatchContents, (AskId, CommitWaiter)>,
     /// For each group, the last uncommitted batch that has one of the group's non-offset records. The group's responses wait until
     /// this batch is committed.
     last_member_batch: BTreeMap<GroupId, BatchId>,
     /// The last uncommitted batch written by the background scan that moves and expires offsets. Ticks do not continue the scan until
     /// this batch is committed.
-    last_slice: Option<BatchId>,
+    last_scan_batch: Option<BatchId>,
 }
 
 impl Shard {
@@ -160,26 +160,26 @@ impl Shard {
                 self.run_background_slice(cx, Groups::sweep_briefly, actions);
             }
             Event::Appended(id, end) => self.uncommitted.appended(id, end),
-            Event::Refused(id, error) => self.refused(id, error),
-            Event::Committed(high_watermark) => self.committed(cx, high_watermark, actions),
+            Event::Refused(id, error) => self.on_batch_refused(id, error),
+            Event::Committed(high_watermark) => self.on_high_watermark(cx, high_watermark, actions),
         }
     }
 
     /// Turns the records collected since the last flush into one batch, and adds the action that appends it.
     pub fn flush(&mut self, actions: &mut Vec<Action>) {
-        if self.open.is_empty() {
+        if self.open_batch.is_empty() {
             return;
         }
-        let records = std::mem::take(&mut self.open);
-        self.open_bytes = 0;
+        let records = std::mem::take(&mut self.open_batch);
+        self.open_batch_bytes = 0;
         let offsets = records.iter().filter(|record| !record.is_about_members());
         let offsets = offsets.cloned().collect();
-        let contents = match self.open_in {
-            Some(transaction) => Contents::PendingOffsets(transaction.producer, offsets),
-            None => Contents::Offsets(offsets),
+        let contents = match self.open_batch_transaction {
+            Some(transaction) => BatchContents::PendingOffsets(transaction.producer, offsets),
+            None => BatchContents::Offsets(offsets),
         };
         let id = self.uncommitted.push(contents, records.len());
-        actions.push(match self.open_in {
+        actions.push(match self.open_batch_transaction {
             Some(transaction) => Action::AppendInTransaction(id, transaction, records),
             None => Action::Append(id, records),
         });
@@ -187,7 +187,7 @@ impl Shard {
 
     /// When [`Event::Tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        let of_groups = match self.last_slice {
+        let of_groups = match self.last_scan_batch {
             Some(_) => self.groups.next_tick(),
             None => self.groups.next_deadline(),
         };
@@ -206,7 +206,7 @@ impl Shard {
         let is_writing = outcomes.iter().any(|(_, fx)| !fx.records.is_empty());
         self.apply_outcomes(cx, outcomes, actions);
         if is_writing {
-            self.last_slice = Some(self.last_batch());
+            self.last_scan_batch = Some(self.last_batch());
         }
     }
 
@@ -214,7 +214,8 @@ impl Shard {
         if request.joins() && cx.image.read_only().is_some() {
             return actions.push(Action::Answer(ask, request.refused(GroupError::ReadOnly)));
         }
-        let is_full = self.uncommitted.record_count() + self.open.len() >= UNCOMMITTED_RECORDS_MAX;
+        let is_full =
+            self.uncommitted.record_count() + self.open_batch.len() >= UNCOMMITTED_RECORDS_MAX;
         if is_full && request.writes() {
             let refused = request.refused(GroupError::NotAvailable);
             return actions.push(Action::Answer(ask, refused));
@@ -231,37 +232,48 @@ impl Shard {
                 if fetch.require_stable && self.groups.is_committing(&fetch.group) =>
             {
                 let last = self.last_batch();
-                self.hold_until_committed(cx, last, ask, Held::Question(request));
+                self.hold_until_committed(cx, last, ask, CommitWaiter::DeferredRequest(request));
             }
             Request::CommitOffsets(commit) if commit.transaction.is_some() => {
                 self.flush(actions);
-                self.open_in = commit.transaction;
-                self.decide(cx, ask, request, actions);
+                self.open_batch_transaction = commit.transaction;
+                self.dispatch_to_groups(cx, ask, request, actions);
                 self.flush(actions);
-                self.open_in = None;
+                self.open_batch_transaction = None;
             }
             Request::EndTransaction(marker) => {
                 self.flush(actions);
-                let id = self.uncommitted.push(Contents::Marker(*marker), 1);
+                let id = self.uncommitted.push(BatchContents::Marker(*marker), 1);
                 actions.push(Action::AppendMarker(id, *marker));
                 self.hold_until_committed(
                     cx,
                     id,
                     ask,
-                    Held::Answer(Response::EndTransaction(Ok(()))),
+                    CommitWaiter::Answer(Response::EndTransaction(Ok(()))),
                 );
             }
-            _ => self.decide(cx, ask, request, actions),
+            _ => self.dispatch_to_groups(cx, ask, request, actions),
         }
     }
 
-    fn decide(&mut self, cx: &Cx<'_>, ask: AskId, request: Request, actions: &mut Vec<Action>) {
+    fn dispatch_to_groups(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        request: Request,
+        actions: &mut Vec<Action>,
+    ) {
         if let Request::DeleteGroup(id) = &request
             && let Some(part) = self.groups.delete_part(cx, id)
         {
             self.apply_outcomes(cx, part, actions);
             let last = self.last_batch();
-            return self.hold_until_committed(cx, last, ask, Held::Question(request));
+            return self.hold_until_committed(
+                cx,
+                last,
+                ask,
+                CommitWaiter::DeferredRequest(request),
+            );
         }
         let outcomes = self.groups.ask(cx, ask, request);
         self.apply_outcomes(cx, outcomes, actions);
@@ -270,8 +282,8 @@ impl Shard {
     fn tick(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         for (ask, held) in self.uncommitted.overdue(cx.now) {
             let refused = match held {
-                Held::Answer(response) => response.refused(GroupError::NotAvailable),
-                Held::Question(request) => request.refused(GroupError::NotAvailable),
+                CommitWaiter::Answer(response) => response.refused(GroupError::NotAvailable),
+                CommitWaiter::DeferredRequest(request) => request.refused(GroupError::NotAvailable),
             };
             actions.push(Action::Answer(ask, refused));
         }
@@ -281,58 +293,65 @@ impl Shard {
             };
             self.apply_outcomes(cx, vec![outcome], actions);
         }
-        if self.last_slice.is_none() {
+        if self.last_scan_batch.is_none() {
             self.run_background_slice(cx, Groups::sweep, actions);
         }
     }
 
-    fn refused(&mut self, id: BatchId, error: ProducerError) {
-        if let Some(Contents::PendingOffsets(_, records)) = self.uncommitted.refused(id) {
+    fn on_batch_refused(&mut self, id: BatchId, error: ProducerError) {
+        if let Some(BatchContents::PendingOffsets(_, records)) = self.uncommitted.refused(id) {
             for record in &records {
                 self.groups.refused(record);
             }
         }
         for (_, held) in self.uncommitted.waiters_mut(id) {
-            if let Held::Answer(response) = held {
+            if let CommitWaiter::Answer(response) = held {
                 *response = response.refused(GroupError::Producer(error));
             }
         }
     }
 
-    fn committed(&mut self, cx: &Cx<'_>, high_watermark: Offset, actions: &mut Vec<Action>) {
+    fn on_high_watermark(
+        &mut self,
+        cx: &Cx<'_>,
+        high_watermark: Offset,
+        actions: &mut Vec<Action>,
+    ) {
         let Some(reached) = self.uncommitted.committed(high_watermark) else {
             return;
         };
         let groups = &mut self.groups;
         for contents in reached.contents {
             match contents {
-                Contents::Offsets(records) => {
+                BatchContents::Offsets(records) => {
                     for record in records {
                         groups.committed(record);
                     }
                 }
-                Contents::PendingOffsets(producer, records) => {
+                BatchContents::PendingOffsets(producer, records) => {
                     for record in records {
                         groups.add_pending(producer, record);
                     }
                 }
-                Contents::Marker(end) => groups.end_transaction(end.id, end.marker.is_commit),
+                BatchContents::Marker(end) => groups.end_transaction(end.id, end.marker.is_commit),
             }
         }
-        self.last_slice.take_if(|last| *last <= reached.last);
+        self.last_scan_batch.take_if(|last| *last <= reached.last);
         // If a scan of the groups has been requested, start it now. The end of a transaction requests a scan if the transaction had
         // kept a deleted topic's offsets from being moved.
-        if self.last_slice.is_none() && self.groups.wants_pass() {
+        if self.last_scan_batch.is_none() && self.groups.wants_pass() {
             self.run_background_slice(cx, Groups::sweep_briefly, actions);
         }
         self.last_member_batch
             .retain(|_, last| *last > reached.last);
         for (ask, held) in reached.waiters {
             match held {
-                Held::Answer(response) => actions.push(Action::Answer(ask, response)),
+                CommitWaiter::Answer(response) => actions.push(Action::Answer(ask, response)),
                 // Bypass `ask`, which would make a fetch of stable offsets wait again for newer offset commits. In a busy group, the
                 // fetch would never be answered.
-                Held::Question(request) => self.decide(cx, ask, request, actions),
+                CommitWaiter::DeferredRequest(request) => {
+                    self.dispatch_to_groups(cx, ask, request, actions)
+                }
             }
         }
     }
@@ -350,31 +369,33 @@ impl Shard {
             actions.extend(notes.map(|note| Action::Note(group.clone(), note)));
             let is_writing = !records.is_empty();
             let bytes: usize = records.iter().map(Record::bytes).sum();
-            if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.event_bytes_max) {
+            if self.open_batch_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.event_bytes_max) {
                 self.flush(actions);
             }
-            self.open_bytes += bytes;
+            self.open_batch_bytes += bytes;
             if records.iter().any(Record::is_about_members) {
                 self.groups.members_changed(&group, cx.wall);
                 self.last_member_batch
                     .insert(group.clone(), self.uncommitted.next());
             }
-            self.open.extend(records);
+            self.open_batch.extend(records);
             let own = is_writing.then_some(self.uncommitted.next());
             let rests_on = own.max(self.last_member_batch.get(&group).copied());
             for (ask, response) in answers {
                 match rests_on {
-                    Some(id) => self.hold_until_committed(cx, id, ask, Held::Answer(response)),
+                    Some(id) => {
+                        self.hold_until_committed(cx, id, ask, CommitWaiter::Answer(response))
+                    }
                     None => actions.push(Action::Answer(ask, response)),
                 }
             }
-            if self.open.len() >= BATCH_RECORDS_MAX {
+            if self.open_batch.len() >= BATCH_RECORDS_MAX {
                 self.flush(actions);
             }
         }
     }
 
-    fn hold_until_committed(&mut self, cx: &Cx<'_>, id: BatchId, ask: AskId, held: Held) {
+    fn hold_until_committed(&mut self, cx: &Cx<'_>, id: BatchId, ask: AskId, held: CommitWaiter) {
         let until = cx.now.saturating_add(cx.settings.commit_timeout);
         self.uncommitted.wait(id, until, (ask, held));
     }
@@ -382,7 +403,10 @@ impl Shard {
     /// The id of the batch with the newest records. If no records are waiting for a flush, this is the last uncommitted batch, if any.
     /// Otherwise it is the id that the next flush will use.
     fn last_batch(&self) -> BatchId {
-        let last = self.uncommitted.last().filter(|_| self.open.is_empty());
+        let last = self
+            .uncommitted
+            .last()
+            .filter(|_| self.open_batch.is_empty());
         last.unwrap_or_else(|| self.uncommitted.next())
     }
 }

@@ -70,21 +70,21 @@ impl ShareGroup {
 
     pub(super) fn replay(&mut self, fact: ShareFact) {
         match &fact {
-            ShareFact::Group(_) => self.apply(fact),
+            ShareFact::Group(_) => self.apply_fact(fact),
             ShareFact::Member(id, member) => {
                 self.member_bytes += member.as_ref().map_or(0, heap::of_share_member);
                 self.member_bytes -= self.members.get(id).map_or(0, heap::of_share_member);
-                self.apply(fact);
+                self.apply_fact(fact);
             }
             &(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
                 self.span_count -= self.partitions.get(&of).map_or(0, Logged::span_count);
-                self.apply(fact);
+                self.apply_fact(fact);
                 self.span_count += self.partitions.get(&of).map_or(0, Logged::span_count);
             }
         }
     }
 
-    fn apply(&mut self, fact: ShareFact) {
+    fn apply_fact(&mut self, fact: ShareFact) {
         match fact {
             ShareFact::Group(Some(value)) => self.value = value,
             ShareFact::Group(None) => {}
@@ -127,7 +127,7 @@ impl ShareGroup {
         });
     }
 
-    fn write_value(&mut self, fx: &mut Effects) {
+    fn write_group_record(&mut self, fx: &mut Effects) {
         self.write(ShareFact::Group(Some(self.value.clone())), fx);
     }
 

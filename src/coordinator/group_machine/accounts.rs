@@ -16,17 +16,17 @@ use crate::group::names::GroupId;
 #[derive(Debug, Default)]
 pub(super) struct Accounts {
     holdings: Arc<Holdings>,
-    all: BTreeMap<GroupId, Account>,
+    all: BTreeMap<GroupId, GroupAccount>,
 }
 
 #[derive(Debug)]
-struct Account {
+struct GroupAccount {
     group: Hold,
-    members: Option<Members>,
+    members: Option<MembersAccount>,
 }
 
 #[derive(Debug)]
-struct Members {
+struct MembersAccount {
     hold: Hold,
     /// The client that is charged for the members' memory. `None` until a client uses the group.
     holder: Option<Holder>,
@@ -74,7 +74,7 @@ impl Accounts {
             return;
         };
         let unclaimed = |kind| self.holdings.unknown().hold(kind, Size::ZERO);
-        let account = self.all.entry(id.clone()).or_insert_with(|| Account {
+        let account = self.all.entry(id.clone()).or_insert_with(|| GroupAccount {
             group: unclaimed(Kind::Groups),
             members: None,
         });
@@ -83,7 +83,7 @@ impl Accounts {
             account.members = None;
             return;
         }
-        let members = account.members.get_or_insert_with(|| Members {
+        let members = account.members.get_or_insert_with(|| MembersAccount {
             hold: unclaimed(Kind::Members),
             holder: None,
         });

@@ -63,7 +63,7 @@ impl LogRecord for Record {
 /// Encodes a record's key and value. The value is `None` for a tombstone.
 fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
     let group = record.group.as_str();
-    let key = key_of(group, &record.fact)?;
+    let key = encode_key(group, &record.fact)?;
     let value = match &record.fact {
         Fact::Offset(_, value) => value.as_ref().map(encode_offset),
         Fact::Classic(value) => value.as_ref().map(encode_classic),
@@ -97,13 +97,13 @@ fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 topic_partitions: value.iter().map(topic).collect(),
             })
         }),
-        Fact::ConsumerCurrent(_, value) => value.as_ref().map(encode_current),
+        Fact::ConsumerCurrent(_, value) => value.as_ref().map(encode_current_assignment),
         Fact::Share(fact) => share::value(fact),
     };
     Ok((key, value.transpose()?))
 }
 
-fn key_of(group: &str, fact: &Fact) -> Result<Bytes, EncodeError> {
+fn encode_key(group: &str, fact: &Fact) -> Result<Bytes, EncodeError> {
     let group_id = Cow::Borrowed(group);
     let key = match fact {
         Fact::Share(fact) => return share::key(group, fact),
@@ -168,8 +168,8 @@ fn member_metadata(member: &ClassicMemberValue) -> MemberMetadata<'_> {
             .map(|id| Cow::Borrowed(id.as_str())),
         client_id: Cow::Borrowed(&member.client.id),
         client_host: Cow::Borrowed(&member.client.host),
-        rebalance_timeout: millis(member.rebalance_timeout),
-        session_timeout: millis(member.session_timeout),
+        rebalance_timeout: saturating_millis(member.rebalance_timeout),
+        session_timeout: saturating_millis(member.session_timeout),
         subscription: Cow::Borrowed(&member.subscription),
         assignment: Cow::Borrowed(&member.assignment),
     }
@@ -177,12 +177,12 @@ fn member_metadata(member: &ClassicMemberValue) -> MemberMetadata<'_> {
 
 fn encode_member(value: &ConsumerMemberValue) -> Result<Bytes, EncodeError> {
     let classic = value.classic.as_ref().map(|classic| ClassicMemberMetadata {
-        session_timeout_ms: millis(classic.session_timeout),
+        session_timeout_ms: saturating_millis(classic.session_timeout),
         supported_protocols: classic
             .protocols
             .iter()
             .map(|protocol| ClassicProtocol {
-                name: owned(&protocol.name),
+                name: to_owned_cow(&protocol.name),
                 metadata: Cow::Owned(protocol.metadata.to_vec()),
             })
             .collect(),
@@ -194,13 +194,13 @@ fn encode_member(value: &ConsumerMemberValue) -> Result<Bytes, EncodeError> {
         client_host: Cow::Borrowed(&value.client.host),
         subscribed_topic_names: borrow_names(&value.topics),
         subscribed_topic_regex: value.topics_regex.as_deref().map(Cow::Borrowed),
-        rebalance_timeout_ms: millis(value.rebalance_timeout),
+        rebalance_timeout_ms: saturating_millis(value.rebalance_timeout),
         server_assignor: value.assignor.as_deref().map(Cow::Borrowed),
         classic_member_metadata: classic,
     })
 }
 
-fn encode_current(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
+fn encode_current_assignment(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
     let topic = |(id, partitions): (&TopicId, &BTreeSet<PartitionIndex>)| {
         let since = value.assigned_since.get(id);
         current::TopicPartitions {
@@ -225,20 +225,23 @@ fn encode_current(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
 fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let (group, fact) = match Key::decode(key)? {
         Key::OffsetCommit(key) => {
-            let value = read_value(value, offset)?;
+            let value = read_value(value, to_offset_value)?;
             (
                 key.group,
-                Fact::Offset(partition(&key.topic, key.partition), value),
+                Fact::Offset(to_topic_partition(&key.topic, key.partition), value),
             )
         }
         Key::LegacyOffsetCommit(key) => {
-            let value = read_value(value, legacy_offset)?;
+            let value = read_value(value, legacy_to_offset_value)?;
             (
                 key.group,
-                Fact::Offset(partition(&key.topic, key.partition), value),
+                Fact::Offset(to_topic_partition(&key.topic, key.partition), value),
             )
         }
-        Key::GroupMetadata(key) => (key.group, Fact::Classic(read_value(value, classic)?)),
+        Key::GroupMetadata(key) => (
+            key.group,
+            Fact::Classic(read_value(value, to_classic_value)?),
+        ),
         Key::ConsumerGroupMetadata(key) => {
             let epoch = |value: &ConsumerGroupMetadataValue| ConsumerEpochValue {
                 epoch: value.epoch,
@@ -250,7 +253,7 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
             let member = MemberId::from(&*key.member_id);
             (
                 key.group_id,
-                Fact::ConsumerMember(member, read_value(value, consumer_member)?),
+                Fact::ConsumerMember(member, read_value(value, to_consumer_member_value)?),
             )
         }
         Key::ConsumerGroupRegularExpression(key) => {
@@ -288,7 +291,7 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
             let member = MemberId::from(&*key.member_id);
             (
                 key.group_id,
-                Fact::ConsumerCurrent(member, read_value(value, consumer_current)?),
+                Fact::ConsumerCurrent(member, read_value(value, to_current_assignment_value)?),
             )
         }
         // Ignore this record. It is Kafka's copy of the subscribed topics' metadata, which this coordinator reads from the metadata image.
@@ -309,7 +312,7 @@ fn read_value<'a, V: Versioned<'a>, T>(
     Ok(value.as_ref().map(into))
 }
 
-fn offset(value: &OffsetCommitValue<'_>) -> OffsetValue {
+fn to_offset_value(value: &OffsetCommitValue<'_>) -> OffsetValue {
     OffsetValue {
         offset: value.offset,
         leader_epoch: value.leader_epoch,
@@ -322,7 +325,7 @@ fn offset(value: &OffsetCommitValue<'_>) -> OffsetValue {
     }
 }
 
-fn legacy_offset(value: &LegacyOffsetCommitValue<'_>) -> OffsetValue {
+fn legacy_to_offset_value(value: &LegacyOffsetCommitValue<'_>) -> OffsetValue {
     OffsetValue {
         offset: value.offset,
         leader_epoch: -1,
@@ -333,14 +336,15 @@ fn legacy_offset(value: &LegacyOffsetCommitValue<'_>) -> OffsetValue {
     }
 }
 
-fn classic(value: &GroupMetadataValue<'_>) -> ClassicValue {
+fn to_classic_value(value: &GroupMetadataValue<'_>) -> ClassicValue {
     let member = |member: &MemberMetadata<'_>| {
-        let session_timeout = duration(member.session_timeout).unwrap_or_default();
+        let session_timeout = duration_from_millis(member.session_timeout).unwrap_or_default();
         ClassicMemberValue {
             member: MemberId::from(&*member.member_id),
             instance: member.group_instance_id.as_deref().map(InstanceId::from),
             client: client(&member.client_id, &member.client_host),
-            rebalance_timeout: duration(member.rebalance_timeout).unwrap_or(session_timeout),
+            rebalance_timeout: duration_from_millis(member.rebalance_timeout)
+                .unwrap_or(session_timeout),
             session_timeout,
             subscription: Bytes::copy_from_slice(&member.subscription),
             assignment: Bytes::copy_from_slice(&member.assignment),
@@ -356,7 +360,7 @@ fn classic(value: &GroupMetadataValue<'_>) -> ClassicValue {
     }
 }
 
-fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemberValue {
+fn to_consumer_member_value(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemberValue {
     // If the record has no `classic_member_metadata`, the field decodes as a default value with no protocols instead of as `None`.
     // Treat that value as `None`.
     let classic = value
@@ -370,7 +374,7 @@ fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemb
         };
         let protocols = classic.supported_protocols.iter();
         ConsumerClassicValue {
-            session_timeout: duration(classic.session_timeout_ms).unwrap_or_default(),
+            session_timeout: duration_from_millis(classic.session_timeout_ms).unwrap_or_default(),
             protocols: protocols.map(protocol).collect(),
         }
     });
@@ -380,7 +384,7 @@ fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemb
         client: client(&value.client_id, &value.client_host),
         topics: to_name_set(&value.subscribed_topic_names),
         topics_regex: value.subscribed_topic_regex.as_deref().map(Arc::from),
-        rebalance_timeout: duration(value.rebalance_timeout_ms).unwrap_or_default(),
+        rebalance_timeout: duration_from_millis(value.rebalance_timeout_ms).unwrap_or_default(),
         assignor: value.server_assignor.as_deref().map(Arc::from),
         classic,
     }
@@ -394,7 +398,9 @@ fn to_regex_value(value: &ConsumerGroupRegularExpressionValue<'_>) -> ConsumerRe
     }
 }
 
-fn consumer_current(value: &ConsumerGroupCurrentMemberAssignmentValue) -> ConsumerCurrentValue {
+fn to_current_assignment_value(
+    value: &ConsumerGroupCurrentMemberAssignmentValue,
+) -> ConsumerCurrentValue {
     let of = |all: &[current::TopicPartitions]| {
         partitions(
             all.iter()
@@ -428,7 +434,7 @@ fn consumer_current(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Consum
     }
 }
 
-fn partition(topic: &str, partition: i32) -> TopicPartition {
+fn to_topic_partition(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition {
         topic: topic.into(),
         partition,
@@ -453,7 +459,7 @@ fn client(id: &str, host: &str) -> Client {
     }
 }
 
-fn owned(text: &str) -> Cow<'static, str> {
+fn to_owned_cow(text: &str) -> Cow<'static, str> {
     Cow::Owned(text.to_owned())
 }
 
@@ -469,10 +475,10 @@ fn optional_timestamp(millis: i64) -> Option<WallMillis> {
     (millis >= 0).then(|| WallMillis::from_millis(millis))
 }
 
-fn duration(millis: i32) -> Option<Duration> {
+fn duration_from_millis(millis: i32) -> Option<Duration> {
     u64::try_from(millis).ok().map(Duration::from_millis)
 }
 
-fn millis(duration: Duration) -> i32 {
+fn saturating_millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

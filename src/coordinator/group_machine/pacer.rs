@@ -11,7 +11,7 @@ use ottla_storage::time::MonoMillis;
 /// The number of responses in a chunk. A burst of at most this size is never delayed.
 const RESPONSES_PER_CHUNK: usize = 25;
 /// The pause between two chunks of responses. It gives the broker time to serve the follow-up requests of the members in one chunk.
-const PAUSE: Duration = Duration::from_millis(4);
+const PAUSE_BETWEEN_CHUNKS: Duration = Duration::from_millis(4);
 
 /// The queue of delayed responses.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl<T> Pacer<T> {
         if now >= self.next && !self.waiting.is_empty() {
             let count = self.waiting.len().min(RESPONSES_PER_CHUNK);
             together.extend(self.waiting.drain(..count));
-            self.next = now.saturating_add(PAUSE);
+            self.next = now.saturating_add(PAUSE_BETWEEN_CHUNKS);
         }
         together
     }

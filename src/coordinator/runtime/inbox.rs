@@ -90,7 +90,7 @@ impl<M: Machine> Inputs<M> {
 /// The thread's input queue.
 #[derive(Debug)]
 pub(super) struct Inbox<M: Machine> {
-    mail: Mutex<Inputs<M>>,
+    inputs: Mutex<Inputs<M>>,
     wakeup: Condvar,
     /// The outgoing channel for the shards' jobs.
     pub(super) jobs: mpsc::UnboundedSender<Job<M>>,
@@ -99,14 +99,14 @@ pub(super) struct Inbox<M: Machine> {
 impl<M: Machine> Inbox<M> {
     pub(super) fn new(jobs: mpsc::UnboundedSender<Job<M>>) -> Self {
         Self {
-            mail: Mutex::default(),
+            inputs: Mutex::default(),
             wakeup: Condvar::new(),
             jobs,
         }
     }
 
-    fn put(&self, put: impl FnOnce(&mut Inputs<M>)) {
-        put(&mut self.mail.lock());
+    fn update_and_wake(&self, put: impl FnOnce(&mut Inputs<M>)) {
+        put(&mut self.inputs.lock());
         self.wakeup.notify_one();
     }
 
@@ -115,68 +115,68 @@ impl<M: Machine> Inbox<M> {
     /// # Errors
     /// The inbox is full, or the thread is stopping.
     pub(super) fn push_request(&self, asked: QueuedRequest<M>) -> Result<(), Unserved> {
-        let mut mail = self.mail.lock();
-        if mail.is_stopping {
+        let mut inputs = self.inputs.lock();
+        if inputs.is_stopping {
             return Err(Unserved::NotCoordinator);
         }
-        if mail.asked.len() + mail.taken_count >= QUEUED_REQUESTS_MAX {
+        if inputs.asked.len() + inputs.taken_count >= QUEUED_REQUESTS_MAX {
             return Err(Unserved::NotAvailable);
         }
-        mail.asked.push_back(asked);
-        drop(mail);
+        inputs.asked.push_back(asked);
+        drop(inputs);
         self.wakeup.notify_one();
         Ok(())
     }
 
     pub(super) fn push_append_result(&self, appended: Appended) {
-        self.put(|mail| mail.appended.push(appended));
+        self.update_and_wake(|inputs| inputs.appended.push(appended));
     }
 
     pub(super) fn job_done(&self, job: Job<M>) {
         // Drop the job if the thread is stopping. A job holds an `Arc` of the inbox, so a job that stayed in the inbox would form a
         // reference cycle and leak.
-        self.put(|mail| mail.done.extend((!mail.is_stopping).then_some(job)));
+        self.update_and_wake(|inputs| inputs.done.extend((!inputs.is_stopping).then_some(job)));
     }
 
     pub(super) fn mark_changed(&self, partition: PartitionIndex) {
-        self.put(|mail| {
-            mail.changed.insert(partition);
+        self.update_and_wake(|inputs| {
+            inputs.changed.insert(partition);
         });
     }
 
     pub(super) fn push_metadata_update(&self, news: MetadataUpdate<M>) {
-        self.put(|mail| match &mut mail.news {
+        self.update_and_wake(|inputs| match &mut inputs.news {
             Some(waiting) => {
                 waiting.image = news.image;
                 waiting.deleted.extend(news.deleted);
                 waiting.concerns_shards |= news.concerns_shards;
                 waiting.settings = news.settings;
             }
-            None => mail.news = Some(news),
+            None => inputs.news = Some(news),
         });
     }
 
     pub(super) fn stop(&self) {
-        self.put(|mail| mail.is_stopping = true);
+        self.update_and_wake(|inputs| inputs.is_stopping = true);
     }
 
     pub(super) fn has_input(&self) -> bool {
-        !self.mail.lock().is_empty()
+        !self.inputs.lock().is_empty()
     }
 
     /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `undecided` is the number of requests that the thread
     /// has taken earlier and not handled yet.
     pub(super) fn take(&self, wait: Duration, undecided: usize) -> Inputs<M> {
-        let mut mail = self.mail.lock();
-        mail.taken_count = undecided;
-        let mut mail = self
+        let mut inputs = self.inputs.lock();
+        inputs.taken_count = undecided;
+        let mut inputs = self
             .wakeup
-            .wait_timeout_while(mail, wait, |mail| mail.is_empty());
+            .wait_timeout_while(inputs, wait, |inputs| inputs.is_empty());
 
-        let is_stopping = mail.is_stopping;
-        let taken = std::mem::take(&mut *mail);
-        mail.is_stopping = is_stopping;
-        mail.taken_count = undecided;
+        let is_stopping = inputs.is_stopping;
+        let taken = std::mem::take(&mut *inputs);
+        inputs.is_stopping = is_stopping;
+        inputs.taken_count = undecided;
         taken
     }
 }

@@ -7,7 +7,7 @@ use super::Machine;
 use crate::batch::UnreadableError;
 
 /// How many bytes of a log the coordinator's thread replays before it turns to other work. At least one batch is read, whatever its size.
-const CHUNK_BYTES: u64 = 1 << 17;
+const REPLAY_CHUNK_BYTES: u64 = 1 << 17;
 
 /// Why a log cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +53,7 @@ impl Load {
         }
         let limits = ReadLimits {
             upper_bound: end,
-            bytes_max: CHUNK_BYTES,
+            bytes_max: REPLAY_CHUNK_BYTES,
             is_one_batch_due: true,
         };
         let range = log.read(at, limits);

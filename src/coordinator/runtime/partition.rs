@@ -90,38 +90,38 @@ struct Serving<M: Machine> {
     asked: HashMap<AskId, ReplyTo<M>>,
     next_ask: u64,
     /// The batches that are not in the log yet, in order. The first may already have been submitted to the replica.
-    unsent: VecDeque<Encoded>,
-    sending: Sending,
+    unappended_batches: VecDeque<Encoded>,
+    sending: AppendState,
 }
 
-/// The state of the first batch in `Serving::unsent`.
+/// The state of the first batch in `Serving::unappended_batches`.
 #[derive(Debug, Default)]
-enum Sending {
+enum AppendState {
     /// The batch has not been submitted.
     #[default]
-    Not,
+    NotSubmitted,
     /// The batch waits for room in the replica's queue.
     Queueing(Submission),
     /// The replica is appending the batch.
     Appending,
     /// The append has failed with a transient error, and is retried at this time.
-    Again(MonoMillis),
+    RetryAt(MonoMillis),
 }
 
 /// Wakes the coordinator's thread when the replica's state changes, or when the replica's append queue has room again.
 #[derive(Debug)]
-struct Watcher<M: Machine> {
+struct ReplicaWatcher<M: Machine> {
     index: PartitionIndex,
     inbox: Arc<Inbox<M>>,
 }
 
-impl<M: Machine> Watch for Watcher<M> {
+impl<M: Machine> Watch for ReplicaWatcher<M> {
     fn changed(&self, _: Change) {
         self.inbox.mark_changed(self.index);
     }
 }
 
-impl<M: Machine> Wake for Watcher<M> {
+impl<M: Machine> Wake for ReplicaWatcher<M> {
     fn wake(self: Arc<Self>) {
         self.inbox.mark_changed(self.index);
     }
@@ -156,7 +156,7 @@ impl<M: Machine> Partition<M> {
         inbox: &Arc<Inbox<M>>,
         counters: &Counters,
     ) -> Self {
-        let watcher = Arc::new(Watcher {
+        let watcher = Arc::new(ReplicaWatcher {
             index,
             inbox: inbox.clone(),
         });
@@ -245,13 +245,13 @@ impl<M: Machine> Partition<M> {
             }
             // After a transient error, keep the shard and retry the batch later. Requests that wait too long are timed out by the shard.
             Err(error) if is_transient(&error) => {
-                serving.sending = Sending::Again(cx.now.saturating_add(APPEND_RETRY_DELAY));
+                serving.sending = AppendState::RetryAt(cx.now.saturating_add(APPEND_RETRY_DELAY));
                 return;
             }
             Err(error) => return self.schedule_reload(cx.now, &error),
         };
-        serving.unsent.pop_front();
-        serving.sending = Sending::Not;
+        serving.unappended_batches.pop_front();
+        serving.sending = AppendState::NotSubmitted;
         serving.shard.handle(cx, event);
     }
 
@@ -294,8 +294,10 @@ impl<M: Machine> Partition<M> {
             State::Opening(at) | State::Broken(_, at) => Some(*at),
             State::Serving(serving) => {
                 let again = match serving.sending {
-                    Sending::Again(at) => Some(at),
-                    Sending::Not | Sending::Queueing(_) | Sending::Appending => None,
+                    AppendState::RetryAt(at) => Some(at),
+                    AppendState::NotSubmitted
+                    | AppendState::Queueing(_)
+                    | AppendState::Appending => None,
                 };
                 let all = [serving.shard.next_deadline(), again];
                 all.into_iter().flatten().min()
@@ -354,7 +356,7 @@ impl<M: Machine> Partition<M> {
             self.state = State::Loading(epoch, led.log.clone(), shard);
         }
         self.log_end = led.log.log_end();
-        if !self.load(cx.now, led) {
+        if !self.replay_next_chunk(cx.now, led) {
             return;
         }
         self.state = match std::mem::replace(&mut self.state, State::Unloaded) {
@@ -375,7 +377,7 @@ impl<M: Machine> Partition<M> {
     }
 
     /// Replays the next chunk of the log if necessary, and returns whether the shard has caught up.
-    fn load(&mut self, now: MonoMillis, led: &Led) -> bool {
+    fn replay_next_chunk(&mut self, now: MonoMillis, led: &Led) -> bool {
         let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
         let read = match &mut self.state {
             State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) if M::FOLLOWS_LOG => {
@@ -395,10 +397,10 @@ impl<M: Machine> Partition<M> {
                 return true;
             }
             Ok(false) => self.inbox.mark_changed(self.index),
-            Err(error) if self.has_met_damage(led) => {
+            Err(error) if self.is_load_failure_from_damage(led) => {
                 self.unload(Unserved::NotAvailable);
                 self.state = State::Damaged(epoch);
-                self.warn(
+                self.report_unavailable(
                     "this partition of the internal topic is damaged, so it has no coordinator until it is repaired",
                     &error,
                 );
@@ -408,7 +410,7 @@ impl<M: Machine> Partition<M> {
             Err(error) => {
                 self.unload(Unserved::NotAvailable);
                 self.state = State::Broken(epoch, now.saturating_add(LOAD_RETRY_DELAY));
-                self.warn(
+                self.report_unavailable(
                     "cannot load this partition of the internal topic, so it has no coordinator until a retry succeeds",
                     &error,
                 );
@@ -418,7 +420,7 @@ impl<M: Machine> Partition<M> {
     }
 
     /// Whether a failed load can be blamed on damage: either the snapshot of the log that was being read or the current log is damaged.
-    fn has_met_damage(&self, led: &Led) -> bool {
+    fn is_load_failure_from_damage(&self, led: &Led) -> bool {
         let read_damaged_view = matches!(&self.state, State::Loading(_, log, _) if is_damaged(log));
         read_damaged_view || is_damaged(&led.log)
     }
@@ -458,7 +460,7 @@ impl<M: Machine> Partition<M> {
                         let _ = to.send(Ok(response));
                     }
                 }
-                Output::Append(batch) => serving.unsent.push_back(batch),
+                Output::Append(batch) => serving.unappended_batches.push_back(batch),
                 Output::Work(work) => {
                     // Sending fails while the node is stopping. The next coordinator requests the work again.
                     let _ = self.inbox.jobs.send(Job {
@@ -483,11 +485,11 @@ impl<M: Machine> Partition<M> {
             return;
         };
         let is_time = match serving.sending {
-            Sending::Not => true,
-            Sending::Again(at) => at <= now,
-            Sending::Queueing(_) | Sending::Appending => false,
+            AppendState::NotSubmitted => true,
+            AppendState::RetryAt(at) => at <= now,
+            AppendState::Queueing(_) | AppendState::Appending => false,
         };
-        if is_time && let Some(next) = serving.unsent.front() {
+        if is_time && let Some(next) = serving.unappended_batches.front() {
             let asker = Arc::new(Appending {
                 index: self.index,
                 inbox: self.inbox.clone(),
@@ -496,18 +498,21 @@ impl<M: Machine> Partition<M> {
                 record_count: next.record_count as u64,
             });
             let request = produce_request(next, serving.epoch, now, asker);
-            serving.sending = Sending::Queueing(Submission::from(request));
+            serving.sending = AppendState::Queueing(Submission::from(request));
         }
-        if let Sending::Queueing(submission) = &mut serving.sending
+        if let AppendState::Queueing(submission) = &mut serving.sending
             && self.replica.poll_submit(submission, &self.waker).is_ready()
         {
-            serving.sending = Sending::Appending;
+            serving.sending = AppendState::Appending;
         }
     }
 
     /// Discards the shard after a failed write and schedules a reload, because the shard's in-memory state no longer matches the log.
     fn schedule_reload(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
-        self.warn("a write to this partition of the internal topic failed, so the coordinator's state is read back from the log", error);
+        self.report_unavailable(
+            "a write to this partition of the internal topic failed, so the coordinator's state is read back from the log",
+            error,
+        );
         let State::Serving(serving) = &self.state else {
             return;
         };
@@ -516,7 +521,11 @@ impl<M: Machine> Partition<M> {
         self.state = State::Broken(epoch, now.saturating_add(OPEN_PAUSE));
     }
 
-    fn warn(&mut self, what: &'static str, error: &(dyn std::error::Error + 'static)) {
+    fn report_unavailable(
+        &mut self,
+        what: &'static str,
+        error: &(dyn std::error::Error + 'static),
+    ) {
         let partition = self.index.get();
         tracing::warn!(partition, error, "{}: {what}", M::SUBJECT);
         let name = format!("{}-{partition}", M::TOPIC);
@@ -534,8 +543,8 @@ impl<M: Machine> Serving<M> {
             asked: HashMap::new(),
             next_ask: 0,
             life: Arc::default(),
-            unsent: VecDeque::new(),
-            sending: Sending::Not,
+            unappended_batches: VecDeque::new(),
+            sending: AppendState::NotSubmitted,
         }
     }
 

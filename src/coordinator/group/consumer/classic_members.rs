@@ -60,7 +60,7 @@ impl ConsumerGroup {
     pub fn classic_leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let mut gone = BTreeSet::new();
         let answers = leave.members.iter().map(|leaving| {
-            let id = self.find_leaving(leaving)?;
+            let id = self.find_leaving_member(leaving)?;
             let said = Said(leaving.reason.as_deref());
             fx.note(format_args!("member {id} has left{said}"));
             gone.insert(id);
@@ -156,7 +156,7 @@ impl ConsumerGroup {
     }
 
     fn sync_classic(&mut self, cx: &Cx<'_>, sync: &Sync) -> Result<Synced, GroupError> {
-        let (member, classic) = self.find_classic(&sync.by)?;
+        let (member, classic) = self.find_classic_member(&sync.by)?;
         let current = self.facts.current(&sync.by.member);
         if current.epoch != sync.by.generation {
             return Err(GroupError::IllegalGeneration);
@@ -191,7 +191,7 @@ impl ConsumerGroup {
     }
 
     fn heartbeat_classic(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
-        let (member, _) = self.find_classic(by)?;
+        let (member, _) = self.find_classic_member(by)?;
         let join_by = cx.now.saturating_add(member.rebalance_timeout);
         let current = self.facts.current(&by.member);
         if current.epoch != by.generation {
@@ -200,7 +200,9 @@ impl ConsumerGroup {
         let must_join = current.epoch < self.facts.epoch()
             || match MemberState::of(current) {
                 MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => self.is_target_free(&by.member),
+                MemberState::UnreleasedPartitions => {
+                    self.are_target_partitions_released(&by.member)
+                }
                 MemberState::Stable | MemberState::Unknown => false,
             };
         self.restart_session_timer(cx, &by.member);
@@ -212,7 +214,7 @@ impl ConsumerGroup {
     }
 
     /// Whether each partition in the target assignment of member `id` is either unowned or already owned by that member.
-    fn is_target_free(&self, id: &MemberId) -> bool {
+    fn are_target_partitions_released(&self, id: &MemberId) -> bool {
         let mut target = self.facts.target(id).into_iter().flatten();
         target.all(|(topic, indexes)| {
             indexes.iter().all(|index| {
@@ -230,7 +232,10 @@ impl ConsumerGroup {
         }
     }
 
-    fn find_classic(&self, by: &Identity) -> Result<(&Member, &ConsumerClassicValue), GroupError> {
+    fn find_classic_member(
+        &self,
+        by: &Identity,
+    ) -> Result<(&Member, &ConsumerClassicValue), GroupError> {
         if let Some(instance) = &by.instance {
             self.check_instance(instance, &by.member)?;
         }
@@ -241,7 +246,7 @@ impl ConsumerGroup {
     }
 
     /// Finds the member that leaves. An operator may name a static member by its instance id alone.
-    fn find_leaving(&self, leaving: &Leaving) -> Result<MemberId, GroupError> {
+    fn find_leaving_member(&self, leaving: &Leaving) -> Result<MemberId, GroupError> {
         let id = match &leaving.instance {
             Some(instance) if leaving.member.is_empty() => {
                 self.facts.of_instance(instance).cloned()

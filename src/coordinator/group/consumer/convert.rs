@@ -38,7 +38,7 @@ pub fn check_upgrade(
     cx: &Cx<'_>,
 ) -> Result<(), GroupError> {
     if !classic.members.is_empty() {
-        check_members(classic, cx)?;
+        check_members_upgradable(classic, cx)?;
     }
     let is_itself = |member: &ClassicMemberValue| {
         member.member == heartbeat.member
@@ -55,7 +55,7 @@ pub fn check_upgrade(
 }
 
 /// Checks that the classic members can continue in a consumer group.
-fn check_members(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> {
+fn check_members_upgradable(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> {
     let is_allowed = matches!(
         cx.settings.consumer.migration,
         MigrationPolicy::Bidirectional | MigrationPolicy::Upgrade

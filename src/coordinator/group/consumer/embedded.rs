@@ -49,7 +49,7 @@ pub(super) fn decode_subscription(
     Ok(Subscription {
         claims_any,
         topics: said.topics.iter().map(|name| Arc::from(&**name)).collect(),
-        owned: by_id(
+        owned: partitions_by_topic_id(
             owned.map(|of| (&*of.topic, of.partitions.as_slice())),
             image,
         ),
@@ -71,7 +71,7 @@ pub(super) fn decode_assignment(
     let said: ConsumerProtocolAssignment<'_> = versioned::decode_known_part(bytes)?;
     let partitions = said.assigned_partitions.iter();
     Ok(Assigned {
-        partitions: by_id(
+        partitions: partitions_by_topic_id(
             partitions.map(|of| (&*of.topic, of.partitions.as_slice())),
             image,
         ),
@@ -102,7 +102,7 @@ pub(super) fn encode_assignment(
     versioned::encode(&assignment, version.clamp(versions.min, versions.max)).unwrap_or_default()
 }
 
-fn by_id<'a>(
+fn partitions_by_topic_id<'a>(
     topics: impl Iterator<Item = (&'a str, &'a [i32])>,
     image: &MetadataImage,
 ) -> Partitions {

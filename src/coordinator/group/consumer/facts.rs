@@ -43,13 +43,13 @@ impl Facts {
     pub(super) fn apply(&mut self, fact: Fact) -> bool {
         let id = match &fact {
             Fact::ConsumerMember(id, _) | Fact::ConsumerCurrent(id, _) => id.clone(),
-            _ => return self.store(fact),
+            _ => return self.store_fact(fact),
         };
         if let Some(epoch) = self.stable_epoch(&id) {
-            let left = self.stable_count(epoch) - 1;
+            let left = self.stable_member_count(epoch) - 1;
             insert_or_remove(&mut self.stable_counts, epoch, (left > 0).then_some(left));
         }
-        let may_change_topics = self.store(fact);
+        let may_change_topics = self.store_fact(fact);
         if let Some(epoch) = self.stable_epoch(&id) {
             *self.stable_counts.entry(epoch).or_default() += 1;
         }
@@ -62,16 +62,16 @@ impl Facts {
         (self.member(id).is_some() && current.state == STABLE).then_some(current.epoch)
     }
 
-    fn stable_count(&self, epoch: i32) -> usize {
+    fn stable_member_count(&self, epoch: i32) -> usize {
         self.stable_counts.get(&epoch).copied().unwrap_or(0)
     }
 
     /// Whether every member has reached its target assignment. This runs for each heartbeat, so it must not iterate over the members.
     pub(super) fn are_all_reconciled(&self) -> bool {
-        self.stable_count(self.target_epoch()) == self.members().len()
+        self.stable_member_count(self.target_epoch()) == self.members().len()
     }
 
-    fn store(&mut self, fact: Fact) -> bool {
+    fn store_fact(&mut self, fact: Fact) -> bool {
         let (old_bytes, new_bytes) = self.heap_bytes_before_and_after(&fact);
         self.heap_bytes = self.heap_bytes + new_bytes.unwrap_or(0) - old_bytes.unwrap_or(0);
         match fact {
@@ -84,12 +84,12 @@ impl Facts {
                 return true;
             }
             Fact::ConsumerTarget(id, value) => insert_or_remove(&mut self.targets, id, value),
-            Fact::ConsumerCurrent(id, value) => self.apply_current(id, value),
+            Fact::ConsumerCurrent(id, value) => self.set_current_assignment(id, value),
         }
         false
     }
 
-    fn apply_current(&mut self, id: MemberId, value: Option<ConsumerCurrentValue>) {
+    fn set_current_assignment(&mut self, id: MemberId, value: Option<ConsumerCurrentValue>) {
         if let Some(old) = self.currents.get(&id) {
             for (topic, indexes) in owned_partitions(old) {
                 let Some(owners) = self.owners.get_mut(topic) else {
@@ -124,8 +124,8 @@ impl Facts {
                 value.as_ref().map(heap::of_assignment),
             ),
             Fact::ConsumerCurrent(id, value) => (
-                self.currents.get(id).map(heap::of_current),
-                value.as_ref().map(heap::of_current),
+                self.currents.get(id).map(heap::of_current_assignment),
+                value.as_ref().map(heap::of_current_assignment),
             ),
             _ => (None, None),
         }
@@ -156,7 +156,7 @@ impl Facts {
     }
 
     /// When the target assignment was computed, if that is recorded.
-    pub(super) fn target_at(&self) -> Option<WallMillis> {
+    pub(super) fn target_computed_at(&self) -> Option<WallMillis> {
         self.target_epoch.and_then(|value| value.at)
     }
 
@@ -190,7 +190,7 @@ impl Facts {
 
     /// The member's current assignment. Returns an empty assignment with epoch 0 if none is stored.
     pub(super) fn current(&self, id: &MemberId) -> &ConsumerCurrentValue {
-        static NOTHING: ConsumerCurrentValue = ConsumerCurrentValue {
+        static EMPTY_ASSIGNMENT: ConsumerCurrentValue = ConsumerCurrentValue {
             epoch: 0,
             previous_epoch: 0,
             state: STABLE,
@@ -198,7 +198,7 @@ impl Facts {
             revoking: Partitions::new(),
             assigned_since: BTreeMap::new(),
         };
-        self.currents.get(id).unwrap_or(&NOTHING)
+        self.currents.get(id).unwrap_or(&EMPTY_ASSIGNMENT)
     }
 
     /// The member that owns the partition, even if it is revoking the partition.

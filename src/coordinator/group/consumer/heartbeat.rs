@@ -97,7 +97,7 @@ impl ConsumerGroup {
         let place = self.identify_sender(heartbeat)?;
         let known = self.facts.member(id);
         let is_news = !matches!(place, Sender::Known)
-            || known.is_none_or(|known| changes_member(known, heartbeat));
+            || known.is_none_or(|known| changes_member_metadata(known, heartbeat));
         let must_begin_epoch = is_news && self.apply_member_changes(cx, heartbeat, &place, fx)?;
         let have_patterns_changed = self.refresh_patterns(cx, heartbeat.sight.as_ref(), fx);
         self.begin_epoch_if_needed(cx, must_begin_epoch || have_patterns_changed, fx);
@@ -245,7 +245,7 @@ impl ConsumerGroup {
 }
 
 /// Whether the heartbeat changes the member's stored metadata. Most heartbeats do not.
-fn changes_member(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
+fn changes_member_metadata(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
     fn is_new<T: PartialEq>(said: Option<&T>, known: Option<&T>) -> bool {
         said.is_some() && said != known
     }
@@ -263,32 +263,33 @@ fn changes_member(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
 
 /// Builds the member's new metadata. Fields that the heartbeat omits keep their stored values.
 fn updated_member(known: Option<&Member>, heartbeat: &ConsumerHeartbeat) -> Member {
-    fn or<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
+    fn new_or_stored<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
         new.or(old).cloned()
     }
     let topics = heartbeat.topics.clone().map(Arc::new);
-    let regex = or(
+    let regex = new_or_stored(
         heartbeat.topics_regex.as_ref(),
         known.and_then(|known| known.topics_regex.as_ref()),
     );
     Member {
-        instance: or(
+        instance: new_or_stored(
             heartbeat.instance.as_ref(),
             known.and_then(|known| known.instance.as_ref()),
         ),
-        rack: or(
+        rack: new_or_stored(
             heartbeat.rack.as_ref(),
             known.and_then(|known| known.rack.as_ref()),
         ),
         client: heartbeat.client.clone(),
-        topics: or(topics.as_ref(), known.map(|known| &known.topics)).unwrap_or_default(),
+        topics: new_or_stored(topics.as_ref(), known.map(|known| &known.topics))
+            .unwrap_or_default(),
         topics_regex: regex.filter(|regex: &Arc<str>| !regex.is_empty()),
-        rebalance_timeout: or(
+        rebalance_timeout: new_or_stored(
             heartbeat.rebalance_timeout.as_ref(),
             known.map(|known| &known.rebalance_timeout),
         )
         .unwrap_or_default(),
-        assignor: or(
+        assignor: new_or_stored(
             heartbeat.assignor.as_ref(),
             known.and_then(|known| known.assignor.as_ref()),
         ),

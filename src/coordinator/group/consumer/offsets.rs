@@ -61,7 +61,7 @@ impl ConsumerGroup {
         if by.generation < 0 && self.is_empty() {
             return Ok(MayCommit::All);
         }
-        let (is_classic, current) = self.find(&by.member)?;
+        let (is_classic, current) = self.is_classic_and_assignment(&by.member)?;
         if !is_classic && !knows_epochs {
             return Err(GroupError::UnsupportedVersion(
                 "members of a consumer group must use OffsetCommit version 9 or later",
@@ -89,7 +89,7 @@ impl ConsumerGroup {
         if by.generation < 0 && by.member.is_empty() {
             return Ok(());
         }
-        let (is_classic, current) = self.find(&by.member)?;
+        let (is_classic, current) = self.is_classic_and_assignment(&by.member)?;
         if by.generation == current.epoch {
             Ok(())
         } else if is_classic {
@@ -105,7 +105,10 @@ impl ConsumerGroup {
         texts.filter_map(|text| Pattern::new(text).ok()).collect()
     }
 
-    fn find(&self, id: &MemberId) -> Result<(bool, &ConsumerCurrentValue), GroupError> {
+    fn is_classic_and_assignment(
+        &self,
+        id: &MemberId,
+    ) -> Result<(bool, &ConsumerCurrentValue), GroupError> {
         let member = self.facts.member(id).ok_or(GroupError::UnknownMemberId)?;
         Ok((member.classic.is_some(), self.facts.current(id)))
     }

@@ -77,7 +77,7 @@ where
     if is_revoking && owns_any(goal.owned, &current.revoking) {
         return revoke_unsubscribed(current, goal.subscribed);
     }
-    let (kept, revoking) = split(&current.assigned, |topic, index| {
+    let (kept, revoking) = split_partitions(&current.assigned, |topic, index| {
         contains_partition(goal.target, topic, index) && goal.subscribed.contains(&topic)
     });
     if owns_any(goal.owned, &revoking) {
@@ -90,11 +90,11 @@ where
         }
         .forgetting_what_is_gone();
     }
-    advance(current, &kept, goal)
+    advance_to_target_epoch(current, &kept, goal)
 }
 
 /// Advances the member to the target's epoch, and assigns it all partitions of its target that no other member owns.
-fn advance<F>(
+fn advance_to_target_epoch<F>(
     current: &ConsumerCurrentValue,
     kept: &Partitions,
     goal: &Goal<'_, F>,
@@ -104,7 +104,7 @@ where
 {
     let mut target = goal.target.clone();
     target.retain(|topic, _| goal.subscribed.contains(topic));
-    let (assigned, unreleased) = split(&target, |topic, index| {
+    let (assigned, unreleased) = split_partitions(&target, |topic, index| {
         contains_partition(kept, topic, index) || (goal.is_free)(topic, index)
     });
     let assigned_since = assigned.iter().map(|(topic, indexes)| {
@@ -185,7 +185,7 @@ pub(super) fn contains_partition(
 }
 
 /// Splits `partitions` in two: first the partitions for which `is_first` is true, then the rest.
-fn split(
+fn split_partitions(
     partitions: &Partitions,
     is_first: impl Fn(TopicId, PartitionIndex) -> bool,
 ) -> (Partitions, Partitions) {

@@ -24,10 +24,10 @@ use crate::group::record::{ConsumerEpochValue, ConsumerRegexValue, Fact};
 use crate::group::request::Sight;
 
 /// The minimum time between two refreshes. A refresh matches all of a group's subscription patterns against the topics again.
-const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const PATTERN_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// How many new subscription patterns may be matched against the topics immediately, between two refreshes of all the group's patterns.
 /// Further new patterns wait for the next refresh.
-const NEW_PATTERNS_MAX: usize = 4;
+const IMMEDIATELY_RESOLVED_PATTERNS_MAX: usize = 4;
 /// The maximum number of subscription patterns that one heartbeat matches against the topics during a refresh. Each member has at most
 /// one pattern, so a refresh needs no more heartbeats than the group has members.
 const PATTERNS_PER_HEARTBEAT: usize = 4;
@@ -39,9 +39,9 @@ pub(super) struct PatternRefresh {
     /// Whether topics have changed since the last refresh, or a new pattern is waiting to be resolved.
     pub(super) is_due: bool,
     /// When the last refresh started. Before the first refresh, this is when the first new pattern was resolved.
-    last: Option<MonoMillis>,
+    last_started_at: Option<MonoMillis>,
     /// The number of new patterns that were resolved since the last refresh.
-    new_count: usize,
+    immediately_resolved_count: usize,
     /// The patterns that the current refresh has not reached yet.
     waiting: Vec<Arc<str>>,
 }
@@ -50,8 +50,8 @@ impl Default for PatternRefresh {
     fn default() -> Self {
         Self {
             is_due: true,
-            last: None,
-            new_count: 0,
+            last_started_at: None,
+            immediately_resolved_count: 0,
             waiting: Vec::new(),
         }
     }
@@ -98,7 +98,7 @@ impl ConsumerGroup {
     }
 
     /// Handles a change of a member's subscription pattern. Drops the `old` pattern if no member uses it any more. The `new` pattern is
-    /// matched against the topics now, or in the next refresh if `NEW_PATTERNS_MAX` has been reached.
+    /// matched against the topics now, or in the next refresh if `IMMEDIATELY_RESOLVED_PATTERNS_MAX` has been reached.
     pub(super) fn change_pattern(
         &mut self,
         cx: &Cx<'_>,
@@ -112,10 +112,10 @@ impl ConsumerGroup {
         let Some((text, NewPattern { pattern, sight })) = new else {
             return;
         };
-        if self.resolving.new_count < NEW_PATTERNS_MAX {
+        if self.resolving.immediately_resolved_count < IMMEDIATELY_RESOLVED_PATTERNS_MAX {
             self.store_matching_topics(cx, text, topics_matching(pattern, cx.image, sight), fx);
-            self.resolving.new_count += 1;
-            self.resolving.last.get_or_insert(cx.now);
+            self.resolving.immediately_resolved_count += 1;
+            self.resolving.last_started_at.get_or_insert(cx.now);
         } else {
             self.resolving.is_due = true;
         }
@@ -166,8 +166,8 @@ impl ConsumerGroup {
         if self.resolving.waiting.is_empty() && self.is_pattern_refresh_due(cx) {
             self.resolving = PatternRefresh {
                 is_due: false,
-                last: Some(cx.now),
-                new_count: 0,
+                last_started_at: Some(cx.now),
+                immediately_resolved_count: 0,
                 waiting: self.facts.member_index().patterns().cloned().collect(),
             };
         }
@@ -194,12 +194,12 @@ impl ConsumerGroup {
     }
 
     fn is_pattern_refresh_due(&self, cx: &Cx<'_>) -> bool {
-        let Some(last) = self.resolving.last else {
+        let Some(last_started_at) = self.resolving.last_started_at else {
             return true;
         };
-        let age = cx.now.since(last);
+        let age = cx.now.since(last_started_at);
         let interval = cx.settings.consumer.regex_refresh_interval;
-        age > RESOLVE_INTERVAL_MIN && (self.resolving.is_due || age > interval)
+        age > PATTERN_REFRESH_INTERVAL_MIN && (self.resolving.is_due || age > interval)
     }
 
     /// Stores the topics that a pattern matches, and returns whether they have changed.
@@ -227,12 +227,12 @@ impl ConsumerGroup {
     pub(super) fn topics_hash(&mut self, image: &MetadataImage) -> i64 {
         let hash = self
             .cached_topics_hash
-            .unwrap_or_else(|| self.hash_topics(image));
+            .unwrap_or_else(|| self.compute_topics_hash(image));
         self.cached_topics_hash = Some(hash);
         hash
     }
 
-    fn hash_topics(&self, image: &MetadataImage) -> i64 {
+    fn compute_topics_hash(&self, image: &MetadataImage) -> i64 {
         let mut hash = Fnv::new();
         let mut is_any = false;
         let names = self.facts.subscribed_topics().into_iter();

@@ -21,11 +21,11 @@ impl ConsumerGroup {
     /// Computes the target assignment for the current group epoch. Does nothing if that assignment already exists, or if the assignment
     /// interval has not passed since the previous computation.
     pub(super) fn update_target_assignment(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        if self.facts.epoch() <= self.facts.target_epoch() || self.must_target_wait(cx) {
+        if self.facts.epoch() <= self.facts.target_epoch() || self.is_too_soon_for_new_target(cx) {
             return;
         }
         let assignor = self.preferred_assignor(&cx.settings.consumer);
-        let (subscribers, work) = self.subscribers(cx.image);
+        let (subscribers, work) = self.assignor_input_and_cost(cx.image);
         let assignment = assign(assignor, &subscribers);
         self.next_target_at = cx.now.saturating_add(pace::pause_after(work, cx.settings));
         for (id, partitions) in assignment {
@@ -40,9 +40,12 @@ impl ConsumerGroup {
         self.write(Fact::ConsumerTargetEpoch(Some(value)), fx);
     }
 
-    fn must_target_wait(&self, cx: &Cx<'_>) -> bool {
+    fn is_too_soon_for_new_target(&self, cx: &Cx<'_>) -> bool {
         let timing = cx.timing(&self.id);
-        let last = self.facts.target_at().filter(|last| *last <= cx.wall);
+        let last = self
+            .facts
+            .target_computed_at()
+            .filter(|last| *last <= cx.wall);
         let is_in_interval =
             last.is_some_and(|last| cx.wall < last.saturating_add(timing.assignment_interval));
         let is_in_pause = !timing.is_assignment_interval_given && cx.now < self.next_target_at;
@@ -60,7 +63,7 @@ impl ConsumerGroup {
 
     /// Builds the assignor's input. Also returns the estimated cost of computing the assignment, which `pace::pause_after` converts to
     /// a delay before the next computation.
-    fn subscribers(&self, image: &MetadataImage) -> (Subscribers<'_>, usize) {
+    fn assignor_input_and_cost(&self, image: &MetadataImage) -> (Subscribers<'_>, usize) {
         let mut subscribers = Subscribers::default();
         // Most members have the same subscription, so each distinct subscription is looked up only once.
         let mut seen = BTreeMap::new();

@@ -29,7 +29,7 @@ use crate::group::request::{
     Leaving, Partitions, Protocol, Response, Sync,
 };
 
-type Heard = Result<ConsumerHeard, GroupError>;
+type HeartbeatResult = Result<ConsumerHeard, GroupError>;
 
 /// The test fixture: a consumer group with a simulated clock, metadata and log. `replica` only replays the records that `group` writes,
 /// so that tests can compare the replayed state with the live state.
@@ -55,12 +55,12 @@ impl World {
             topics_made: 0,
         };
         for (name, count) in topics {
-            world.create(name, *count);
+            world.create_topic(name, *count);
         }
         world
     }
 
-    fn create(&mut self, name: &str, count: i32) {
+    fn create_topic(&mut self, name: &str, count: i32) {
         self.topics_made += 1;
         let id = [self.topics_made; 16];
         let name = name.to_owned();
@@ -69,7 +69,7 @@ impl World {
         self.add_partitions(id, 0..count);
     }
 
-    fn grow(&mut self, name: &str, count: i32) {
+    fn grow_topic(&mut self, name: &str, count: i32) {
         let topic = self.image.topics().by_name(name).unwrap();
         let (id, from) = (topic.id().to_bytes(), topic.partition_count());
         self.add_partitions(id, i32::try_from(from).unwrap()..count);
@@ -99,7 +99,7 @@ impl World {
         self.group.metadata_changed();
     }
 
-    fn delete(&mut self, name: &str) {
+    fn delete_topic(&mut self, name: &str) {
         let id = self.topic(name).to_bytes();
         let gone = MetadataRecord::TopicRemoval { id };
         self.image.apply_records(&[gone]).unwrap();
@@ -121,11 +121,14 @@ impl World {
     }
 
     /// Calls `act` on the group, then appends the records that the group wrote to the log and replays them on `replica`.
-    fn event<T>(&mut self, act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T) -> T {
-        self.event_with_answers(act).0
+    fn run_event<T>(
+        &mut self,
+        act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T,
+    ) -> T {
+        self.run_event_with_answers(act).0
     }
 
-    fn event_with_answers<T>(
+    fn run_event_with_answers<T>(
         &mut self,
         act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T,
     ) -> (T, Vec<(AskId, Response)>) {
@@ -150,10 +153,10 @@ impl World {
         (done, fx.answers)
     }
 
-    fn ask(&mut self, heartbeat: &ConsumerHeartbeat) -> Heard {
+    fn send_heartbeat(&mut self, heartbeat: &ConsumerHeartbeat) -> HeartbeatResult {
         let written = self.log.len();
         let ((), mut answers) =
-            self.event_with_answers(|group, cx, fx| match check(heartbeat, cx.settings) {
+            self.run_event_with_answers(|group, cx, fx| match check(heartbeat, cx.settings) {
                 Ok(()) => group.heartbeat(cx, AskId(7), heartbeat, fx),
                 Err(error) => fx.answer(AskId(7), Response::ConsumerHeartbeat(Err(error))),
             });
@@ -170,17 +173,17 @@ impl World {
     }
 
     fn heartbeat_ok(&mut self, heartbeat: &ConsumerHeartbeat) -> ConsumerHeard {
-        self.ask(heartbeat).unwrap()
+        self.send_heartbeat(heartbeat).unwrap()
     }
 
     fn heartbeat_err(&mut self, heartbeat: &ConsumerHeartbeat) -> GroupError {
-        self.ask(heartbeat).unwrap_err()
+        self.send_heartbeat(heartbeat).unwrap_err()
     }
 
     /// Sends a classic member's `JoinGroup` request.
     fn join_classic(&mut self, join: &Join) -> Result<Joined, GroupError> {
         let ((), answers) =
-            self.event_with_answers(|group, cx, fx| group.join(cx, AskId(7), join, fx));
+            self.run_event_with_answers(|group, cx, fx| group.join(cx, AskId(7), join, fx));
         match answers.as_slice() {
             [(AskId(7), Response::Join(Err(GroupError::NotAdmitted(error))))] => {
                 Err((**error).clone())
@@ -202,7 +205,7 @@ impl World {
             assignments: Vec::new(),
         };
         let ((), answers) =
-            self.event_with_answers(|group, cx, fx| group.sync(cx, AskId(7), &sync, fx));
+            self.run_event_with_answers(|group, cx, fx| group.sync(cx, AskId(7), &sync, fx));
         match answers.as_slice() {
             [(AskId(7), Response::Sync(Ok(synced)))] => {
                 let assigned = embedded::decode_assignment(&synced.assignment, &self.image);
@@ -214,12 +217,12 @@ impl World {
     }
 
     /// Sends a classic member's `Heartbeat` request.
-    fn beat_classic(&mut self, by: &Identity) -> Result<(), GroupError> {
+    fn send_classic_heartbeat(&mut self, by: &Identity) -> Result<(), GroupError> {
         let heartbeat = Heartbeat {
             group: "g".into(),
             by: by.clone(),
         };
-        let ((), answers) = self.event_with_answers(|group, cx, fx| {
+        let ((), answers) = self.run_event_with_answers(|group, cx, fx| {
             group.classic_heartbeat(cx, AskId(7), &heartbeat, fx);
         });
         match answers.as_slice() {
@@ -234,8 +237,8 @@ impl World {
             group: "g".into(),
             members,
         };
-        let ((), answers) =
-            self.event_with_answers(|group, cx, fx| group.classic_leave(cx, AskId(7), &leave, fx));
+        let ((), answers) = self
+            .run_event_with_answers(|group, cx, fx| group.classic_leave(cx, AskId(7), &leave, fx));
         match answers.as_slice() {
             [(AskId(7), Response::Leave(Ok(answers)))] => answers.clone(),
             other => panic!("{other:?}"),
@@ -257,13 +260,13 @@ impl World {
             protocol_type: "consumer".into(),
             protocols: vec![Protocol {
                 name: "cooperative-sticky".into(),
-                metadata: self.subscription(topics, owned),
+                metadata: self.encode_subscription(topics, owned),
             }],
             reason: None,
         }
     }
 
-    fn subscription(&self, topics: &[&str], owned: &Partitions) -> Bytes {
+    fn encode_subscription(&self, topics: &[&str], owned: &Partitions) -> Bytes {
         // Leave out the partitions of deleted topics.
         let owned = owned.iter().filter_map(|(topic, indexes)| {
             Some(OwnedPartition {
@@ -288,7 +291,7 @@ impl World {
             .filter(|at| at.as_millis() <= end)
         {
             self.now = self.now.max(at.as_millis());
-            self.event(ConsumerGroup::tick);
+            self.run_event(ConsumerGroup::tick);
         }
         self.now = end;
     }
@@ -301,7 +304,7 @@ impl World {
         }
         assert_eq!(group.facts, self.group.facts, "loaded == live");
         self.group = group;
-        self.event(|group, cx, _| group.start(cx));
+        self.run_event(|group, cx, _| group.start(cx));
     }
 
     /// Asserts that no partition is in the current assignments of two members (invariant C1).
@@ -336,14 +339,14 @@ impl World {
 fn compacted(log: &[Record]) -> Vec<Record> {
     let mut last = BTreeMap::new();
     for (position, record) in log.iter().enumerate() {
-        last.insert(key(&record.fact), position);
+        last.insert(compaction_key(&record.fact), position);
     }
     let kept: BTreeSet<usize> = last.into_values().collect();
     let kept = kept.into_iter().map(|position| log[position].clone());
     kept.filter(|record| !is_tombstone(&record.fact)).collect()
 }
 
-fn key(fact: &Fact) -> (u8, String) {
+fn compaction_key(fact: &Fact) -> (u8, String) {
     match fact {
         Fact::ConsumerEpoch(_) => (0, String::new()),
         Fact::ConsumerMember(id, _) => (1, id.to_string()),
@@ -408,7 +411,7 @@ fn join(member: &str, topics: &[&str]) -> ConsumerHeartbeat {
 }
 
 /// A heartbeat that reports the member's owned partitions.
-fn owning(member: &str, epoch: i32, owned: &Partitions) -> ConsumerHeartbeat {
+fn heartbeat_owning(member: &str, epoch: i32, owned: &Partitions) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         owned: Some(owned.clone()),
         ..beat(member, epoch)

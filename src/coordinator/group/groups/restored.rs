@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
 use ottla_storage::Offset;
 
-use super::{Group, Groups, Kind, write_all};
+use super::{Group, Groups, Kind, write_facts};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::kept::Homes;
@@ -17,7 +17,7 @@ use crate::group::record::{Fact, OffsetValue};
 use crate::group::request::{FetchedOffset, TopicPartition};
 
 impl Group {
-    fn position(
+    fn position_in_partition(
         &self,
         topic: TopicId,
         names: &[Arc<str>],
@@ -52,7 +52,7 @@ impl Groups {
         let mut all = BTreeMap::<GroupId, Positions>::new();
         for (id, group) in &self.all {
             for index in (0..partition_count).filter_map(PartitionIndex::from_position) {
-                if let Some(position) = group.position(topic, names, index) {
+                if let Some(position) = group.position_in_partition(topic, names, index) {
                     all.entry(id.clone()).or_default().insert(index, position);
                 }
             }
@@ -71,7 +71,7 @@ impl Groups {
         let topic = topic.ok_or(GroupError::NotAvailable)?;
         // Make the caller retry while one of the group's offset records for the topic is not committed in the log. The caller takes a
         // successful response as final and opens the topic to clients, so the response must not depend on a record that may be lost.
-        if self.is_committing_in(&restore.group, topic.name()) {
+        if self.has_in_flight_offsets_in_topic(&restore.group, topic.name()) {
             return Err(GroupError::NotAvailable);
         }
         let mut kept = Vec::new();
@@ -101,7 +101,7 @@ impl Groups {
         Ok(kept)
     }
 
-    fn is_committing_in(&self, id: &GroupId, topic: &str) -> bool {
+    fn has_in_flight_offsets_in_topic(&self, id: &GroupId, topic: &str) -> bool {
         let group = self.all.get(id);
         group.is_some_and(|it| it.offsets.has_in_flight_in(topic))
     }
@@ -130,7 +130,7 @@ impl Groups {
         if let Some(own) = group.offsets.visible_offset(homes, &of) {
             return Ok(Some(own.offset));
         }
-        write_all(id, vec![Fact::Offset(of, Some(value))], fx);
+        write_facts(id, vec![Fact::Offset(of, Some(value))], fx);
         Ok(None)
     }
 }

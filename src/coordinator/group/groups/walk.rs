@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ottla_config::pattern::Pattern;
 use ottla_storage::time::MonoMillis;
 
-use super::{Group, Groups, Kind, Outcomes, write_all};
+use super::{Group, Groups, Kind, Outcomes, write_facts};
 use crate::group::classic::Subscribed;
 use crate::group::effects::{Cx, Effects};
 use crate::group::expiry::{self, Reason, Report};
@@ -47,24 +47,24 @@ pub(super) struct Walk {
 
 #[derive(Clone, Debug)]
 struct Pass {
-    is_sweep: bool,
+    expires_offsets: bool,
     /// A copy of `Walk::dropped` from the start of the pass. When the pass ends, no offsets of those deleted topics remain.
     dropped: BTreeSet<Arc<str>>,
     /// The last group that the pass has finished.
     done: Option<GroupId>,
     /// The position in a group that the pass has visited only partly. The pass resumes there.
-    begun: Option<Visit>,
+    unfinished_group: Option<GroupCursor>,
 }
 
 /// How far the background scan has got in one group's offsets.
 #[derive(Clone, Debug)]
-struct Visit {
+struct GroupCursor {
     id: GroupId,
     /// The key of the last offset that was visited.
     after: Option<TopicPartition>,
     /// The group's subscriptions, cached from an earlier step of the scan because they are costly to compute. The cache may be stale,
     /// so the subscriptions must be computed again before an offset is expired.
-    reading: Option<Subscriptions>,
+    cached_subscriptions: Option<Subscriptions>,
 }
 
 /// The topics that a group's members subscribe to. The patterns are matched directly, so they also cover topics that the group has not
@@ -79,7 +79,7 @@ struct Subscriptions {
 struct Slice<'a> {
     cx: &'a Cx<'a>,
     homes: Homes<'a>,
-    is_sweep: bool,
+    expires_offsets: bool,
     budget: &'a mut usize,
     outcomes: &'a mut Outcomes,
     report: &'a mut Report,
@@ -96,19 +96,19 @@ impl Walk {
         if self.pass.is_some() {
             return self.pass.take();
         }
-        let is_sweep = self.next_sweep.is_some_and(|at| at <= now);
+        let expires_offsets = self.next_sweep.is_some_and(|at| at <= now);
         let is_wanted = std::mem::take(&mut self.is_wanted);
-        (is_sweep || is_wanted).then(|| Pass {
-            is_sweep,
+        (expires_offsets || is_wanted).then(|| Pass {
+            expires_offsets,
             dropped: self.dropped.clone(),
             done: None,
-            begun: None,
+            unfinished_group: None,
         })
     }
 
-    fn finish(&mut self, cx: &Cx<'_>, pass: &Pass) {
+    fn finish_pass(&mut self, cx: &Cx<'_>, pass: &Pass) {
         self.dropped.retain(|name| !pass.dropped.contains(name));
-        if pass.is_sweep {
+        if pass.expires_offsets {
             let interval = cx.settings.offsets_retention_check_interval;
             self.next_sweep = Some(cx.now.saturating_add(interval));
         }
@@ -170,7 +170,7 @@ impl Groups {
         if cx.image.deletions().is_empty() && homes.dropped.is_empty() {
             return outcomes;
         }
-        let Some((id, keys)) = written_keys(cx, request) else {
+        let Some((id, keys)) = offset_keys_written_by(cx, request) else {
             return outcomes;
         };
         let Some(group) = self.all.get_mut(id) else {
@@ -184,7 +184,12 @@ impl Groups {
             for topic in own.into_iter().chain(homes.former_names(name)) {
                 for of in run {
                     let topic = topic.clone();
-                    group.relocate(id, homes, &TopicPartition { topic, ..*of }, &mut outcomes);
+                    group.relocate_offset(
+                        id,
+                        homes,
+                        &TopicPartition { topic, ..*of },
+                        &mut outcomes,
+                    );
                 }
             }
         }
@@ -196,10 +201,10 @@ impl Groups {
         while budget > 0
             && let Some(mut pass) = self.walk.take_pass(cx.now)
         {
-            if self.visit_next(cx, &mut pass, &mut budget, &mut outcomes) {
+            if self.visit_next_group(cx, &mut pass, &mut budget, &mut outcomes) {
                 self.walk.pass = Some(pass);
             } else {
-                self.walk.finish(cx, &pass);
+                self.walk.finish_pass(cx, &pass);
                 budget -= 1;
             }
         }
@@ -207,14 +212,14 @@ impl Groups {
     }
 
     /// Continues the pass in the current or the next group. Returns `false` if no group is left.
-    fn visit_next(
+    fn visit_next_group(
         &mut self,
         cx: &Cx<'_>,
         pass: &mut Pass,
         budget: &mut usize,
         outcomes: &mut Outcomes,
     ) -> bool {
-        let first = match (&pass.begun, &pass.done) {
+        let first = match (&pass.unfinished_group, &pass.done) {
             (Some(visit), _) => Bound::Included(&visit.id),
             (None, Some(id)) => Bound::Excluded(id),
             (None, None) => Bound::Unbounded,
@@ -224,29 +229,29 @@ impl Groups {
             return false;
         };
         let id = id.clone();
-        let begun = pass.begun.take().filter(|visit| visit.id == id);
-        let mut visit = begun.unwrap_or_else(|| Visit {
+        let unfinished_group = pass.unfinished_group.take().filter(|visit| visit.id == id);
+        let mut visit = unfinished_group.unwrap_or_else(|| GroupCursor {
             id: id.clone(),
             after: None,
-            reading: None,
+            cached_subscriptions: None,
         });
         let outcome_count = outcomes.len();
-        let was_kept = group.outlives_offsets;
+        let was_kept = group.is_kept_until_expiry_check;
         let mut slice = Slice {
             cx,
             homes: Homes {
                 image: cx.image,
                 dropped: &self.walk.dropped,
             },
-            is_sweep: pass.is_sweep,
+            expires_offsets: pass.expires_offsets,
             budget,
             outcomes,
             report: &mut self.walk.report,
         };
-        if slice.remove_members_if_read_only(&id, group) && slice.visit(&mut visit, group) {
+        if slice.remove_members_if_read_only(&id, group) && slice.visit_offsets(&mut visit, group) {
             pass.done = Some(id.clone());
         } else {
-            pass.begun = Some(visit);
+            pass.unfinished_group = Some(visit);
         }
         if outcomes.len() > outcome_count || was_kept || group.is_nothing() {
             self.reschedule_or_drop(&id);
@@ -256,7 +261,7 @@ impl Groups {
 }
 
 impl Slice<'_> {
-    fn spend(&mut self, cost: usize) {
+    fn spend_budget(&mut self, cost: usize) {
         *self.budget = self.budget.saturating_sub(cost.max(1));
     }
 
@@ -279,22 +284,22 @@ impl Slice<'_> {
             // writes the records.
             group.members_changed_at = Some(self.cx.wall);
             self.outcomes.push((id.clone(), fx));
-            self.spend(MEMBER_REMOVAL_COST);
+            self.spend_budget(MEMBER_REMOVAL_COST);
         }
         *self.budget > 0
     }
 
     /// Moves or expires as many of the group's offsets as the budget allows. Returns whether the group is finished.
-    fn visit(&mut self, visit: &mut Visit, group: &mut Group) -> bool {
+    fn visit_offsets(&mut self, visit: &mut GroupCursor, group: &mut Group) -> bool {
         let id = visit.id.clone();
         if let Kind::Share(share) = &mut group.kind {
             let outcome_count = self.outcomes.len();
             share.snapshot_after_downgrade(self.cx.image, self.outcomes);
             let mut fx = Effects::default();
-            if self.is_sweep {
+            if self.expires_offsets {
                 share.sweep(self.cx.image, &mut fx);
             }
-            self.spend(self.outcomes.len() - outcome_count + fx.records.len());
+            self.spend_budget(self.outcomes.len() - outcome_count + fx.records.len());
             if !fx.records.is_empty() {
                 self.outcomes.push((id, fx));
             }
@@ -310,7 +315,7 @@ impl Slice<'_> {
         let mut to_move = group
             .offsets
             .in_flight_or_pending_between(after.as_ref(), last);
-        self.spend(part.len() + to_move.len());
+        self.spend_budget(part.len() + to_move.len());
         let mut in_place = Vec::new();
         for run in part.chunk_by(Entry::has_same_origin) {
             let Some(first) = run.first() else {
@@ -318,23 +323,24 @@ impl Slice<'_> {
             };
             if !self.is_under_correct_name(first) {
                 to_move.extend(run.iter().map(Entry::key));
-            } else if self.is_sweep && !kept::is_name(first.topic) {
+            } else if self.expires_offsets && !kept::is_placeholder_name(first.topic) {
                 in_place.extend_from_slice(run);
             }
         }
-        let mut expired = self.find_expired_offsets(group, &in_place, &mut visit.reading);
+        let mut expired =
+            self.find_expired_offsets(group, &in_place, &mut visit.cached_subscriptions);
         for of in &to_move {
-            group.relocate(&id, self.homes, of, self.outcomes);
+            group.relocate_offset(&id, self.homes, of, self.outcomes);
         }
         expired.retain(|(of, _)| !group.offsets.is_in_flight_or_pending(of));
-        let is_unused = self.is_sweep && is_done && !group.kind.has_members();
-        let is_spent = is_unused && group.offsets.are_at_most(expired.len());
-        self.expire(&id, group, expired);
+        let is_unused = self.expires_offsets && is_done && !group.kind.has_members();
+        let is_spent = is_unused && group.offsets.has_only_committed_and_at_most(expired.len());
+        self.delete_expired_offsets(&id, group, expired);
         if is_spent {
             let tombstones = group.kind.tombstones();
             group.write_as_outcome(&id, tombstones, self.outcomes);
-            group.kind = Kind::none(&id);
-            group.outlives_offsets = false;
+            group.kind = Kind::empty_classic(&id);
+            group.is_kept_until_expiry_check = false;
         }
         is_done
     }
@@ -348,7 +354,7 @@ impl Slice<'_> {
         &self,
         group: &Group,
         offsets: &[Entry<'_>],
-        reading: &mut Option<Subscriptions>,
+        cached_subscriptions: &mut Option<Subscriptions>,
     ) -> Vec<(TopicPartition, Reason)> {
         let facts = expiry::Facts {
             now: self.cx.expiry,
@@ -358,22 +364,29 @@ impl Slice<'_> {
             has_members: group.kind.has_members(),
             members_changed_at: group.members_changed_at,
         };
-        let judged = |reading: Option<&Subscriptions>| -> Vec<_> {
+        let judged = |cached_subscriptions: Option<&Subscriptions>| -> Vec<_> {
             let verdicts = offsets.iter().filter_map(|entry| {
-                let is_subscribed = reading.is_some_and(|it| it.contains(entry.topic));
+                let is_subscribed = cached_subscriptions.is_some_and(|it| it.contains(entry.topic));
                 let reason = facts.expiry_reason(entry.value, is_subscribed)?;
                 Some((entry.key(), reason))
             });
             verdicts.collect()
         };
-        let suspects = judged(reading.as_ref());
+        let suspects = judged(cached_subscriptions.as_ref());
         if suspects.is_empty() || !facts.has_members {
             return suspects;
         }
-        judged(Some(&*reading.insert(Subscriptions::of(&group.kind))))
+        judged(Some(
+            &*cached_subscriptions.insert(Subscriptions::of(&group.kind)),
+        ))
     }
 
-    fn expire(&mut self, id: &GroupId, group: &mut Group, expired: Vec<(TopicPartition, Reason)>) {
+    fn delete_expired_offsets(
+        &mut self,
+        id: &GroupId,
+        group: &mut Group,
+        expired: Vec<(TopicPartition, Reason)>,
+    ) {
         let mut topics = BTreeMap::<Reason, BTreeSet<Arc<str>>>::new();
         for (of, reason) in expired {
             topics.entry(reason).or_default().insert(of.topic.clone());
@@ -388,7 +401,7 @@ impl Slice<'_> {
 impl Group {
     /// Moves the offset stored under `of` if its topic has been deleted or restored, and so needs a different name in the record key.
     /// Removes the offset if the topic is permanently deleted.
-    fn relocate(
+    fn relocate_offset(
         &mut self,
         id: &GroupId,
         homes: Homes<'_>,
@@ -396,7 +409,7 @@ impl Group {
         outcomes: &mut Outcomes,
     ) {
         let facts = self.offsets.relocation(homes, of);
-        self.outlives_offsets |= !facts.is_empty();
+        self.is_kept_until_expiry_check |= !facts.is_empty();
         self.awaits_transaction |= self.offsets.awaits_transaction(homes, of);
         self.write_as_outcome(id, facts, outcomes);
     }
@@ -414,13 +427,13 @@ impl Group {
             }
         }
         let mut fx = Effects::default();
-        write_all(id, facts, &mut fx);
+        write_facts(id, facts, &mut fx);
         outcomes.push((id.clone(), fx));
     }
 }
 
 /// The group and the keys of the offsets that a request stores or deletes.
-fn written_keys<'a>(
+fn offset_keys_written_by<'a>(
     cx: &Cx<'_>,
     request: &'a Request,
 ) -> Option<(&'a GroupId, Vec<TopicPartition>)> {

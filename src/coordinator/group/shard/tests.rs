@@ -34,7 +34,7 @@ struct World {
     /// The batches that the shard has asked to append and that are not in `log` yet, in order.
     wanted: Vec<(BatchId, Vec<Record>)>,
     /// The ids of transactional batches and markers, which `log` cannot represent.
-    of_producers: Vec<BatchId>,
+    transactional_batches: Vec<BatchId>,
     answers: BTreeMap<AskId, Response>,
     notes: Vec<String>,
     asked: u64,
@@ -50,7 +50,7 @@ impl World {
             image: MetadataImage::default(),
             actions: Vec::new(),
             wanted: Vec::new(),
-            of_producers: Vec::new(),
+            transactional_batches: Vec::new(),
             answers: BTreeMap::new(),
             notes: Vec::new(),
             asked: 0,
@@ -60,7 +60,7 @@ impl World {
         world
     }
 
-    fn with(&mut self, then: impl FnOnce(&mut Shard, &Cx<'_>, &mut Vec<Action>)) {
+    fn with_shard(&mut self, then: impl FnOnce(&mut Shard, &Cx<'_>, &mut Vec<Action>)) {
         let cx = Cx {
             now: MonoMillis::from_millis(self.now),
             wall: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
@@ -73,7 +73,7 @@ impl World {
             match action {
                 Action::Append(id, records) => self.wanted.push((id, records)),
                 Action::AppendInTransaction(id, ..) | Action::AppendMarker(id, _) => {
-                    self.of_producers.push(id);
+                    self.transactional_batches.push(id);
                 }
                 Action::Note(_, note) => self.notes.push(note),
                 Action::Answer(ask, response) => {
@@ -87,22 +87,22 @@ impl World {
     }
 
     fn start(&mut self) {
-        self.with(Shard::start);
+        self.with_shard(Shard::start);
     }
 
-    fn event(&mut self, event: Event) {
-        self.with(|shard, cx, actions| shard.handle(cx, event, actions));
+    fn handle_event(&mut self, event: Event) {
+        self.with_shard(|shard, cx, actions| shard.handle(cx, event, actions));
     }
 
     fn ask(&mut self, request: Request) -> AskId {
         let ask = AskId(self.asked);
         self.asked += 1;
-        self.event(Event::Ask(ask, request));
+        self.handle_event(Event::Ask(ask, request));
         ask
     }
 
     fn flush(&mut self) {
-        self.with(|shard, _, actions| shard.flush(actions));
+        self.with_shard(|shard, _, actions| shard.flush(actions));
     }
 
     /// Appends all batches that the shard has requested, without committing them.
@@ -110,19 +110,19 @@ impl World {
         self.flush();
         for (id, records) in std::mem::take(&mut self.wanted) {
             self.log.extend(records);
-            let end = self.end();
-            self.event(Event::Appended(id, end));
+            let end = self.log_end_offset();
+            self.handle_event(Event::Appended(id, end));
         }
     }
 
-    fn end(&self) -> Offset {
+    fn log_end_offset(&self) -> Offset {
         Offset::ZERO.saturating_add(self.log.len() as u64)
     }
 
     /// Advances the high watermark to the end of the log.
     fn commit(&mut self) {
-        let end = self.end();
-        self.event(Event::Committed(end));
+        let end = self.log_end_offset();
+        self.handle_event(Event::Committed(end));
     }
 
     /// Appends and commits the shard's batches and sends it ticks, until no deadline is due. Does not advance the clock.
@@ -134,13 +134,13 @@ impl World {
             if next.is_none_or(|at| at.as_millis() > self.now) {
                 return;
             }
-            self.event(Event::Tick);
+            self.handle_event(Event::Tick);
         }
     }
 
     fn tick_after(&mut self, wait: Duration) {
         self.now += u64::try_from(wait.as_millis()).unwrap();
-        self.event(Event::Tick);
+        self.handle_event(Event::Tick);
     }
 
     /// Simulates a failover by rebuilding the shard from the log.
@@ -152,8 +152,8 @@ impl World {
         self.start();
     }
 
-    fn committed(&mut self, group: &str, require_stable: bool) -> Option<i64> {
-        let ask = self.ask(fetch(group, require_stable));
+    fn fetch_committed_offset(&mut self, group: &str, require_stable: bool) -> Option<i64> {
+        let ask = self.ask(fetch_request(group, require_stable));
         match self.answers.get(&ask) {
             Some(Response::FetchOffsets(Ok(FetchedOffsets { offsets }))) => {
                 let committed = offsets.first()?.committed.as_ref()?;
@@ -172,7 +172,7 @@ fn test_partition() -> TopicPartition {
     }
 }
 
-fn anonymous() -> Identity {
+fn anonymous_identity() -> Identity {
     Identity {
         member: "".into(),
         instance: None,
@@ -180,11 +180,11 @@ fn anonymous() -> Identity {
     }
 }
 
-fn commit(group: &str, offset: i64) -> Request {
+fn commit_request(group: &str, offset: i64) -> Request {
     Request::CommitOffsets(CommitOffsets {
         transaction: None,
         group: group.into(),
-        by: anonymous(),
+        by: anonymous_identity(),
         knows_unknown_group: true,
         retention: None,
         offsets: vec![NewOffset {
@@ -196,7 +196,7 @@ fn commit(group: &str, offset: i64) -> Request {
     })
 }
 
-fn fetch(group: &str, require_stable: bool) -> Request {
+fn fetch_request(group: &str, require_stable: bool) -> Request {
     Request::FetchOffsets(FetchOffsets {
         group: group.into(),
         by: None,
@@ -229,7 +229,7 @@ fn join(group: &str) -> Join {
     }
 }
 
-fn is_accepted(response: Option<&Response>) -> bool {
+fn is_commit_accepted(response: Option<&Response>) -> bool {
     matches!(response, Some(Response::CommitOffsets(Ok(all))) if all.iter().all(Result::is_ok))
 }
 
@@ -237,22 +237,22 @@ fn is_accepted(response: Option<&Response>) -> bool {
 #[test]
 fn an_offset_is_acknowledged_and_visible_once_its_record_is_committed() {
     let mut world = World::new();
-    let ask = world.ask(commit("g", 7));
+    let ask = world.ask(commit_request("g", 7));
     world.append();
     assert!(!world.answers.contains_key(&ask));
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
     world.commit();
-    assert!(is_accepted(world.answers.get(&ask)));
-    assert_eq!(world.committed("g", false), Some(7));
+    assert!(is_commit_accepted(world.answers.get(&ask)));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(7));
 }
 
 #[test]
 fn requests_during_an_append_share_the_next_batch() {
     let mut world = World::new();
-    world.ask(commit("a", 1));
+    world.ask(commit_request("a", 1));
     world.flush();
-    world.ask(commit("b", 2));
-    world.ask(commit("c", 3));
+    world.ask(commit_request("b", 2));
+    world.ask(commit_request("c", 3));
     world.flush();
     let sizes: Vec<_> = world
         .wanted
@@ -267,22 +267,22 @@ fn requests_during_an_append_share_the_next_batch() {
 #[test]
 fn the_order_of_append_and_high_watermark_does_not_matter() {
     let mut world = World::new();
-    let ask = world.ask(commit("g", 7));
+    let ask = world.ask(commit_request("g", 7));
     world.flush();
     let (id, records) = world.wanted.pop().unwrap();
     world.log.extend(records);
     world.commit();
     assert!(!world.answers.contains_key(&ask));
-    let end = world.end();
-    world.event(Event::Appended(id, end));
+    let end = world.log_end_offset();
+    world.handle_event(Event::Appended(id, end));
     world.commit();
-    assert!(is_accepted(world.answers.get(&ask)));
+    assert!(is_commit_accepted(world.answers.get(&ask)));
 }
 
 #[test]
 fn a_response_times_out_if_its_record_is_not_committed() {
     let mut world = World::new();
-    let ask = world.ask(commit("g", 7));
+    let ask = world.ask(commit_request("g", 7));
     world.append();
     let timeout = world.settings.commit_timeout;
     assert_eq!(
@@ -296,30 +296,30 @@ fn a_response_times_out_if_its_record_is_not_committed() {
     ));
     // The record may still be committed after the timeout, and then takes effect.
     world.commit();
-    assert_eq!(world.committed("g", false), Some(7));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(7));
 }
 
 /// KIP-447: a fetch of stable offsets sees all commits that the shard accepted before the fetch.
 #[test]
 fn a_stable_fetch_waits_for_the_commits_before_it() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
-    let ask = world.ask(fetch("g", true));
+    world.ask(commit_request("g", 7));
+    let ask = world.ask(fetch_request("g", true));
     world.append();
     assert!(!world.answers.contains_key(&ask));
     world.commit();
     assert!(world.answers.contains_key(&ask));
-    assert_eq!(world.committed("g", true), Some(7));
+    assert_eq!(world.fetch_committed_offset("g", true), Some(7));
 }
 
 #[test]
 fn acknowledged_offsets_survive_a_failover() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
+    world.ask(commit_request("g", 7));
     world.append();
     world.commit();
     world.fail_over();
-    assert_eq!(world.committed("g", false), Some(7));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(7));
     let ask = world.ask(Request::DeleteGroup("g".into()));
     world.append();
     world.commit();
@@ -329,27 +329,27 @@ fn acknowledged_offsets_survive_a_failover() {
     ));
     assert_eq!(world.shard.group_count(), 0);
     world.fail_over();
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
 }
 
 /// Deleting a group also deletes the offsets whose records are not committed in the log yet.
 #[test]
 fn deleting_a_group_deletes_its_in_flight_offsets() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
+    world.ask(commit_request("g", 7));
     world.ask(Request::DeleteGroup("g".into()));
     world.append();
     world.commit();
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
     world.fail_over();
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
     assert_eq!(world.shard.group_count(), 0);
 }
 
 #[test]
-fn offsets_that_nobody_renews_expire_and_the_group_with_them() {
+fn old_offsets_expire_and_their_empty_group_is_deleted() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
+    world.ask(commit_request("g", 7));
     world.append();
     world.commit();
     let (retention, interval) = (
@@ -359,11 +359,11 @@ fn offsets_that_nobody_renews_expire_and_the_group_with_them() {
     world.tick_after(retention.saturating_sub(interval));
     world.append();
     world.commit();
-    assert_eq!(world.committed("g", false), Some(7));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(7));
     world.tick_after(interval * 2);
     world.append();
     world.commit();
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
     assert_eq!(world.shard.group_count(), 0);
 }
 
@@ -371,34 +371,34 @@ fn offsets_that_nobody_renews_expire_and_the_group_with_them() {
 #[test]
 fn the_age_of_offsets_survives_a_failover() {
     let mut world = World::new();
-    world.ask(commit("old", 7));
+    world.ask(commit_request("old", 7));
     world.append();
     world.commit();
     let half = world.settings.offsets_retention / 2;
     world.tick_after(half + Duration::from_secs(1));
-    world.ask(commit("new", 8));
+    world.ask(commit_request("new", 8));
     world.append();
     world.commit();
     world.fail_over();
     world.tick_after(half);
     world.append();
     world.commit();
-    assert_eq!(world.committed("old", false), None);
-    assert_eq!(world.committed("new", false), Some(8));
+    assert_eq!(world.fetch_committed_offset("old", false), None);
+    assert_eq!(world.fetch_committed_offset("new", false), Some(8));
 }
 
 #[test]
 fn deleting_a_topic_deletes_its_offsets() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
+    world.ask(commit_request("g", 7));
     world.append();
     world.commit();
-    world.event(Event::Metadata(vec!["other".into()]));
-    assert_eq!(world.committed("g", false), Some(7));
-    world.event(Event::Metadata(vec!["t".into()]));
+    world.handle_event(Event::Metadata(vec!["other".into()]));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(7));
+    world.handle_event(Event::Metadata(vec!["t".into()]));
     world.append();
     world.commit();
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
 }
 
 #[test]
@@ -406,7 +406,7 @@ fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     let mut world = World::new();
     let mut last = AskId(0);
     for offset in 0..=i64::try_from(UNCOMMITTED_RECORDS_MAX).unwrap() {
-        last = world.ask(commit("g", offset));
+        last = world.ask(commit_request("g", offset));
     }
     assert!(matches!(
         world.answers.get(&last),
@@ -415,13 +415,13 @@ fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     world.append();
     world.commit();
     assert_eq!(
-        world.committed("g", false),
+        world.fetch_committed_offset("g", false),
         Some(i64::try_from(UNCOMMITTED_RECORDS_MAX).unwrap() - 1)
     );
-    let ask = world.ask(commit("g", 5));
+    let ask = world.ask(commit_request("g", 5));
     world.append();
     world.commit();
-    assert!(is_accepted(world.answers.get(&ask)));
+    assert!(is_commit_accepted(world.answers.get(&ask)));
 }
 
 /// Classic heartbeats are accepted even while the shard rejects writes because too many records are uncommitted. A classic heartbeat
@@ -438,7 +438,7 @@ fn heartbeats_are_accepted_while_writes_are_rejected() {
         Some(Response::Join(Ok(_)))
     ));
     for offset in 0..=i64::try_from(UNCOMMITTED_RECORDS_MAX).unwrap() {
-        world.ask(commit("g", offset));
+        world.ask(commit_request("g", offset));
     }
     let ask = world.ask(Request::Heartbeat(Heartbeat {
         group: "members".into(),
@@ -458,10 +458,10 @@ fn heartbeats_are_accepted_while_writes_are_rejected() {
 #[test]
 fn a_stable_fetch_does_not_wait_for_the_commits_after_it() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
-    let ask = world.ask(fetch("g", true));
+    world.ask(commit_request("g", 7));
+    let ask = world.ask(fetch_request("g", true));
     world.append();
-    world.ask(commit("g", 8));
+    world.ask(commit_request("g", 8));
     world.flush();
     world.commit();
     let Some(Response::FetchOffsets(Ok(fetched))) = world.answers.get(&ask) else {
@@ -477,7 +477,7 @@ fn a_stable_fetch_does_not_wait_for_the_commits_after_it() {
 fn an_oversized_request_is_rejected_without_affecting_others() {
     let mut world = World::new();
     let long = "g".repeat(30_000);
-    let Request::CommitOffsets(mut large) = commit(&long, 7) else {
+    let Request::CommitOffsets(mut large) = commit_request(&long, 7) else {
         unreachable!()
     };
     let times = world.settings.event_bytes_max / long.len() + 1;
@@ -512,7 +512,7 @@ fn large_requests_are_spread_over_several_batches() {
     let mut world = World::new();
     let long = "g".repeat(30_000);
     for offset in 0..100 {
-        world.ask(commit(&long, offset));
+        world.ask(commit_request(&long, offset));
     }
     world.flush();
     assert!(world.wanted.len() > 1);
@@ -525,7 +525,7 @@ fn large_requests_are_spread_over_several_batches() {
 #[test]
 fn an_offset_that_is_named_twice_is_deleted_once() {
     let mut world = World::new();
-    world.ask(commit("g", 7));
+    world.ask(commit_request("g", 7));
     world.append();
     world.commit();
     let ask = world.ask(Request::DeleteOffsets(DeleteOffsets {
@@ -538,7 +538,7 @@ fn an_offset_that_is_named_twice_is_deleted_once() {
     world.commit();
     let answer = world.answers.get(&ask);
     assert!(matches!(answer, Some(Response::DeleteOffsets(Ok(all))) if all.len() == 3));
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
 }
 
 /// Despite its name, `offset.metadata.max.bytes` counts UTF-16 code units, as in Kafka.
@@ -547,14 +547,14 @@ fn the_offset_metadata_limit_counts_utf16_units() {
     let mut world = World::new();
     let max = world.settings.offset_metadata_bytes_max;
     for (text, is_short) in [("\u{4e2d}", true), ("\u{1f600}", false)] {
-        let Request::CommitOffsets(mut one) = commit("g", 7) else {
+        let Request::CommitOffsets(mut one) = commit_request("g", 7) else {
             unreachable!()
         };
         one.offsets[0].metadata = text.repeat(max).into();
         let ask = world.ask(Request::CommitOffsets(one));
         world.append();
         world.commit();
-        assert_eq!(is_accepted(world.answers.get(&ask)), is_short);
+        assert_eq!(is_commit_accepted(world.answers.get(&ask)), is_short);
     }
 }
 
@@ -576,10 +576,10 @@ fn a_session_timeout_out_of_bounds_is_refused() {
 
 /// Each tick checks only a limited number of offsets for expiry, so that requests can be served between the ticks.
 #[test]
-fn offsets_expire_a_slice_at_a_time() {
+fn offset_expiry_is_spread_over_several_ticks() {
     let mut world = World::new();
     for n in 0..600 {
-        world.ask(commit(&format!("g{n:03}"), 7));
+        world.ask(commit_request(&format!("g{n:03}"), 7));
     }
     world.append();
     world.commit();
@@ -589,7 +589,7 @@ fn offsets_expire_a_slice_at_a_time() {
         world.append();
         world.commit();
         left.push(world.shard.group_count());
-        world.event(Event::Tick);
+        world.handle_event(Event::Tick);
     }
     assert_eq!(left, [344, 88, 0]);
 }
@@ -619,7 +619,7 @@ fn the_reasons_for_joins_and_removals_are_logged() {
 
 /// Regression: an operator who deleted a group's offsets and then the group got the error that the group did not exist.
 #[test]
-fn a_group_outlives_its_last_offset_until_it_is_deleted_or_swept() {
+fn a_group_without_offsets_exists_until_deletion_or_the_next_expiry_check() {
     let delete_offsets = || {
         Request::DeleteOffsets(DeleteOffsets {
             group: "g".into(),
@@ -628,13 +628,13 @@ fn a_group_outlives_its_last_offset_until_it_is_deleted_or_swept() {
     };
     let mut world = World::new();
     for is_deleted in [true, false] {
-        world.ask(commit("g", 7));
+        world.ask(commit_request("g", 7));
         world.append();
         world.commit();
         world.ask(delete_offsets());
         world.append();
         world.commit();
-        assert_eq!(world.committed("g", false), None);
+        assert_eq!(world.fetch_committed_offset("g", false), None);
         assert_eq!(world.shard.group_count(), 1);
         if is_deleted {
             let ask = world.ask(Request::DeleteGroup("g".into()));

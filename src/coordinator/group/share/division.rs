@@ -25,10 +25,10 @@ pub(super) struct Division {
     /// False if a new reassignment pass is needed: no pass has run yet, or members or topics have changed since the last pass began.
     is_current: bool,
     /// The topics that the running reassignment pass has not assigned yet.
-    waiting: Vec<Arc<str>>,
+    remaining_topics: Vec<Arc<str>>,
     /// The minimum number of topics that one heartbeat assigns.
-    topics_at_once: usize,
-    next_pass: MonoMillis,
+    topics_per_heartbeat_min: usize,
+    next_pass_at: MonoMillis,
 }
 
 impl Division {
@@ -53,10 +53,10 @@ impl Division {
         members: &BTreeMap<MemberId, ShareMember>,
         topics: &Counts<Arc<str>>,
     ) {
-        if self.waiting.is_empty() && !self.is_current && cx.now >= self.next_pass {
+        if self.remaining_topics.is_empty() && !self.is_current && cx.now >= self.next_pass_at {
             self.begin_pass(cx, members.len(), topics);
         }
-        if self.waiting.is_empty() {
+        if self.remaining_topics.is_empty() {
             return;
         }
         for id in members.keys() {
@@ -65,10 +65,10 @@ impl Division {
         // Assign enough topics that the pass finishes after one heartbeat from each member, even if members have left during the pass.
         let own_part = topics.keys().len().div_ceil(members.len().max(1));
         let rest = self
-            .waiting
+            .remaining_topics
             .len()
-            .saturating_sub(own_part.max(self.topics_at_once));
-        for name in self.waiting.split_off(rest) {
+            .saturating_sub(own_part.max(self.topics_per_heartbeat_min));
+        for name in self.remaining_topics.split_off(rest) {
             let Some(topic) = cx.image.topics().by_name(&name) else {
                 continue;
             };
@@ -89,10 +89,14 @@ impl Division {
             .sum();
         let work = pace::MEMBER_WORK * member_count + topic_work;
         self.is_current = true;
-        self.waiting = topics.keys().cloned().collect();
-        self.topics_at_once =
-            (self.waiting.len().saturating_mul(cx.settings.work_at_once) / work.max(1)).max(1);
-        self.next_pass = cx.now.saturating_add(pace::pause_after(work, cx.settings));
+        self.remaining_topics = topics.keys().cloned().collect();
+        self.topics_per_heartbeat_min = (self
+            .remaining_topics
+            .len()
+            .saturating_mul(cx.settings.work_at_once)
+            / work.max(1))
+        .max(1);
+        self.next_pass_at = cx.now.saturating_add(pace::pause_after(work, cx.settings));
     }
 
     /// Returns the member's target assignment, which covers exactly the existing topics that the member subscribes to. In a topic that

@@ -12,8 +12,8 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::{ConsumerHeard, Partitions};
 
-const JOIN: i32 = 0;
-const LEAVE: i32 = -1;
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
 
 impl ShareHeartbeat {
     /// Validates the heartbeat's fields without looking at the group.
@@ -21,28 +21,29 @@ impl ShareHeartbeat {
     /// # Errors
     /// A field has a value that the protocol does not allow.
     pub fn check(&self) -> Result<(), GroupError> {
-        let reason =
-            if self.group.as_str().trim().is_empty() || self.member.as_str().trim().is_empty() {
-                "the group id and the member id must not be empty"
-            } else if self
-                .rack
-                .as_ref()
-                .is_some_and(|rack| rack.trim().is_empty())
-            {
-                "the rack id must not be empty"
-            } else if self.epoch == JOIN && self.topics.as_ref().is_none_or(BTreeSet::is_empty) {
-                "a member must subscribe to a topic when it joins"
-            } else if self.epoch < LEAVE {
-                "the member epoch must be -1 or higher"
-            } else {
-                return Ok(());
-            };
+        let reason = if self.group.as_str().trim().is_empty()
+            || self.member.as_str().trim().is_empty()
+        {
+            "the group id and the member id must not be empty"
+        } else if self
+            .rack
+            .as_ref()
+            .is_some_and(|rack| rack.trim().is_empty())
+        {
+            "the rack id must not be empty"
+        } else if self.epoch == JOIN_EPOCH && self.topics.as_ref().is_none_or(BTreeSet::is_empty) {
+            "a member must subscribe to a topic when it joins"
+        } else if self.epoch < LEAVE_EPOCH {
+            "the member epoch must be -1 or higher"
+        } else {
+            return Ok(());
+        };
         Err(GroupError::InvalidRequest(reason))
     }
 }
 
 impl ShareGroup {
-    fn rules(&self, cx: &Cx<'_>) -> ShareRules {
+    fn effective_settings(&self, cx: &Cx<'_>) -> ShareRules {
         cx.settings
             .share
             .rules(cx.image.group_overrides(self.id.as_str()))
@@ -50,7 +51,9 @@ impl ShareGroup {
 
     /// Starts the members' sessions after the log was replayed.
     pub(in crate::group) fn start(&mut self, cx: &Cx<'_>) {
-        let until = cx.now.saturating_add(self.rules(cx).session_timeout);
+        let until = cx
+            .now
+            .saturating_add(self.effective_settings(cx).session_timeout);
         for (id, member) in &self.members {
             self.division.restore(id.clone(), member.assigned.clone());
             self.sessions.set(id.clone(), until);
@@ -61,18 +64,18 @@ impl ShareGroup {
         let epoch_before = self.value.epoch;
         while let Some(id) = self.sessions.pop_due(cx.now) {
             fx.note(format_args!("the session of member {id} has timed out"));
-            self.forget_member(&id, fx);
+            self.remove_member_without_group_record(&id, fx);
         }
         // The group's record lists all its topics and can be large, so write it only once for all removed members.
         if self.value.epoch != epoch_before {
-            self.write_value(fx);
+            self.write_group_record(fx);
         }
     }
 
     /// Removes the member with the lowest id. A read-only cluster calls this repeatedly to empty the group.
     pub(in crate::group) fn remove_first_member(&mut self, fx: &mut Effects) {
         if let Some(id) = self.members.keys().next().cloned() {
-            self.remove(&id, fx);
+            self.remove_member(&id, fx);
         }
     }
 
@@ -93,10 +96,10 @@ impl ShareGroup {
         } = heartbeat;
         let before = self.members.get(&id).cloned();
         let mut member = match &before {
-            None if epoch != LEAVE && self.members.len() >= cx.settings.share.size_max => {
+            None if epoch != LEAVE_EPOCH && self.members.len() >= cx.settings.share.size_max => {
                 return Err(GroupError::GroupMaxSizeReached);
             }
-            None if epoch != JOIN => return Err(GroupError::UnknownMemberId),
+            None if epoch != JOIN_EPOCH => return Err(GroupError::UnknownMemberId),
             None => {
                 fx.note(format_args!("member {id} joins the share group"));
                 ShareMember {
@@ -108,9 +111,9 @@ impl ShareGroup {
                     assigned: Partitions::new(),
                 }
             }
-            Some(_) if epoch == LEAVE => {
+            Some(_) if epoch == LEAVE_EPOCH => {
                 fx.note(format_args!("member {id} leaves the share group"));
-                self.remove(&id, fx);
+                self.remove_member(&id, fx);
                 return Ok(ConsumerHeard {
                     member: id,
                     epoch,
@@ -118,7 +121,7 @@ impl ShareGroup {
                     assignment: None,
                 });
             }
-            Some(known) if ![JOIN, known.epoch, known.previous_epoch].contains(&epoch) => {
+            Some(known) if ![JOIN_EPOCH, known.epoch, known.previous_epoch].contains(&epoch) => {
                 return Err(GroupError::FencedMemberEpoch("the member must join again"));
             }
             Some(known) => ShareMember {
@@ -143,7 +146,7 @@ impl ShareGroup {
         }
         if is_new_epoch {
             self.raise_epoch();
-            self.write_value(fx);
+            self.write_group_record(fx);
         }
         let assignment = (wants_assignment || target != member.assigned).then(|| target.clone());
         if member.epoch != self.value.epoch {
@@ -153,7 +156,7 @@ impl ShareGroup {
         if before.as_ref() != Some(&member) {
             self.write(ShareFact::Member(id.clone(), Some(member)), fx);
         }
-        let rules = self.rules(cx);
+        let rules = self.effective_settings(cx);
         self.sessions
             .set(id.clone(), cx.now.saturating_add(rules.session_timeout));
         Ok(ConsumerHeard {
@@ -174,13 +177,13 @@ impl ShareGroup {
         self.division.target_of(cx.image, id, member)
     }
 
-    fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
-        self.forget_member(id, fx);
-        self.write_value(fx);
+    fn remove_member(&mut self, id: &MemberId, fx: &mut Effects) {
+        self.remove_member_without_group_record(id, fx);
+        self.write_group_record(fx);
     }
 
-    /// Removes the member and raises the group epoch in memory. The caller must then call `write_value` to persist the epoch.
-    fn forget_member(&mut self, id: &MemberId, fx: &mut Effects) {
+    /// Removes the member and raises the group epoch in memory. The caller must then call `write_group_record` to persist the epoch.
+    fn remove_member_without_group_record(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
         self.division.remove(id);
         self.write(ShareFact::Member(id.clone(), None), fx);

@@ -14,7 +14,7 @@ use crate::group::names::GroupId;
 use crate::share::{Logged, Progress, Stored};
 
 impl ShareGroup {
-    /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must call `write_value`.
+    /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must call `write_group_record`.
     pub(super) fn add_topic(&mut self, image: &MetadataImage, id: TopicId) -> bool {
         let is_new = !self.value.topics.contains_key(&id);
         if is_new {
@@ -28,7 +28,7 @@ impl ShareGroup {
     }
 
     /// Adds the topics that were created after a member subscribed to them. Each is recorded with a partition count of 0, so that the
-    /// group consumes all its partitions from their first record. If this returns true, the caller must call `write_value`.
+    /// group consumes all its partitions from their first record. If this returns true, the caller must call `write_group_record`.
     pub(super) fn add_created_topics(&mut self, image: &MetadataImage) -> bool {
         let count_before = self.value.topics.len();
         let names = self.subscribed.keys();
@@ -108,10 +108,10 @@ impl ShareGroup {
     /// Returns the tombstones that delete the group's progress in the topics for which `should_delete` is true.
     pub(super) fn partition_tombstones(
         &self,
-        is_doomed: &dyn Fn(TopicId) -> bool,
+        should_delete: &dyn Fn(TopicId) -> bool,
     ) -> Vec<ShareFact> {
         let mut facts = Vec::new();
-        for (of, logged) in self.partitions.iter().filter(|(of, _)| is_doomed(of.0)) {
+        for (of, logged) in self.partitions.iter().filter(|(of, _)| should_delete(of.0)) {
             facts.push(ShareFact::Partition(*of, None));
             facts.extend(
                 logged
@@ -171,7 +171,7 @@ impl ShareGroup {
                 .reset(progress);
             self.write_state(image, of, &reset, fx);
         }
-        self.write_value(fx);
+        self.write_group_record(fx);
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl ShareGroup {
             return Some(own.start);
         }
         if self.add_topic(image, of.0) {
-            self.write_value(fx);
+            self.write_group_record(fx);
         }
         self.write_state(image, of, &written.reset(Some(progress.clone())), fx);
         None
@@ -199,7 +199,7 @@ impl ShareGroup {
     /// Deletes the group's progress in the topics for which `should_delete` is true, and returns those topics.
     pub(in crate::group) fn delete_progress(
         &mut self,
-        is_doomed: &dyn Fn(TopicId) -> bool,
+        should_delete: &dyn Fn(TopicId) -> bool,
         fx: &mut Effects,
     ) -> BTreeSet<TopicId> {
         let topics: BTreeSet<_> = self
@@ -207,14 +207,14 @@ impl ShareGroup {
             .topics
             .keys()
             .copied()
-            .filter(|id| is_doomed(*id))
+            .filter(|id| should_delete(*id))
             .collect();
         if !topics.is_empty() {
             for fact in self.partition_tombstones(&|id| topics.contains(&id)) {
                 self.write(fact, fx);
             }
             self.value.topics.retain(|id, _| !topics.contains(id));
-            self.write_value(fx);
+            self.write_group_record(fx);
         }
         topics
     }

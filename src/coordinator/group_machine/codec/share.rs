@@ -18,29 +18,33 @@ use crate::group::record::{Fact, Record};
 use crate::group::share::{ShareFact, ShareGroupValue, ShareMember};
 use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Supplement, Tally};
 
-const GROUP: i16 = 31_000;
-const MEMBER: i16 = 31_001;
-const PARTITION: i16 = 31_002;
-const SUPPLEMENT: i16 = 31_003;
+const GROUP_RECORD_TYPE: i16 = 31_000;
+const MEMBER_RECORD_TYPE: i16 = 31_001;
+const PARTITION_RECORD_TYPE: i16 = 31_002;
+const SUPPLEMENT_RECORD_TYPE: i16 = 31_003;
 /// The first version of the `ShareProgress` format that includes the delivery statistics (`Tally`). Full snapshots of a partition's
 /// progress are still written to the log in version 0, so that older releases can read them.
-const WITH_TALLY: i16 = 1;
+const FIRST_VERSION_WITH_TALLY: i16 = 1;
 const VERSIONS: Versions = Versions { min: 0, max: 0 };
 
 pub(super) fn key(group: &str, fact: &ShareFact) -> Result<Bytes, EncodeError> {
     written(|w| match fact {
         ShareFact::Group(_) => {
-            w.i16(GROUP);
+            w.i16(GROUP_RECORD_TYPE);
             w.string(group);
         }
         ShareFact::Member(id, _) => {
-            w.i16(MEMBER);
+            w.i16(MEMBER_RECORD_TYPE);
             w.string(group);
             w.string(id.as_str());
         }
         ShareFact::Partition((topic, index), _) | ShareFact::Supplement((topic, index), _) => {
             let is_snapshot = matches!(fact, ShareFact::Partition(..));
-            w.i16(if is_snapshot { PARTITION } else { SUPPLEMENT });
+            w.i16(if is_snapshot {
+                PARTITION_RECORD_TYPE
+            } else {
+                SUPPLEMENT_RECORD_TYPE
+            });
             w.string(group);
             w.uuid(topic.uuid());
             w.i32(index.get());
@@ -62,14 +66,14 @@ pub(super) fn decode(
     key: UnknownKey<'_>,
     value: Option<&[u8]>,
 ) -> Result<Option<Record>, CodecError> {
-    if !(GROUP..=SUPPLEMENT).contains(&key.record_type) {
+    if !(GROUP_RECORD_TYPE..=SUPPLEMENT_RECORD_TYPE).contains(&key.record_type) {
         return Ok(None);
     }
     let mut r = Reader::new(key.body);
     let group = GroupId::from(&*r.string()?);
     let fact = match key.record_type {
-        GROUP => ShareFact::Group(value.map(versioned::decode).transpose()?),
-        MEMBER => ShareFact::Member(
+        GROUP_RECORD_TYPE => ShareFact::Group(value.map(versioned::decode).transpose()?),
+        MEMBER_RECORD_TYPE => ShareFact::Member(
             (&*r.string()?).into(),
             value.map(versioned::decode).transpose()?,
         ),
@@ -79,7 +83,7 @@ pub(super) fn decode(
             else {
                 return Ok(None);
             };
-            if key.record_type == PARTITION {
+            if key.record_type == PARTITION_RECORD_TYPE {
                 ShareFact::Partition((topic, index), value.map(versioned::decode).transpose()?)
             } else {
                 ShareFact::Supplement((topic, index), value.map(versioned::decode).transpose()?)
@@ -151,7 +155,7 @@ impl Versioned<'_> for Stored {
     const NAME: &'static str = "ShareProgress";
     const VERSIONS: Versions = Versions {
         min: 0,
-        max: WITH_TALLY,
+        max: FIRST_VERSION_WITH_TALLY,
     };
 
     fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
@@ -184,7 +188,7 @@ impl Versioned<'_> for Stored {
                 failures: r.i8()?,
             })
         })?;
-        let tally = if version >= WITH_TALLY {
+        let tally = if version >= FIRST_VERSION_WITH_TALLY {
             Tally {
                 redelivered: r.i64()?,
                 timed_out: r.i64()?,
@@ -229,7 +233,7 @@ impl Versioned<'_> for Stored {
             });
             w.i8(span.failures);
         });
-        if version >= WITH_TALLY {
+        if version >= FIRST_VERSION_WITH_TALLY {
             w.i64(progress.tally.redelivered);
             w.i64(progress.tally.timed_out);
             w.i64(progress.tally.expired);
@@ -246,13 +250,13 @@ impl Versioned<'_> for Supplement {
         Ok(Self {
             base: Revision(r.i64()?),
             removed: r.array(Reader::i64)?,
-            state: Stored::decode(r, WITH_TALLY)?,
+            state: Stored::decode(r, FIRST_VERSION_WITH_TALLY)?,
         })
     }
 
     fn encode(&self, w: &mut Writer, _: i16) {
         w.i64(self.base.0);
         w.array(&self.removed, |w, end| w.i64(*end));
-        self.state.encode(w, WITH_TALLY);
+        self.state.encode(w, FIRST_VERSION_WITH_TALLY);
     }
 }

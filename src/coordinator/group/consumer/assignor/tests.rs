@@ -17,7 +17,7 @@ fn topic(number: u8) -> TopicId {
     TopicId::new(Uuid::from_u128(u128::from(number) + 1000))
 }
 
-fn at(indexes: impl IntoIterator<Item = usize>) -> BTreeSet<PartitionIndex> {
+fn partition_indexes(indexes: impl IntoIterator<Item = usize>) -> BTreeSet<PartitionIndex> {
     let indexes = indexes.into_iter();
     indexes
         .map(|index| PartitionIndex::from_position(index).unwrap())
@@ -42,7 +42,7 @@ impl AssignorInput {
         }
     }
 
-    fn ask(&self, assignor: Assignor, targets: &Assignment) -> Assignment {
+    fn run_assignor(&self, assignor: Assignor, targets: &Assignment) -> Assignment {
         let mut subscribers = Subscribers::default();
         for (id, instance, topics) in &self.members {
             let topics = topics
@@ -70,7 +70,7 @@ impl AssignorInput {
         assign(assignor, &subscribers)
     }
 
-    fn check(&self, assignment: &Assignment) -> Result<(), TestCaseError> {
+    fn check_one_owner_per_partition(&self, assignment: &Assignment) -> Result<(), TestCaseError> {
         let mut seen = BTreeSet::new();
         let mut wanted = BTreeSet::new();
         for (id, _, topics) in &self.members {
@@ -107,9 +107,9 @@ fn moved_partition_count(before: &Assignment, after: &Assignment) -> usize {
 }
 
 #[test]
-fn uniform_gives_each_member_its_share() {
+fn uniform_divides_the_partitions_evenly() {
     let question = AssignorInput::new(&[3, 2], &[("a", &[0, 1]), ("b", &[0, 1])]);
-    let assignment = question.ask(Assignor::Uniform, &Assignment::new());
+    let assignment = question.run_assignor(Assignor::Uniform, &Assignment::new());
     assert_eq!(count(&assignment["a"]), 3);
     assert_eq!(count(&assignment["b"]), 2);
 }
@@ -117,28 +117,28 @@ fn uniform_gives_each_member_its_share() {
 #[test]
 fn uniform_moves_only_what_a_new_member_needs() {
     let two = AssignorInput::new(&[6], &[("a", &[0]), ("b", &[0])]);
-    let before = two.ask(Assignor::Uniform, &Assignment::new());
+    let before = two.run_assignor(Assignor::Uniform, &Assignment::new());
     let three = AssignorInput::new(&[6], &[("a", &[0]), ("b", &[0]), ("c", &[0])]);
-    let after = three.ask(Assignor::Uniform, &before);
+    let after = three.run_assignor(Assignor::Uniform, &before);
     assert_eq!(moved_partition_count(&before, &after), 2);
     assert_eq!(count(&after["c"]), 2);
 }
 
 #[test]
-fn uniform_leaves_the_larger_share_where_it_is() {
+fn uniform_leaves_the_extra_partition_with_its_owner() {
     let before: Assignment = [
-        ("a".into(), [(topic(0), at([0]))].into()),
-        ("b".into(), [(topic(0), at([1, 2]))].into()),
+        ("a".into(), [(topic(0), partition_indexes([0]))].into()),
+        ("b".into(), [(topic(0), partition_indexes([1, 2]))].into()),
     ]
     .into();
     let question = AssignorInput::new(&[3], &[("a", &[0]), ("b", &[0])]);
-    assert_eq!(question.ask(Assignor::Uniform, &before), before);
+    assert_eq!(question.run_assignor(Assignor::Uniform, &before), before);
 }
 
 #[test]
 fn uniform_evens_out_members_that_read_different_topics() {
     let question = AssignorInput::new(&[4, 2], &[("a", &[0]), ("b", &[0, 1]), ("c", &[1])]);
-    let assignment = question.ask(Assignor::Uniform, &Assignment::new());
+    let assignment = question.run_assignor(Assignor::Uniform, &Assignment::new());
     let counts: Vec<usize> = assignment.values().map(count).collect();
     assert_eq!(counts, [2, 2, 2]);
 }
@@ -146,9 +146,15 @@ fn uniform_evens_out_members_that_read_different_topics() {
 #[test]
 fn range_gives_the_same_partitions_of_each_topic() {
     let question = AssignorInput::new(&[3, 3], &[("a", &[0, 1]), ("b", &[0, 1])]);
-    let assignment = question.ask(Assignor::Range, &Assignment::new());
-    let a = [(topic(0), at([0, 1])), (topic(1), at([0, 1]))];
-    let b = [(topic(0), at([2])), (topic(1), at([2]))];
+    let assignment = question.run_assignor(Assignor::Range, &Assignment::new());
+    let a = [
+        (topic(0), partition_indexes([0, 1])),
+        (topic(1), partition_indexes([0, 1])),
+    ];
+    let b = [
+        (topic(0), partition_indexes([2])),
+        (topic(1), partition_indexes([2])),
+    ];
     assert_eq!(assignment["a"], a.into());
     assert_eq!(assignment["b"], b.into());
 }
@@ -158,10 +164,10 @@ fn range_keeps_the_partitions_of_an_instance_whose_member_id_changes() {
     let mut question = AssignorInput::new(&[3], &[("x", &[0]), ("y", &[0])]);
     question.members[0].1 = Some("i2".into());
     question.members[1].1 = Some("i1".into());
-    let before = question.ask(Assignor::Range, &Assignment::new());
-    assert_eq!(before["y"], [(topic(0), at([0, 1]))].into());
+    let before = question.run_assignor(Assignor::Range, &Assignment::new());
+    assert_eq!(before["y"], [(topic(0), partition_indexes([0, 1]))].into());
     question.members[1].0 = "z".to_owned();
-    let after = question.ask(Assignor::Range, &Assignment::new());
+    let after = question.run_assignor(Assignor::Range, &Assignment::new());
     assert_eq!(after["z"], before["y"]);
 }
 
@@ -169,7 +175,7 @@ fn range_keeps_the_partitions_of_an_instance_whose_member_id_changes() {
 fn empty_inputs_give_empty_assignments() {
     let question = AssignorInput::new(&[], &[("a", &[])]);
     for assignor in [Assignor::Uniform, Assignor::Range] {
-        let assignment = question.ask(assignor, &Assignment::new());
+        let assignment = question.run_assignor(assignor, &Assignment::new());
         assert_eq!(assignment, [("a".into(), Partitions::new())].into());
         let nobody = assign(assignor, &Subscribers::default());
         assert_eq!(nobody, Assignment::new());
@@ -206,14 +212,14 @@ proptest! {
         before in random_input(true),
         after in random_input(true),
     ) {
-        let old = before.ask(Assignor::Uniform, &Assignment::new());
-        let new = after.ask(Assignor::Uniform, &old);
-        after.check(&new)?;
+        let old = before.run_assignor(Assignor::Uniform, &Assignment::new());
+        let new = after.run_assignor(Assignor::Uniform, &old);
+        after.check_one_owner_per_partition(&new)?;
         let counts: Vec<usize> = new.values().map(count).collect();
         let most = counts.iter().max().copied().unwrap_or(0);
         let least = counts.iter().min().copied().unwrap_or(0);
         prop_assert!(most - least <= 1);
-        prop_assert_eq!(&after.ask(Assignor::Uniform, &new), &new, "asked again, nothing moves");
+        prop_assert_eq!(&after.run_assignor(Assignor::Uniform, &new), &new, "asked again, nothing moves");
         // Stickiness: a member either keeps all of its old partitions that it still subscribes to, or receives no new partition.
         for (id, partitions) in &new {
             let Some(had) = old.get(id) else { continue };
@@ -236,10 +242,10 @@ proptest! {
     /// Each subscribed partition has exactly one owner (invariant C1). The owner has at most one partition more than any other
     /// subscriber of the partition's topic.
     #[test]
-    fn mixed_is_complete_even_and_stable(before in random_input(false), after in random_input(false)) {
-        let old = before.ask(Assignor::Uniform, &Assignment::new());
-        let new = after.ask(Assignor::Uniform, &old);
-        after.check(&new)?;
+    fn uniform_is_complete_balanced_and_stable_with_mixed_subscriptions(before in random_input(false), after in random_input(false)) {
+        let old = before.run_assignor(Assignor::Uniform, &Assignment::new());
+        let new = after.run_assignor(Assignor::Uniform, &old);
+        after.check_one_owner_per_partition(&new)?;
         for (id, partitions) in &new {
             for of in partitions.keys() {
                 for (other, _, topics) in &after.members {
@@ -249,14 +255,14 @@ proptest! {
                 }
             }
         }
-        prop_assert_eq!(&after.ask(Assignor::Uniform, &new), &new, "asked again, nothing moves");
+        prop_assert_eq!(&after.run_assignor(Assignor::Uniform, &new), &new, "asked again, nothing moves");
     }
 
     /// Each subscribed partition has exactly one owner (invariant C1), and each member's partitions of a topic are contiguous.
     #[test]
     fn range_is_complete_and_contiguous(question in random_input(false)) {
-        let assignment = question.ask(Assignor::Range, &Assignment::new());
-        question.check(&assignment)?;
+        let assignment = question.run_assignor(Assignor::Range, &Assignment::new());
+        question.check_one_owner_per_partition(&assignment)?;
         for indexes in assignment.values().flat_map(BTreeMap::values) {
             let (first, last) = (indexes.first().unwrap(), indexes.last().unwrap());
             prop_assert_eq!(last.position() - first.position() + 1, indexes.len());

@@ -8,34 +8,34 @@ use ottla_config::group::MigrationPolicy;
 
 use super::*;
 
-fn nothing() -> Partitions {
+fn no_partitions() -> Partitions {
     Partitions::new()
 }
 
 /// Creates a group in which the classic member `c` owns both partitions, and `m` has just joined with the new protocol.
-fn with_both_kinds() -> World {
+fn mixed_protocol_group() -> World {
     let mut world = World::new(&[("t", 2)]);
     // Prevent a downgrade to a classic group while the classic member `c` is the only member.
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
     world.heartbeat_ok(&join("m", &["t"]));
     world.heartbeat_ok(&beat("m", -1));
-    let joined = world.join_classic(&world.classic_join("c", &["t"], &nothing()));
+    let joined = world.join_classic(&world.classic_join("c", &["t"], &no_partitions()));
     assert_eq!(joined.unwrap().generation, 3);
     assert_eq!(
         world.sync_classic(&identity("c", 3)),
         Ok(world.of("t", &[0, 1]))
     );
-    assert_eq!(world.beat_classic(&identity("c", 3)), Ok(()));
+    assert_eq!(world.send_classic_heartbeat(&identity("c", 3)), Ok(()));
     world.heartbeat_ok(&join("m", &["t"]));
     world
 }
 
 #[test]
 fn a_classic_member_revokes_partitions_before_others_get_them() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     let (all, kept) = (world.of("t", &[0, 1]), world.of("t", &[0]));
     assert_eq!(
-        world.beat_classic(&identity("c", 3)),
+        world.send_classic_heartbeat(&identity("c", 3)),
         Err(RebalanceInProgress)
     );
     let joined = world
@@ -50,7 +50,7 @@ fn a_classic_member_revokes_partitions_before_others_get_them() {
     assert_eq!(world.heartbeat_ok(&beat("m", 4)).assignment, None);
     // `c` revokes partition 1 and rejoins.
     assert_eq!(
-        world.beat_classic(&identity("c", 3)),
+        world.send_classic_heartbeat(&identity("c", 3)),
         Err(RebalanceInProgress)
     );
     let joined = world
@@ -58,7 +58,7 @@ fn a_classic_member_revokes_partitions_before_others_get_them() {
         .unwrap();
     assert_eq!(joined.generation, 4);
     assert_eq!(world.sync_classic(&identity("c", 4)), Ok(kept));
-    assert_eq!(world.beat_classic(&identity("c", 4)), Ok(()));
+    assert_eq!(world.send_classic_heartbeat(&identity("c", 4)), Ok(()));
     assert_eq!(
         world.heartbeat_ok(&beat("m", 4)).assignment,
         Some(world.of("t", &[1]))
@@ -71,39 +71,42 @@ fn a_classic_member_must_rejoin_once_its_target_partitions_are_free() {
     let mut world = World::new(&[("t", 2)]);
     world.heartbeat_ok(&join("m", &["t"]));
     world
-        .join_classic(&world.classic_join("c", &["t"], &nothing()))
+        .join_classic(&world.classic_join("c", &["t"], &no_partitions()))
         .unwrap();
-    assert_eq!(world.sync_classic(&identity("c", 2)), Ok(nothing()));
+    assert_eq!(world.sync_classic(&identity("c", 2)), Ok(no_partitions()));
     assert_eq!(
-        world.beat_classic(&identity("c", 2)),
+        world.send_classic_heartbeat(&identity("c", 2)),
         Ok(()),
         "nothing is free"
     );
     let kept = world.heartbeat_ok(&beat("m", 1)).assignment.unwrap();
-    world.heartbeat_ok(&owning("m", 1, &kept));
+    world.heartbeat_ok(&heartbeat_owning("m", 1, &kept));
     assert_eq!(
-        world.beat_classic(&identity("c", 2)),
+        world.send_classic_heartbeat(&identity("c", 2)),
         Err(RebalanceInProgress)
     );
     world
-        .join_classic(&world.classic_join("c", &["t"], &nothing()))
+        .join_classic(&world.classic_join("c", &["t"], &no_partitions()))
         .unwrap();
     assert_eq!(world.sync_classic(&identity("c", 2)).unwrap().len(), 1);
-    assert_eq!(world.beat_classic(&identity("c", 2)), Ok(()));
+    assert_eq!(world.send_classic_heartbeat(&identity("c", 2)), Ok(()));
 }
 
 #[test]
 fn a_classic_member_that_does_not_join_again_in_time_is_fenced() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     for _ in 0..6 {
         assert_eq!(
-            world.beat_classic(&identity("c", 3)),
+            world.send_classic_heartbeat(&identity("c", 3)),
             Err(RebalanceInProgress)
         );
         world.heartbeat_ok(&beat("m", 4));
         world.advance_seconds(10);
     }
-    assert_eq!(world.beat_classic(&identity("c", 3)), Err(UnknownMemberId));
+    assert_eq!(
+        world.send_classic_heartbeat(&identity("c", 3)),
+        Err(UnknownMemberId)
+    );
     assert_eq!(
         world.heartbeat_ok(&beat("m", 4)).assignment,
         Some(world.of("t", &[0, 1]))
@@ -115,37 +118,43 @@ fn a_classic_member_that_does_not_ask_for_its_assignment_in_time_is_fenced() {
     let mut world = World::new(&[("t", 1)]);
     world.heartbeat_ok(&join("m", &["t"]));
     world
-        .join_classic(&world.classic_join("c", &["t"], &nothing()))
+        .join_classic(&world.classic_join("c", &["t"], &no_partitions()))
         .unwrap();
     let mut epoch = 1;
     for _ in 0..6 {
-        assert_eq!(world.beat_classic(&identity("c", 2)), Ok(()));
+        assert_eq!(world.send_classic_heartbeat(&identity("c", 2)), Ok(()));
         epoch = world.heartbeat_ok(&beat("m", epoch)).epoch;
         world.advance_seconds(10);
     }
-    assert_eq!(world.beat_classic(&identity("c", 2)), Err(UnknownMemberId));
+    assert_eq!(
+        world.send_classic_heartbeat(&identity("c", 2)),
+        Err(UnknownMemberId)
+    );
 }
 
 #[test]
 fn a_classic_member_keeps_its_own_session_timeout() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     for _ in 0..2 {
         world.advance_seconds(29);
         assert_eq!(
-            world.beat_classic(&identity("c", 3)),
+            world.send_classic_heartbeat(&identity("c", 3)),
             Err(RebalanceInProgress)
         );
         world.heartbeat_ok(&beat("m", 4));
     }
     world.advance_seconds(30);
-    assert_eq!(world.beat_classic(&identity("c", 3)), Err(UnknownMemberId));
+    assert_eq!(
+        world.send_classic_heartbeat(&identity("c", 3)),
+        Err(UnknownMemberId)
+    );
     world.heartbeat_ok(&beat("m", 4));
 }
 
 #[test]
 fn an_invalid_join_is_refused_and_changes_nothing() {
-    let mut world = with_both_kinds();
-    let good = world.classic_join("d", &["t"], &nothing());
+    let mut world = mixed_protocol_group();
+    let good = world.classic_join("d", &["t"], &no_partitions());
     let refusals = [
         (
             Join {
@@ -199,7 +208,7 @@ fn an_invalid_join_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_fenced_classic_member_cannot_rejoin_with_owned_partitions() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     world.advance_seconds(30);
     let all = world.of("t", &[0, 1]);
     assert_eq!(
@@ -208,24 +217,27 @@ fn a_fenced_classic_member_cannot_rejoin_with_owned_partitions() {
     );
     let late = world.classic_join("c", &["t"], &all);
     assert_eq!(world.join_classic(&late).unwrap_err(), UnknownMemberId);
-    let anew = world.classic_join("c", &["t"], &nothing());
+    let anew = world.classic_join("c", &["t"], &no_partitions());
     world.join_classic(&anew).unwrap();
 }
 
 #[test]
 fn a_classic_request_with_a_wrong_identity_is_rejected() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     assert_eq!(
-        world.beat_classic(&identity("c", 2)),
+        world.send_classic_heartbeat(&identity("c", 2)),
         Err(IllegalGeneration)
     );
     assert_eq!(
         world.sync_classic(&identity("c", 4)),
         Err(IllegalGeneration)
     );
-    assert_eq!(world.beat_classic(&identity("x", 3)), Err(UnknownMemberId));
     assert_eq!(
-        world.beat_classic(&identity("m", 4)),
+        world.send_classic_heartbeat(&identity("x", 3)),
+        Err(UnknownMemberId)
+    );
+    assert_eq!(
+        world.send_classic_heartbeat(&identity("m", 4)),
         Err(UnknownMemberId),
         "not classic"
     );
@@ -253,7 +265,7 @@ fn a_static_member_keeps_its_partitions_when_it_switches_protocols() {
     world.heartbeat_ok(&with_instance("i", join("m", &["t"])));
     let classic = Join {
         instance: Some("i".into()),
-        ..world.classic_join("", &["t"], &nothing())
+        ..world.classic_join("", &["t"], &no_partitions())
     };
     let joined = world.join_classic(&classic).unwrap();
     assert_eq!(joined.member.as_str(), "new");
@@ -270,7 +282,10 @@ fn a_static_member_keeps_its_partitions_when_it_switches_protocols() {
         member: "x".into(),
         ..who
     };
-    assert_eq!(world.beat_classic(&stranger), Err(FencedInstanceId));
+    assert_eq!(
+        world.send_classic_heartbeat(&stranger),
+        Err(FencedInstanceId)
+    );
     // The instance returns to the new protocol without leaving first, because a classic static member sends no `LeaveGroup`.
     let heard = world.heartbeat_ok(&with_instance("i", join("m2", &["t"])));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
@@ -280,17 +295,21 @@ fn a_static_member_keeps_its_partitions_when_it_switches_protocols() {
 /// `UNKNOWN_MEMBER_ID`, so the client repeated the same request forever.
 #[test]
 fn a_static_member_without_an_id_may_join_with_stale_owned_partitions() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     let claiming = Join {
         instance: Some("i".into()),
         ..world.classic_join("", &["t"], &world.of("t", &[0, 1]))
     };
     let joined = world.join_classic(&claiming).unwrap();
     assert_eq!(joined.member.as_str(), "new");
-    assert_eq!(world.current("new").assigned, nothing(), "others have them");
+    assert_eq!(
+        world.current("new").assigned,
+        no_partitions(),
+        "others have them"
+    );
 }
 
-fn leaving(member: &str, instance: Option<&str>) -> Leaving {
+fn leaving_member(member: &str, instance: Option<&str>) -> Leaving {
     Leaving {
         member: member.into(),
         instance: instance.map(Into::into),
@@ -300,19 +319,19 @@ fn leaving(member: &str, instance: Option<&str>) -> Leaving {
 
 #[test]
 fn each_leaving_member_gets_its_own_result() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     let classic = Join {
         instance: Some("i".into()),
-        ..world.classic_join("", &["t"], &nothing())
+        ..world.classic_join("", &["t"], &no_partitions())
     };
     world.join_classic(&classic).unwrap();
     let answers = world.leave_classic(vec![
-        leaving("c", None),
-        leaving("c", None),
-        leaving("x", Some("i")),
-        leaving("", Some("i")),
-        leaving("", Some("j")),
-        leaving("", None),
+        leaving_member("c", None),
+        leaving_member("c", None),
+        leaving_member("x", Some("i")),
+        leaving_member("", Some("i")),
+        leaving_member("", Some("j")),
+        leaving_member("", None),
     ]);
     let unknown = || Err(UnknownMemberId);
     let fenced = Err(FencedInstanceId);
@@ -330,9 +349,12 @@ fn each_leaving_member_gets_its_own_result() {
 /// KAFKA-18188: an operator can use `LeaveGroup` to remove members of the new protocol too, by instance id or by member id.
 #[test]
 fn members_of_the_new_protocol_can_be_removed() {
-    let mut world = with_both_kinds();
+    let mut world = mixed_protocol_group();
     world.heartbeat_ok(&with_instance("i", join("s", &["t"])));
-    let answers = world.leave_classic(vec![leaving("", Some("i")), leaving("m", None)]);
+    let answers = world.leave_classic(vec![
+        leaving_member("", Some("i")),
+        leaving_member("m", None),
+    ]);
     assert_eq!(answers, [Ok(()), Ok(())]);
     assert_eq!(world.heartbeat_err(&beat("m", 4)), UnknownMemberId);
     assert_eq!(

@@ -60,7 +60,7 @@ fn an_old_epoch_can_commit_for_partitions_owned_since_then() {
     };
     // `a` may still commit for partition 1 while it is revoking that partition.
     assert_eq!(of(&world, "a", 1), Ok([true, true]));
-    world.heartbeat_ok(&owning("a", 1, &kept));
+    world.heartbeat_ok(&heartbeat_owning("a", 1, &kept));
     assert_eq!(of(&world, "a", 2), Ok([true, true]));
     assert_eq!(
         of(&world, "a", 1),

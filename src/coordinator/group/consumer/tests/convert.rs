@@ -8,7 +8,7 @@ use crate::group::record::{ClassicMemberValue, ClassicValue};
 
 /// Builds the record of a stable classic group at generation 5. `members` has each member's id and its partitions of topic `t`.
 fn classic_value(world: &World, members: &[(&str, &[i32])]) -> ClassicValue {
-    let subscription = world.subscription(&["t"], &Partitions::new());
+    let subscription = world.encode_subscription(&["t"], &Partitions::new());
     let members = members.iter().map(|(id, indexes)| ClassicMemberValue {
         member: (*id).into(),
         instance: None,
@@ -32,22 +32,23 @@ fn classic_value(world: &World, members: &[(&str, &[i32])]) -> ClassicValue {
     }
 }
 
-fn check(world: &mut World, value: &ClassicValue) -> Result<(), GroupError> {
-    check_for(world, value, &join("m", &["t"]))
+fn check_upgradable(world: &mut World, value: &ClassicValue) -> Result<(), GroupError> {
+    check_upgradable_by(world, value, &join("m", &["t"]))
 }
 
-fn check_for(
+fn check_upgradable_by(
     world: &mut World,
     value: &ClassicValue,
     joining: &ConsumerHeartbeat,
 ) -> Result<(), GroupError> {
-    world.event(|_, cx, _| check_upgrade(value, joining, cx))
+    world.run_event(|_, cx, _| check_upgrade(value, joining, cx))
 }
 
 fn upgrade(world: &mut World, value: ClassicValue) {
-    assert_eq!(check(world, &value), Ok(()));
+    assert_eq!(check_upgradable(world, &value), Ok(()));
     let classic = ClassicGroup::restored("g".into(), value);
-    world.event(|group, cx, fx| *group = ConsumerGroup::of_classic(cx, "g".into(), classic, fx));
+    world
+        .run_event(|group, cx, fx| *group = ConsumerGroup::of_classic(cx, "g".into(), classic, fx));
 }
 
 #[test]
@@ -57,19 +58,19 @@ fn members_keep_their_partitions_in_an_upgrade() {
     upgrade(&mut world, value);
     assert_eq!(world.state(), "Stable");
     assert_eq!(world.current("a").assigned, world.of("t", &[0, 2]));
-    assert_eq!(world.beat_classic(&identity("a", 5)), Ok(()));
+    assert_eq!(world.send_classic_heartbeat(&identity("a", 5)), Ok(()));
     let heard = world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(
         (heard.epoch, heard.assignment),
         (6, Some(Partitions::new()))
     );
     assert_eq!(
-        world.beat_classic(&identity("a", 5)),
+        world.send_classic_heartbeat(&identity("a", 5)),
         Err(GroupError::RebalanceInProgress)
     );
     world.advance_seconds(30);
     assert_eq!(
-        world.beat_classic(&identity("b", 5)),
+        world.send_classic_heartbeat(&identity("b", 5)),
         Err(GroupError::UnknownMemberId),
         "its session"
     );
@@ -88,8 +89,9 @@ fn a_partition_that_the_leader_assigned_twice_gets_one_owner() {
 fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
     let mut world = World::new(&[("t", 2)]);
     let good = classic_value(&world, &[("a", &[0])]);
-    let reason =
-        |world: &mut World, value: &ClassicValue| check(world, value).unwrap_err().to_string();
+    let reason = |world: &mut World, value: &ClassicValue| {
+        check_upgradable(world, value).unwrap_err().to_string()
+    };
     let connect = ClassicValue {
         protocol_type: "connect".into(),
         ..good.clone()
@@ -106,7 +108,10 @@ fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
         protocol: None,
         ..good.clone()
     };
-    assert_eq!(check(&mut world, &not_begun), Err(GroupError::NotAvailable));
+    assert_eq!(
+        check_upgradable(&mut world, &not_begun),
+        Err(GroupError::NotAvailable)
+    );
     world.settings.consumer.size_max = 0;
     assert!(reason(&mut world, &good).contains("group.consumer.max.size"));
     world.settings.consumer.size_max = 2;
@@ -117,12 +122,12 @@ fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
         (MigrationPolicy::Disabled, false),
     ] {
         world.settings.consumer.migration = policy;
-        assert_eq!(check(&mut world, &good).is_ok(), is_allowed);
+        assert_eq!(check_upgradable(&mut world, &good).is_ok(), is_allowed);
         let empty = ClassicValue {
             members: Vec::new(),
             ..good.clone()
         };
-        assert_eq!(check(&mut world, &empty), Ok(()));
+        assert_eq!(check_upgradable(&mut world, &empty), Ok(()));
     }
 }
 
@@ -133,7 +138,7 @@ fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() 
     let mut world = World::new(&[("t", 4)]);
     let all = world.of("t", &[0, 1, 2, 3]);
     let mut value = classic_value(&world, &[("a", &[]), ("b", &[])]);
-    value.members[0].subscription = world.subscription(&["t"], &all);
+    value.members[0].subscription = world.encode_subscription(&["t"], &all);
     value.members[0].assignment = Bytes::new();
     value.members[1].assignment = Bytes::new();
     upgrade(&mut world, value);
@@ -156,7 +161,7 @@ fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() 
 fn an_assignment_takes_precedence_over_reported_ownership() {
     let mut world = World::new(&[("t", 3)]);
     let mut value = classic_value(&world, &[("a", &[0]), ("b", &[1])]);
-    value.members[0].subscription = world.subscription(&["t"], &world.of("t", &[0, 1, 2]));
+    value.members[0].subscription = world.encode_subscription(&["t"], &world.of("t", &[0, 1, 2]));
     upgrade(&mut world, value);
     assert_eq!(world.current("a").assigned, world.of("t", &[0, 2]));
     assert_eq!(world.current("b").assigned, world.of("t", &[1]));
@@ -175,7 +180,7 @@ fn a_revoking_partition_keeps_its_owner_across_a_downgrade_and_an_upgrade() {
         .unwrap();
     assert_eq!(world.current("a").revoking, world.of("t", &[1]));
     world.heartbeat_ok(&beat("m", -1));
-    world.event(|group, cx, fx| {
+    world.run_event(|group, cx, fx| {
         let classic = group.clone().into_classic(cx, fx);
         *group = ConsumerGroup::of_classic(cx, "g".into(), classic, fx);
     });
@@ -210,23 +215,26 @@ fn a_group_is_not_upgraded_for_a_member_that_it_would_refuse() {
     };
     for value in [&value, &empty] {
         assert!(matches!(
-            check_for(&mut world, value, &no_pattern),
+            check_upgradable_by(&mut world, value, &no_pattern),
             Err(GroupError::InvalidRegularExpression(_))
         ));
     }
     world.settings.consumer.size_max = 1;
     assert_eq!(
-        check(&mut world, &value),
+        check_upgradable(&mut world, &value),
         Err(GroupError::GroupMaxSizeReached)
     );
     // A returning instance or an existing member is admitted even though the group is full.
     let itself = with_instance("i", join("m", &["t"]));
-    assert_eq!(check_for(&mut world, &value, &itself), Ok(()));
-    assert_eq!(check_for(&mut world, &value, &join("a", &["t"])), Ok(()));
+    assert_eq!(check_upgradable_by(&mut world, &value, &itself), Ok(()));
+    assert_eq!(
+        check_upgradable_by(&mut world, &value, &join("a", &["t"])),
+        Ok(())
+    );
 }
 
 #[test]
-fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
+fn a_group_is_downgraded_when_the_last_member_of_the_new_protocol_leaves() {
     let mut world = World::new(&[("t", 2)]);
     let value = classic_value(&world, &[("a", &[0, 1])]);
     upgrade(&mut world, value);
@@ -254,7 +262,7 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
     world.settings.consumer.migration = MigrationPolicy::Bidirectional;
     let mut group = world.group.clone();
     let mut fx = Effects::default();
-    let classic = world.event(|group, cx, _| group.clone().into_classic(cx, &mut fx));
+    let classic = world.run_event(|group, cx, _| group.clone().into_classic(cx, &mut fx));
     // The remaining member keeps its generation and its partitions, and must rejoin.
     let value = classic.value();
     assert_eq!((value.generation, value.members.len()), (6, 1));

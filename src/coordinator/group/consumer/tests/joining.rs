@@ -64,7 +64,7 @@ fn an_invalid_heartbeat_gets_the_same_error_as_in_kafka() {
 }
 
 #[test]
-fn the_first_member_gets_everything_with_its_first_answer() {
+fn the_first_member_gets_all_partitions_in_its_first_response() {
     let mut world = World::new(&[("t", 3)]);
     let heard = world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(heard.epoch, 1);
@@ -74,12 +74,17 @@ fn the_first_member_gets_everything_with_its_first_answer() {
 }
 
 #[test]
-fn an_answer_has_the_assignment_only_if_the_member_may_not_know_it() {
+fn a_response_omits_an_assignment_that_the_member_already_knows() {
     let mut world = World::new(&[("t", 1)]);
     let all = world.of("t", &[0]);
     world.heartbeat_ok(&join("m", &["t"]));
     assert_eq!(world.heartbeat_ok(&beat("m", 1)).assignment, None);
-    assert_eq!(world.heartbeat_ok(&owning("m", 1, &all)).assignment, None);
+    assert_eq!(
+        world
+            .heartbeat_ok(&heartbeat_owning("m", 1, &all))
+            .assignment,
+        None
+    );
     // A client sends all fields after a failed request. The client may have missed its assignment, so the response repeats it.
     let full = ConsumerHeartbeat {
         epoch: 1,
@@ -115,7 +120,7 @@ fn a_full_group_takes_no_new_member() {
 }
 
 #[test]
-fn a_member_of_another_epoch_is_fenced() {
+fn a_heartbeat_with_a_wrong_member_epoch_is_fenced() {
     let mut world = World::new(&[("t", 2)]);
     world.heartbeat_ok(&join("a", &["t"]));
     assert!(matches!(
@@ -124,8 +129,11 @@ fn a_member_of_another_epoch_is_fenced() {
     ));
     world.heartbeat_ok(&join("b", &["t"]));
     let kept = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
-    assert_eq!(world.heartbeat_ok(&owning("a", 1, &kept)).epoch, 2);
-    world.heartbeat_ok(&owning("a", 2, &kept));
+    assert_eq!(
+        world.heartbeat_ok(&heartbeat_owning("a", 1, &kept)).epoch,
+        2
+    );
+    world.heartbeat_ok(&heartbeat_owning("a", 2, &kept));
     // The previous epoch is rejected if the heartbeat does not report the owned partitions.
     assert!(matches!(
         world.heartbeat_err(&beat("a", 1)),
@@ -135,19 +143,19 @@ fn a_member_of_another_epoch_is_fenced() {
 }
 
 #[test]
-fn a_member_whose_answer_was_lost_goes_on_from_its_previous_epoch() {
+fn the_previous_epoch_is_accepted_after_a_lost_response() {
     let mut world = World::new(&[("t", 2)]);
     world.heartbeat_ok(&join("a", &["t"]));
     let joined = world.heartbeat_ok(&join("b", &["t"]));
     let kept = world.heartbeat_ok(&beat("a", 1)).assignment.unwrap();
-    let lost = world.heartbeat_ok(&owning("a", 1, &kept));
+    let lost = world.heartbeat_ok(&heartbeat_owning("a", 1, &kept));
     assert_eq!(lost.epoch, 2);
-    let again = world.heartbeat_ok(&owning("a", 1, &kept));
+    let again = world.heartbeat_ok(&heartbeat_owning("a", 1, &kept));
     assert_eq!((again.epoch, again.assignment), (2, Some(kept)));
     // The previous epoch is rejected if the member claims partitions that are not assigned to it.
     let all = world.of("t", &[0, 1]);
     assert!(matches!(
-        world.heartbeat_err(&owning("a", 1, &all)),
+        world.heartbeat_err(&heartbeat_owning("a", 1, &all)),
         FencedMemberEpoch(_)
     ));
     // A member may repeat a join whose response was lost.
@@ -217,14 +225,14 @@ fn a_member_without_topics_joins_with_an_empty_assignment() {
 }
 
 #[test]
-fn a_member_that_leaves_is_gone_and_the_others_take_over() {
+fn a_leaving_members_partitions_are_reassigned() {
     let mut world = World::new(&[("t", 2)]);
     world.heartbeat_ok(&join("a", &["t"]));
     world.heartbeat_ok(&join("b", &["t"]));
     let left = world.heartbeat_ok(&beat("a", -1));
     assert_eq!((left.epoch, left.assignment), (-1, None));
     assert_eq!(world.state(), "Assigning");
-    let heard = world.heartbeat_ok(&owning("b", 2, &Partitions::new()));
+    let heard = world.heartbeat_ok(&heartbeat_owning("b", 2, &Partitions::new()));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
     world.heartbeat_ok(&beat("b", -1));
     assert_eq!(
@@ -269,6 +277,6 @@ fn a_members_description_includes_its_unrevoked_partitions() {
             .clone()
     };
     assert_eq!(described(&world), world.of("t", &[0, 1]));
-    world.heartbeat_ok(&owning("a", 1, &kept));
+    world.heartbeat_ok(&heartbeat_owning("a", 1, &kept));
     assert_eq!(described(&world), kept);
 }

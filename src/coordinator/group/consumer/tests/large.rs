@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::*;
 
-fn target_count(world: &World) -> usize {
+fn target_computation_count(world: &World) -> usize {
     let is_target = |record: &&Record| matches!(record.fact, Fact::ConsumerTargetEpoch(_));
     world.log.iter().filter(is_target).count()
 }
 
 /// Regression: each join computed the whole assignment, so the work grew quadratically with the number of joins.
 #[test]
-fn members_that_join_a_large_group_together_share_one_assignment() {
+fn simultaneous_joins_to_a_large_group_run_the_assignor_once() {
     // Each case has the partition count, whether the operator has explicitly set the assignment interval to 0, and the expected number
     // of assignor runs for ten joins.
     for (partition_count, is_given, expected) in
@@ -22,7 +22,11 @@ fn members_that_join_a_large_group_together_share_one_assignment() {
         for number in 0..10 {
             world.heartbeat_ok(&join(&format!("m{number}"), &["t"]));
         }
-        assert_eq!(target_count(&world), expected, "{partition_count}");
+        assert_eq!(
+            target_computation_count(&world),
+            expected,
+            "{partition_count}"
+        );
         world.advance_seconds(1);
         world.heartbeat_ok(&beat("m0", world.current("m0").epoch));
         let share = world.target("m9")[&world.topic("t")].len();
@@ -48,7 +52,7 @@ fn equal_subscriptions_are_stored_and_hashed_once() {
 }
 
 #[test]
-fn sessions_that_end_together_are_removed_in_parts() {
+fn members_that_time_out_together_are_removed_over_several_ticks() {
     let mut world = World::new(&[("t", 1)]);
     world.settings.work_at_once = 2 * pace::MEMBER_WORK;
     for member in ["a", "b", "c", "d", "e"] {
@@ -58,7 +62,7 @@ fn sessions_that_end_together_are_removed_in_parts() {
     while let Some(at) = world.group.next_deadline() {
         assert!(at.as_millis() > world.now);
         world.now = at.as_millis();
-        world.event(ConsumerGroup::tick);
+        world.run_event(ConsumerGroup::tick);
         left.push(world.group.facts.members().len());
     }
     assert_eq!(left, [3, 1, 0]);
@@ -73,7 +77,7 @@ fn a_heartbeat_resolves_only_a_few_patterns() {
             ..join(&format!("m{number}"), &[])
         });
     }
-    world.create("u", 1);
+    world.create_topic("u", 1);
     world.advance_seconds(11);
     let mut resolved = Vec::new();
     for _ in 0..3 {

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Creates a group in which `a` owns both partitions and has sent no heartbeat since `b` joined.
-fn with_a_newcomer() -> World {
+fn group_after_second_join() -> World {
     let mut world = World::new(&[("t", 2)]);
     world.heartbeat_ok(&join("a", &["t"]));
     let heard = world.heartbeat_ok(&join("b", &["t"]));
@@ -13,7 +13,7 @@ fn with_a_newcomer() -> World {
 
 #[test]
 fn a_partition_is_revoked_before_it_is_reassigned() {
-    let mut world = with_a_newcomer();
+    let mut world = group_after_second_join();
     assert_eq!(world.state(), "Reconciling");
     let told = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(
@@ -23,12 +23,18 @@ fn a_partition_is_revoked_before_it_is_reassigned() {
     assert_eq!(world.heartbeat_ok(&beat("b", 2)).assignment, None);
     // `b` does not get the partition while the heartbeats of `a` still list it as owned, or omit the list of owned partitions.
     let both = world.of("t", &[0, 1]);
-    assert_eq!(world.heartbeat_ok(&owning("a", 1, &both)).epoch, 1);
+    assert_eq!(
+        world.heartbeat_ok(&heartbeat_owning("a", 1, &both)).epoch,
+        1
+    );
     assert_eq!(world.heartbeat_ok(&beat("a", 1)).epoch, 1);
     assert_eq!(world.heartbeat_ok(&beat("b", 2)).assignment, None);
 
     let kept = world.of("t", &[0]);
-    assert_eq!(world.heartbeat_ok(&owning("a", 1, &kept)).epoch, 2);
+    assert_eq!(
+        world.heartbeat_ok(&heartbeat_owning("a", 1, &kept)).epoch,
+        2
+    );
     let heard = world.heartbeat_ok(&beat("b", 2));
     assert_eq!(
         (heard.epoch, heard.assignment),
@@ -39,11 +45,11 @@ fn a_partition_is_revoked_before_it_is_reassigned() {
 
 #[test]
 fn a_member_that_does_not_revoke_in_time_is_fenced() {
-    let mut world = with_a_newcomer();
+    let mut world = group_after_second_join();
     world.heartbeat_ok(&beat("a", 1));
     for _ in 0..30 {
         world.advance_seconds(10);
-        let _ = world.ask(&beat("a", 1));
+        let _ = world.send_heartbeat(&beat("a", 1));
         world.heartbeat_ok(&beat("b", 2));
     }
     assert_eq!(
@@ -57,10 +63,10 @@ fn a_member_that_does_not_revoke_in_time_is_fenced() {
 
 #[test]
 fn a_member_that_revokes_in_time_stays() {
-    let mut world = with_a_newcomer();
+    let mut world = group_after_second_join();
     world.heartbeat_ok(&beat("a", 1));
     let kept = world.of("t", &[0]);
-    world.heartbeat_ok(&owning("a", 1, &kept));
+    world.heartbeat_ok(&heartbeat_owning("a", 1, &kept));
     for _ in 0..40 {
         world.advance_seconds(10);
         world.heartbeat_ok(&beat("a", 2));
@@ -69,8 +75,8 @@ fn a_member_that_revokes_in_time_stays() {
 }
 
 #[test]
-fn a_silent_member_is_fenced_after_its_session() {
-    let mut world = with_a_newcomer();
+fn a_silent_member_is_fenced_after_its_session_timeout() {
+    let mut world = group_after_second_join();
     world.advance_seconds(44);
     world.heartbeat_ok(&beat("b", 2));
     world.advance_seconds(1);
@@ -86,7 +92,7 @@ fn a_silent_member_is_fenced_after_its_session() {
 
 #[test]
 fn a_failover_restarts_the_session_and_rebalance_timeouts() {
-    let mut world = with_a_newcomer();
+    let mut world = group_after_second_join();
     world.heartbeat_ok(&beat("a", 1));
     world.advance_seconds(44);
     world.fail_over();
@@ -108,7 +114,7 @@ fn a_failover_restarts_the_session_and_rebalance_timeouts() {
 
 #[test]
 fn a_rejoin_completes_the_members_pending_revocation() {
-    let mut world = with_a_newcomer();
+    let mut world = group_after_second_join();
     world.heartbeat_ok(&beat("a", 1));
     let heard = world.heartbeat_ok(&join("a", &["t"]));
     assert_eq!(
@@ -125,7 +131,7 @@ fn a_rejoin_completes_the_members_pending_revocation() {
 fn added_partitions_are_assigned_with_the_next_heartbeat() {
     let mut world = World::new(&[("t", 1)]);
     world.heartbeat_ok(&join("a", &["t"]));
-    world.grow("t", 3);
+    world.grow_topic("t", 3);
     let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(
         (heard.epoch, heard.assignment),
@@ -134,10 +140,10 @@ fn added_partitions_are_assigned_with_the_next_heartbeat() {
 }
 
 #[test]
-fn topics_that_nobody_reads_change_nothing() {
+fn creating_an_unsubscribed_topic_does_not_bump_the_epoch() {
     let mut world = World::new(&[("t", 1)]);
     world.heartbeat_ok(&join("a", &["t"]));
-    world.create("u", 3);
+    world.create_topic("u", 3);
     let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!((heard.epoch, heard.assignment), (1, None));
 }
@@ -147,7 +153,7 @@ fn a_topic_created_after_the_subscription_is_assigned() {
     let mut world = World::new(&[]);
     let heard = world.heartbeat_ok(&join("a", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    world.create("t", 1);
+    world.create_topic("t", 1);
     assert_eq!(
         world.heartbeat_ok(&beat("a", 1)).assignment,
         Some(world.of("t", &[0]))
@@ -159,14 +165,14 @@ fn a_recreated_topic_counts_as_a_different_topic() {
     let mut world = World::new(&[("t", 1)]);
     world.heartbeat_ok(&join("a", &["t"]));
     let old = world.of("t", &[0]);
-    world.delete("t");
-    world.create("t", 1);
+    world.delete_topic("t");
+    world.create_topic("t", 1);
     let new = world.of("t", &[0]);
     assert_ne!(old, new);
     // The member must revoke the deleted topic's partition before it gets the recreated topic's partition.
     let heard = world.heartbeat_ok(&beat("a", 1));
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    let heard = world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
+    let heard = world.heartbeat_ok(&heartbeat_owning("a", 1, &Partitions::new()));
     assert_eq!(heard.assignment, Some(new));
 }
 
@@ -186,7 +192,7 @@ fn unsubscribed_partitions_are_added_to_a_pending_revocation() {
     assert_eq!(heard.assignment, Some(Partitions::new()));
     let current = world.current("a");
     assert_eq!((current.assigned.len(), current.revoking.len()), (0, 2));
-    world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
+    world.heartbeat_ok(&heartbeat_owning("a", 1, &Partitions::new()));
     let epoch = world.current("b").epoch;
     let heard = world.heartbeat_ok(&beat("b", epoch));
     assert_eq!(heard.assignment.unwrap().len(), 2);
@@ -199,7 +205,7 @@ fn a_member_in_an_unknown_state_is_fenced_until_it_owns_nothing() {
     let mut current = world.current("a");
     current.state = 9;
     let fact = Fact::ConsumerCurrent("a".into(), Some(current));
-    world.event(|group, _, fx| group.write(fact, fx));
+    world.run_event(|group, _, fx| group.write(fact, fx));
     assert!(matches!(
         world.heartbeat_err(&beat("a", 1)),
         GroupError::FencedMemberEpoch(_)
@@ -210,7 +216,7 @@ fn a_member_in_an_unknown_state_is_fenced_until_it_owns_nothing() {
 
 /// KIP-1263: the coordinator computes at most one target assignment per assignment interval, so one computation covers several joins.
 #[test]
-fn the_next_target_waits_for_the_groups_interval() {
+fn a_new_target_assignment_waits_for_the_assignment_interval() {
     let mut world = World::new(&[("t", 2)]);
     let own = MetadataRecord::Config {
         resource: Resource::Group("g".to_owned()),
@@ -247,6 +253,6 @@ fn unsubscribed_partitions_are_revoked_before_the_next_target() {
     let told = world.heartbeat_ok(&other);
     assert_eq!(told.assignment, Some(Partitions::new()));
     world.advance_seconds(2);
-    world.heartbeat_ok(&owning("a", 1, &Partitions::new()));
+    world.heartbeat_ok(&heartbeat_owning("a", 1, &Partitions::new()));
     assert_eq!(world.current("a").assigned, world.of("u", &[0]));
 }

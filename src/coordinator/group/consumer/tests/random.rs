@@ -7,7 +7,7 @@ use super::*;
 
 /// How a member reports its owned partitions in a heartbeat.
 #[derive(Clone, Copy, Debug)]
-enum Report {
+enum OwnershipReport {
     /// The member has applied its latest assignment, and reports it.
     Done,
     /// The member is still applying its assignment, and omits its partitions.
@@ -29,13 +29,13 @@ enum ClassicRequest {
 enum Step {
     Heartbeat {
         member: usize,
-        report: Report,
+        report: OwnershipReport,
         is_full: bool,
         is_lost: bool,
     },
     Resubscribe {
         member: usize,
-        wish: usize,
+        subscription_index: usize,
     },
     Leave {
         member: usize,
@@ -50,7 +50,7 @@ enum Step {
         act: ClassicRequest,
         is_lost: bool,
     },
-    Pass {
+    AdvanceClock {
         seconds: u64,
     },
     Grow {
@@ -59,12 +59,12 @@ enum Step {
     Recreate {
         topic: usize,
     },
-    Move,
+    FailOver,
 }
 
 const TOPICS: [&str; 3] = ["ta", "tb", "u"];
-const MEMBERS: usize = 5;
-const CLASSIC_MEMBERS: usize = 2;
+const MEMBER_COUNT: usize = 5;
+const CLASSIC_MEMBER_COUNT: usize = 2;
 
 /// The possible subscriptions, each with topic names and an optional pattern.
 const SUBSCRIPTIONS: [(&[&str], Option<&str>); 6] = [
@@ -78,60 +78,60 @@ const SUBSCRIPTIONS: [(&[&str], Option<&str>); 6] = [
 
 /// The client-side state of a member.
 #[derive(Clone, Debug)]
-struct Reader {
+struct SimulatedConsumer {
     id: String,
     instance: Option<&'static str>,
-    life: u32,
+    restart_count: u32,
     epoch: i32,
-    wish: usize,
-    has_new_wish: bool,
+    subscription_index: usize,
+    has_new_subscription: bool,
     /// The member's latest assignment, without the partitions that it has since reported as not owned.
     told: Partitions,
     /// The partitions that the member is still consuming.
     owned: Partitions,
 }
 
-impl Reader {
+impl SimulatedConsumer {
     fn new(number: usize) -> Self {
         Self {
             id: format!("m{number}-0"),
             instance: [Some("i0"), Some("i1")].get(number).copied().flatten(),
-            life: 0,
+            restart_count: 0,
             epoch: JOIN,
-            wish: number % 2,
-            has_new_wish: false,
+            subscription_index: number % 2,
+            has_new_subscription: false,
             told: Partitions::new(),
             owned: Partitions::new(),
         }
     }
 
-    fn drop_everything(&mut self) {
+    fn reset_membership(&mut self) {
         self.epoch = JOIN;
         self.told.clear();
         self.owned.clear();
     }
 
-    fn heartbeat(&mut self, report: Report, is_full: bool) -> ConsumerHeartbeat {
+    fn heartbeat(&mut self, report: OwnershipReport, is_full: bool) -> ConsumerHeartbeat {
         let is_full = is_full || self.epoch == JOIN;
         let owned = match report {
-            Report::Done => {
+            OwnershipReport::Done => {
                 self.owned = self.told.clone();
                 Some(self.owned.clone())
             }
-            Report::Silent if !is_full => None,
-            Report::Silent | Report::Lagging => {
+            OwnershipReport::Silent if !is_full => None,
+            OwnershipReport::Silent | OwnershipReport::Lagging => {
                 // The member reports only the partitions that it consumes, so newly assigned partitions do not count as its own.
                 self.told = intersection(&self.told, &self.owned);
                 Some(self.owned.clone())
             }
         };
-        let says_wish = is_full || self.has_new_wish;
-        let (names, pattern) = SUBSCRIPTIONS[self.wish];
+        let sends_subscription = is_full || self.has_new_subscription;
+        let (names, pattern) = SUBSCRIPTIONS[self.subscription_index];
         ConsumerHeartbeat {
             instance: self.instance.map(Into::into),
             rebalance_timeout: is_full.then_some(Duration::from_mins(1)),
-            topics: says_wish.then(|| names.iter().map(|name| (*name).into()).collect()),
-            topics_regex: says_wish.then(|| pattern.unwrap_or("").into()),
+            topics: sends_subscription.then(|| names.iter().map(|name| (*name).into()).collect()),
+            topics_regex: sends_subscription.then(|| pattern.unwrap_or("").into()),
             owned,
             ..beat(&self.id, self.epoch)
         }
@@ -140,7 +140,7 @@ impl Reader {
 
 /// A cooperative consumer of the classic protocol.
 #[derive(Clone, Debug, Default)]
-struct ClassicReader {
+struct SimulatedClassicConsumer {
     number: usize,
     id: String,
     generation: i32,
@@ -150,7 +150,7 @@ struct ClassicReader {
     owned: Partitions,
 }
 
-impl ClassicReader {
+impl SimulatedClassicConsumer {
     fn new(number: usize) -> Self {
         Self {
             number,
@@ -160,12 +160,12 @@ impl ClassicReader {
         }
     }
 
-    fn drop_everything(&mut self) {
+    fn reset_membership(&mut self) {
         *self = Self::new(self.number);
     }
 
     /// Stores a new assignment. If the assignment lacks partitions that the member owns, the member must revoke them and rejoin.
-    fn take(&mut self, assigned: Partitions) {
+    fn receive_assignment(&mut self, assigned: Partitions) {
         self.must_sync = false;
         self.must_join = intersection(&self.owned, &assigned) != self.owned;
         self.told = assigned;
@@ -180,23 +180,25 @@ fn intersection(a: &Partitions, b: &Partitions) -> Partitions {
     both.filter(|(_, indexes)| !indexes.is_empty()).collect()
 }
 
-struct Run {
+struct Simulation {
     world: World,
-    readers: Vec<Reader>,
-    classics: Vec<ClassicReader>,
+    readers: Vec<SimulatedConsumer>,
+    classics: Vec<SimulatedClassicConsumer>,
     epochs: BTreeMap<String, i32>,
     group_epoch: i32,
 }
 
-impl Run {
+impl Simulation {
     fn new() -> Self {
         let mut world = World::new(&[("ta", 3), ("tb", 2), ("u", 4)]);
         // Prevent a downgrade when only classic members remain.
         world.settings.consumer.migration = MigrationPolicy::Upgrade;
         Self {
             world,
-            readers: (0..MEMBERS).map(Reader::new).collect(),
-            classics: (0..CLASSIC_MEMBERS).map(ClassicReader::new).collect(),
+            readers: (0..MEMBER_COUNT).map(SimulatedConsumer::new).collect(),
+            classics: (0..CLASSIC_MEMBER_COUNT)
+                .map(SimulatedClassicConsumer::new)
+                .collect(),
             epochs: BTreeMap::new(),
             group_epoch: 0,
         }
@@ -212,9 +214,12 @@ impl Run {
             } => {
                 self.heartbeat(member, report, is_full, is_lost);
             }
-            Step::Resubscribe { member, wish } => {
-                self.readers[member].wish = wish;
-                self.readers[member].has_new_wish = true;
+            Step::Resubscribe {
+                member,
+                subscription_index,
+            } => {
+                self.readers[member].subscription_index = subscription_index;
+                self.readers[member].has_new_subscription = true;
             }
             Step::Leave {
                 member,
@@ -222,27 +227,27 @@ impl Run {
             } => self.leave(member, for_a_while),
             Step::Restart { member } => {
                 let reader = &mut self.readers[member];
-                reader.drop_everything();
-                reader.life += 1;
-                reader.id = format!("m{member}-{}", reader.life);
+                reader.reset_membership();
+                reader.restart_count += 1;
+                reader.id = format!("m{member}-{}", reader.restart_count);
             }
             Step::Classic {
                 member,
                 act,
                 is_lost,
-            } => self.classic(member, act, is_lost),
-            Step::Pass { seconds } => self.world.advance_seconds(seconds),
+            } => self.send_classic_request(member, act, is_lost),
+            Step::AdvanceClock { seconds } => self.world.advance_seconds(seconds),
             Step::Grow { topic } => {
                 let topic = TOPICS[topic];
                 let now = self.world.image.topics().by_name(topic).unwrap();
                 let count = i32::try_from(now.partition_count()).unwrap();
-                self.world.grow(topic, (count + 1).min(8));
+                self.world.grow_topic(topic, (count + 1).min(8));
             }
             Step::Recreate { topic } => {
                 if self.world.topics_made < 250 {
                     let gone = self.world.topic(TOPICS[topic]);
-                    self.world.delete(TOPICS[topic]);
-                    self.world.create(TOPICS[topic], 2);
+                    self.world.delete_topic(TOPICS[topic]);
+                    self.world.create_topic(TOPICS[topic], 2);
                     // Classic members identify topics by name, so they can neither consume nor report the deleted topic's partitions.
                     for reader in &mut self.classics {
                         reader.told.remove(&gone);
@@ -250,15 +255,15 @@ impl Run {
                     }
                 }
             }
-            Step::Move => self.world.fail_over(),
+            Step::FailOver => self.world.fail_over(),
         }
-        self.check();
+        self.check_invariants();
     }
 
-    fn heartbeat(&mut self, member: usize, report: Report, is_full: bool, is_lost: bool) {
+    fn heartbeat(&mut self, member: usize, report: OwnershipReport, is_full: bool, is_lost: bool) {
         let reader = &mut self.readers[member];
         let heartbeat = reader.heartbeat(report, is_full);
-        let heard = self.world.ask(&heartbeat);
+        let heard = self.world.send_heartbeat(&heartbeat);
         if is_lost {
             return;
         }
@@ -266,7 +271,7 @@ impl Run {
         match heard {
             Ok(heard) => {
                 reader.epoch = heard.epoch;
-                reader.has_new_wish = false;
+                reader.has_new_subscription = false;
                 if let Some(assignment) = heard.assignment {
                     reader.told = assignment;
                 }
@@ -277,16 +282,16 @@ impl Run {
                 | GroupError::FencedMemberEpoch(_)
                 | GroupError::FencedInstanceId,
             ) => {
-                reader.drop_everything();
+                reader.reset_membership();
             }
             Err(other) => panic!("{other}"),
         }
     }
 
-    fn classic(&mut self, member: usize, act: ClassicRequest, is_lost: bool) {
+    fn send_classic_request(&mut self, member: usize, act: ClassicRequest, is_lost: bool) {
         // A classic join would turn an empty group into a classic group, which this test does not model.
         if self.world.group.is_empty() {
-            self.classics[member].drop_everything();
+            self.classics[member].reset_membership();
             return;
         }
         let reader = &mut self.classics[member];
@@ -307,11 +312,13 @@ impl Run {
             ClassicRequest::Sync if reader.must_sync => {
                 let synced = self.world.sync_classic(&who);
                 if let (Ok(assigned), false) = (&synced, is_lost) {
-                    reader.take(assigned.clone());
+                    reader.receive_assignment(assigned.clone());
                 }
                 synced.map(|_| ())
             }
-            ClassicRequest::Heartbeat if reader.generation > 0 => self.world.beat_classic(&who),
+            ClassicRequest::Heartbeat if reader.generation > 0 => {
+                self.world.send_classic_heartbeat(&who)
+            }
             ClassicRequest::Leave => {
                 let leaving = Leaving {
                     member: who.member,
@@ -319,7 +326,7 @@ impl Run {
                     reason: None,
                 };
                 let _ = self.world.leave_classic(vec![leaving]);
-                reader.drop_everything();
+                reader.reset_membership();
                 return;
             }
             ClassicRequest::Sync | ClassicRequest::Heartbeat => return,
@@ -329,7 +336,7 @@ impl Run {
             Ok(()) => {}
             Err(GroupError::RebalanceInProgress) => reader.must_join = true,
             Err(GroupError::UnknownMemberId | GroupError::IllegalGeneration) => {
-                reader.drop_everything();
+                reader.reset_membership();
             }
             Err(other) => panic!("{other}"),
         }
@@ -337,7 +344,7 @@ impl Run {
 
     fn leave(&mut self, member: usize, for_a_while: bool) {
         let reader = &mut self.readers[member];
-        reader.drop_everything();
+        reader.reset_membership();
         let epoch = if for_a_while && reader.instance.is_some() {
             LEAVE_TEMPORARILY
         } else {
@@ -347,10 +354,10 @@ impl Run {
             instance: reader.instance.map(Into::into),
             ..beat(&reader.id, epoch)
         };
-        let _ = self.world.ask(&goodbye);
+        let _ = self.world.send_heartbeat(&goodbye);
     }
 
-    fn check(&mut self) {
+    fn check_invariants(&mut self) {
         let facts = &self.world.group.facts;
         assert!(facts.epoch() >= self.group_epoch, "epochs never go back");
         self.group_epoch = facts.epoch();
@@ -365,12 +372,12 @@ impl Run {
                 );
             }
         }
-        self.check_readers();
+        self.check_one_consumer_per_partition();
     }
 
     /// Asserts that no two members consume the same partition (invariant C1), using the clients' state. A member counts as consuming
     /// its latest assignment, and any older partitions that it has not revoked.
-    fn check_readers(&self) {
+    fn check_one_consumer_per_partition(&self) {
         let mut seen = BTreeMap::new();
         let readers = self.readers.iter();
         let readers = readers.map(|reader| (&reader.id, &reader.told, &reader.owned));
@@ -391,21 +398,21 @@ impl Run {
     }
 
     /// Lets all members follow the protocol without faults, and checks that the group converges.
-    fn settle(&mut self) {
+    fn check_convergence(&mut self) {
         self.world.advance_seconds(11);
         for round in 0..16 {
-            for member in 0..MEMBERS {
+            for member in 0..MEMBER_COUNT {
                 // The heartbeats of the first round include all optional fields, which makes the coordinator resend each assignment.
-                self.heartbeat(member, Report::Done, round == 0, false);
-                self.check();
+                self.heartbeat(member, OwnershipReport::Done, round == 0, false);
+                self.check_invariants();
             }
-            for member in 0..CLASSIC_MEMBERS {
-                self.classic(member, ClassicRequest::Heartbeat, false);
+            for member in 0..CLASSIC_MEMBER_COUNT {
+                self.send_classic_request(member, ClassicRequest::Heartbeat, false);
                 if self.classics[member].must_join {
-                    self.classic(member, ClassicRequest::Join, false);
+                    self.send_classic_request(member, ClassicRequest::Join, false);
                 }
-                self.classic(member, ClassicRequest::Sync, false);
-                self.check();
+                self.send_classic_request(member, ClassicRequest::Sync, false);
+                self.check_invariants();
             }
             self.world.advance_seconds(5);
         }
@@ -434,18 +441,23 @@ impl Run {
 
 fn step() -> impl Strategy<Value = Step> {
     let report = prop_oneof![
-        4 => Just(Report::Done),
-        1 => Just(Report::Silent),
-        1 => Just(Report::Lagging),
+        4 => Just(OwnershipReport::Done),
+        1 => Just(OwnershipReport::Silent),
+        1 => Just(OwnershipReport::Lagging),
     ];
-    let heartbeat = (0..MEMBERS, report, any::<bool>(), prop::bool::weighted(0.2));
+    let heartbeat = (
+        0..MEMBER_COUNT,
+        report,
+        any::<bool>(),
+        prop::bool::weighted(0.2),
+    );
     let heartbeat = heartbeat.prop_map(|(member, report, is_full, is_lost)| Step::Heartbeat {
         member,
         report,
         is_full,
         is_lost,
     });
-    let leave = (0..MEMBERS, any::<bool>());
+    let leave = (0..MEMBER_COUNT, any::<bool>());
     let leave = leave.prop_map(|(member, for_a_while)| Step::Leave {
         member,
         for_a_while,
@@ -456,7 +468,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => Just(ClassicRequest::Heartbeat),
         1 => Just(ClassicRequest::Leave),
     ];
-    let classic = (0..CLASSIC_MEMBERS, act, prop::bool::weighted(0.2));
+    let classic = (0..CLASSIC_MEMBER_COUNT, act, prop::bool::weighted(0.2));
     let classic = classic.prop_map(|(member, act, is_lost)| Step::Classic {
         member,
         act,
@@ -464,15 +476,15 @@ fn step() -> impl Strategy<Value = Step> {
     });
     prop_oneof![
         24 => heartbeat,
-        2 => (0..MEMBERS, 0..SUBSCRIPTIONS.len())
-            .prop_map(|(member, wish)| Step::Resubscribe { member, wish }),
+        2 => (0..MEMBER_COUNT, 0..SUBSCRIPTIONS.len())
+            .prop_map(|(member, subscription_index)| Step::Resubscribe { member, subscription_index }),
         2 => leave,
-        1 => (0..MEMBERS).prop_map(|member| Step::Restart { member }),
+        1 => (0..MEMBER_COUNT).prop_map(|member| Step::Restart { member }),
         8 => classic,
-        3 => (1_u64..25).prop_map(|seconds| Step::Pass { seconds }),
+        3 => (1_u64..25).prop_map(|seconds| Step::AdvanceClock { seconds }),
         1 => (0..TOPICS.len()).prop_map(|topic| Step::Grow { topic }),
         1 => (0..TOPICS.len()).prop_map(|topic| Step::Recreate { topic }),
-        1 => Just(Step::Move),
+        1 => Just(Step::FailOver),
     ]
 }
 
@@ -485,10 +497,10 @@ proptest! {
     fn no_partition_has_two_consumers_and_the_group_converges(
         steps in prop::collection::vec(step(), 1..120),
     ) {
-        let mut run = Run::new();
+        let mut run = Simulation::new();
         for step in &steps {
             run.step(step);
         }
-        run.settle();
+        run.check_convergence();
     }
 }

@@ -11,7 +11,7 @@ fn with_two_static_members() -> World {
         .heartbeat_ok(&with_instance("i1", beat("a", 1)))
         .assignment
         .unwrap();
-    world.heartbeat_ok(&with_instance("i1", owning("a", 1, &kept)));
+    world.heartbeat_ok(&with_instance("i1", heartbeat_owning("a", 1, &kept)));
     world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(world.state(), "Stable");
     world
@@ -88,7 +88,7 @@ fn an_absent_static_member_is_removed_after_its_session_timeout() {
 }
 
 #[test]
-fn an_instance_that_leaves_for_good_is_gone_at_once() {
+fn a_permanent_leave_frees_a_static_members_partitions_immediately() {
     let mut world = with_two_static_members();
     world.heartbeat_ok(&with_instance("i1", beat("a", -1)));
     let heard = world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
@@ -130,7 +130,7 @@ fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
 }
 
 #[test]
-fn a_member_cannot_take_the_place_of_another_member() {
+fn an_existing_member_cannot_take_another_members_instance_id() {
     let mut world = with_two_static_members();
     let had = world.current("b").assigned;
     world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
@@ -140,7 +140,7 @@ fn a_member_cannot_take_the_place_of_another_member() {
 }
 
 #[test]
-fn the_state_follows_members_that_leave_and_return() {
+fn the_group_state_changes_as_static_members_leave_and_return() {
     let mut world = with_two_static_members();
     world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!(world.state(), "Reconciling");

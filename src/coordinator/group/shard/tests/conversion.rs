@@ -24,7 +24,7 @@ fn subscription(topics: &[&'static str]) -> Bytes {
 }
 
 /// Loads a classic group in generation 5, which has either the member `a` or no members.
-pub(super) fn with_classic(has_member: bool) -> World {
+pub(super) fn world_with_classic_group(has_member: bool) -> World {
     let member = ClassicMemberValue {
         member: "a".into(),
         instance: None,
@@ -51,7 +51,7 @@ pub(super) fn with_classic(has_member: bool) -> World {
     world
 }
 
-pub(super) fn joining(member: &str) -> ConsumerHeartbeat {
+pub(super) fn join_heartbeat(member: &str) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         group: "g".into(),
         member: member.into(),
@@ -95,13 +95,13 @@ fn classic_state(world: &mut World) -> Option<&'static str> {
 /// Regression: an invalid `ConsumerGroupHeartbeat` upgraded a classic group before being rejected, and the group was then downgraded
 /// again. Each such heartbeat forced all members to rejoin.
 #[test]
-fn a_heartbeat_that_is_refused_leaves_a_classic_group_alone() {
+fn a_rejected_consumer_heartbeat_does_not_upgrade_a_classic_group() {
     for has_member in [true, false] {
-        let mut world = with_classic(has_member);
+        let mut world = world_with_classic_group(has_member);
         let (before, state) = (world.log.len(), classic_state(&mut world));
         let no_pattern = ConsumerHeartbeat {
             topics_regex: Some("(".into()),
-            ..joining("m")
+            ..join_heartbeat("m")
         };
         assert!(matches!(
             send_heartbeat(&mut world, no_pattern),
@@ -109,13 +109,13 @@ fn a_heartbeat_that_is_refused_leaves_a_classic_group_alone() {
         ));
         world.settings.consumer.size_max = usize::from(has_member);
         assert_eq!(
-            send_heartbeat(&mut world, joining("m")),
+            send_heartbeat(&mut world, join_heartbeat("m")),
             Err(GroupError::GroupMaxSizeReached)
         );
         assert_eq!(world.log.len(), before, "nothing is written");
         assert_eq!(classic_state(&mut world), state);
         world.settings.consumer.size_max = 2;
-        assert!(send_heartbeat(&mut world, joining("m")).is_ok());
+        assert!(send_heartbeat(&mut world, join_heartbeat("m")).is_ok());
         assert_eq!(classic_state(&mut world), None);
     }
 }
@@ -152,11 +152,11 @@ fn join(world: &mut World, join: Join) -> i32 {
 }
 
 /// Creates a group with the classic member `a`, and the static member `m` that uses the new protocol.
-pub(super) fn with_both_kinds() -> World {
-    let mut world = with_classic(true);
+pub(super) fn world_with_mixed_protocol_group() -> World {
+    let mut world = world_with_classic_group(true);
     let m = ConsumerHeartbeat {
         instance: Some("i".into()),
-        ..joining("m")
+        ..join_heartbeat("m")
     };
     assert_eq!(send_heartbeat(&mut world, m), Ok(6));
     assert_eq!(join(&mut world, classic_join("a", None, &["t"])), 6);
@@ -166,8 +166,8 @@ pub(super) fn with_both_kinds() -> World {
 /// A static member returns to the classic protocol by sending `JoinGroup` with its instance id, without leaving first. That join must
 /// therefore trigger the downgrade.
 #[test]
-fn a_group_is_classic_again_when_its_last_new_member_comes_back_as_a_classic_one() {
-    let mut world = with_both_kinds();
+fn a_group_is_downgraded_when_its_last_new_protocol_member_rejoins_as_classic() {
+    let mut world = world_with_mixed_protocol_group();
     // The rejoining static member changes its subscription, but the group epoch must stay 6. Member `a` then still has a valid
     // generation, and is asked to rejoin.
     assert_eq!(
@@ -195,7 +195,7 @@ fn a_group_is_classic_again_when_its_last_new_member_comes_back_as_a_classic_one
 
 #[test]
 fn an_eligible_group_is_downgraded_when_it_is_loaded() {
-    let mut world = with_both_kinds();
+    let mut world = world_with_mixed_protocol_group();
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
     join(&mut world, classic_join("", Some("i"), &["t"]));
     assert_eq!(classic_state(&mut world), None);
@@ -207,7 +207,7 @@ fn an_eligible_group_is_downgraded_when_it_is_loaded() {
 #[test]
 fn the_first_assignment_of_a_new_group_has_epoch_2_as_in_kafka() {
     let mut world = World::new();
-    assert_eq!(send_heartbeat(&mut world, joining("m")), Ok(2));
+    assert_eq!(send_heartbeat(&mut world, join_heartbeat("m")), Ok(2));
     world.fail_over();
-    assert_eq!(send_heartbeat(&mut world, joining("n")), Ok(3));
+    assert_eq!(send_heartbeat(&mut world, join_heartbeat("n")), Ok(3));
 }

@@ -2,42 +2,45 @@
 
 use ottla_storage::batch::BatchView;
 
-use super::conversion::{classic_join, joining, send_heartbeat};
+use super::conversion::{classic_join, join_heartbeat, send_heartbeat};
 use super::*;
 use crate::group::request::ConsumerHeartbeat;
 use crate::runtime::{Machine as _, Output};
 use crate::{GroupMachine, batch};
 
 const RETENTION: Duration = Duration::from_secs(20);
-const INTERVAL: Duration = Duration::from_secs(2);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Creates the group "g" with these members, and with an offset in "t" that is older than the retention period.
 fn with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
     let mut world = World::new();
     world.settings.offsets_retention = RETENTION;
-    world.settings.offsets_retention_check_interval = INTERVAL;
+    world.settings.offsets_retention_check_interval = EXPIRY_CHECK_INTERVAL;
     world.fail_over();
-    world.carry_out(commit("g", 7));
+    world.complete_request(commit_request("g", 7));
     for member in members {
         send_heartbeat(&mut world, member).unwrap();
     }
-    assert_eq!(world.offset_after(RETENTION + INTERVAL), Some(7));
+    assert_eq!(
+        world.offset_after_waiting(RETENTION + EXPIRY_CHECK_INTERVAL),
+        Some(7)
+    );
     world
 }
 
 fn leave(world: &mut World, member: &str) {
     let leaving = ConsumerHeartbeat {
         epoch: -1,
-        ..joining(member)
+        ..join_heartbeat(member)
     };
     send_heartbeat(world, leaving).unwrap();
 }
 
 impl World {
-    fn offset_after(&mut self, wait: Duration) -> Option<i64> {
+    fn offset_after_waiting(&mut self, wait: Duration) -> Option<i64> {
         self.tick_after(wait);
         self.run_until_idle();
-        self.committed("g", false)
+        self.fetch_committed_offset("g", false)
     }
 }
 
@@ -49,15 +52,15 @@ fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
     let by_pattern = ConsumerHeartbeat {
         topics: Some([].into()),
         topics_regex: Some("t.*".into()),
-        ..joining("m")
+        ..join_heartbeat("m")
     };
-    for member in [joining("m"), by_pattern] {
+    for member in [join_heartbeat("m"), by_pattern] {
         let mut world = with_old_offset(vec![member]);
         leave(&mut world, "m");
-        let almost = RETENTION.saturating_sub(INTERVAL);
-        assert_eq!(world.offset_after(almost), Some(7));
+        let almost = RETENTION.saturating_sub(EXPIRY_CHECK_INTERVAL);
+        assert_eq!(world.offset_after_waiting(almost), Some(7));
         assert_eq!(world.shard.take_expiries(false), None);
-        assert_eq!(world.offset_after(INTERVAL), None);
+        assert_eq!(world.offset_after_waiting(EXPIRY_CHECK_INTERVAL), None);
         assert_eq!(world.shard.group_count(), 0);
         let line = r#"groups ["g"] in topics ["t"], because the group has had no members for offsets.retention.minutes"#;
         assert_eq!(world.shard.take_expiries(false).unwrap(), line);
@@ -65,36 +68,39 @@ fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
 }
 
 #[test]
-fn a_classic_join_that_never_completes_costs_a_consumer_group_no_offsets() {
-    let mut world = with_old_offset(vec![joining("m")]);
+fn an_unfinished_classic_join_does_not_expire_a_consumer_groups_offsets_early() {
+    let mut world = with_old_offset(vec![join_heartbeat("m")]);
     leave(&mut world, "m");
-    world.carry_out(Request::Join(classic_join("", None, &["t"])));
-    assert_eq!(world.offset_after(INTERVAL), Some(7));
+    world.complete_request(Request::Join(classic_join("", None, &["t"])));
+    assert_eq!(world.offset_after_waiting(EXPIRY_CHECK_INTERVAL), Some(7));
     world.fail_over();
-    assert_eq!(world.offset_after(INTERVAL), Some(7));
-    assert_eq!(world.offset_after(RETENTION), None);
+    assert_eq!(world.offset_after_waiting(EXPIRY_CHECK_INTERVAL), Some(7));
+    assert_eq!(world.offset_after_waiting(RETENTION), None);
 }
 
 #[test]
-fn the_only_reader_of_a_topic_may_restart_while_other_members_stay() {
+fn offsets_get_a_grace_period_after_their_topics_last_subscriber_leaves() {
     let other = ConsumerHeartbeat {
         topics: Some(["u".into()].into()),
-        ..joining("n")
+        ..join_heartbeat("n")
     };
-    let mut world = with_old_offset(vec![joining("m"), other]);
-    world.tick_after(INTERVAL / 2);
+    let mut world = with_old_offset(vec![join_heartbeat("m"), other]);
+    world.tick_after(EXPIRY_CHECK_INTERVAL / 2);
     leave(&mut world, "m");
-    assert_eq!(world.offset_after(INTERVAL / 2), Some(7));
-    assert_eq!(world.offset_after(INTERVAL), None);
+    assert_eq!(
+        world.offset_after_waiting(EXPIRY_CHECK_INTERVAL / 2),
+        Some(7)
+    );
+    assert_eq!(world.offset_after_waiting(EXPIRY_CHECK_INTERVAL), None);
 }
 
 /// After a failover, the retention period still starts when the group became empty, not at the commit or at the failover.
 #[test]
 fn the_time_at_which_a_group_became_empty_is_read_from_the_log() {
-    let mut world = with_old_offset(vec![joining("m")]);
+    let mut world = with_old_offset(vec![join_heartbeat("m")]);
     leave(&mut world, "m");
     let mut left_at = WallMillis::ZERO;
-    world.with(|_, cx, _| left_at = cx.wall);
+    world.with_shard(|_, cx, _| left_at = cx.wall);
     let bytes = batch::encode(&world.log, left_at).unwrap();
     let cx_after = |wait: Duration| Cx {
         now: MonoMillis::ZERO.saturating_add(wait),
@@ -106,7 +112,7 @@ fn the_time_at_which_a_group_became_empty_is_read_from_the_log() {
     for (age, is_expired) in [(RETENTION / 2, false), (RETENTION, true)] {
         let mut machine = GroupMachine::default();
         machine.replay(&BatchView::parse(&bytes).unwrap()).unwrap();
-        machine.start(&cx_after(age.saturating_sub(INTERVAL)));
+        machine.start(&cx_after(age.saturating_sub(EXPIRY_CHECK_INTERVAL)));
         machine.handle(&cx_after(age), Event::Tick);
         let outputs = machine.flush(&cx_after(age)).unwrap();
         let is_writing = outputs.iter().any(|it| matches!(it, Output::Append(_)));
@@ -119,7 +125,7 @@ fn the_log_names_every_expired_group_in_few_lines() {
     let mut world = World::new();
     let names: Vec<_> = (0..2000).map(|n| format!("group-{n:04}")).collect();
     for name in &names {
-        world.ask(commit(name, 7));
+        world.ask(commit_request(name, 7));
     }
     world.run_until_idle();
     let mut lines = Vec::new();
@@ -128,7 +134,7 @@ fn the_log_names_every_expired_group_in_few_lines() {
         lines.extend(world.shard.take_expiries(false));
         world.append();
         world.commit();
-        world.event(Event::Tick);
+        world.handle_event(Event::Tick);
     }
     assert!((2..=5).contains(&lines.len()), "{}", lines.len());
     assert_eq!(lines.concat().matches("group-").count(), names.len());

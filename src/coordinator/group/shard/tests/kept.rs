@@ -3,21 +3,21 @@
 use ottla_metadata::TopicId;
 use ottla_metadata::record::Record as Metadata;
 
-use super::transactions::{commit_in, marker};
+use super::transactions::{end_transaction_request, transactional_commit_request};
 use super::*;
 use crate::group::kept;
 
-pub(super) const OLD: [u8; 16] = [1; 16];
-pub(super) const NEW: [u8; 16] = [2; 16];
+pub(super) const OLD_TOPIC_ID: [u8; 16] = [1; 16];
+pub(super) const NEW_TOPIC_ID: [u8; 16] = [2; 16];
 
-pub(super) fn creation(id: [u8; 16]) -> Metadata {
+pub(super) fn topic_creation_record(id: [u8; 16]) -> Metadata {
     let name = "t".to_owned();
     Metadata::Topic { id, name }
 }
 
-pub(super) fn deletion() -> Metadata {
+pub(super) fn topic_deletion_record() -> Metadata {
     Metadata::TopicDeletion {
-        id: OLD,
+        id: OLD_TOPIC_ID,
         name: "t".to_owned(),
         deleted_at: 0,
         kept_until: 1,
@@ -26,34 +26,42 @@ pub(super) fn deletion() -> Metadata {
     }
 }
 
-pub(super) fn restoration(name: &str) -> Metadata {
+pub(super) fn topic_restoration_record(name: &str) -> Metadata {
     let name = name.to_owned();
-    Metadata::TopicRestoration { id: OLD, name }
+    Metadata::TopicRestoration {
+        id: OLD_TOPIC_ID,
+        name,
+    }
 }
 
 impl World {
     /// Creates a fixture in which group "g" has committed offset 7 in topic "t".
     fn with_offset() -> Self {
         let mut world = Self::new();
-        world.image.apply_records(&[creation(OLD)]).unwrap();
-        world.carry_out(commit("g", 7));
+        world
+            .image
+            .apply_records(&[topic_creation_record(OLD_TOPIC_ID)])
+            .unwrap();
+        world.complete_request(commit_request("g", 7));
         world
     }
 
     pub(super) fn delete_topic(&mut self) {
-        self.image.apply_records(&[deletion()]).unwrap();
-        self.event(Event::Metadata(vec!["t".into()]));
+        self.image
+            .apply_records(&[topic_deletion_record()])
+            .unwrap();
+        self.handle_event(Event::Metadata(vec!["t".into()]));
     }
 
-    pub(super) fn release_topic(&mut self, fact: Metadata) {
+    pub(super) fn restore_or_purge_topic(&mut self, fact: Metadata) {
         self.image.apply_records(&[fact]).unwrap();
-        let name = kept::name(TopicId::from_wire(OLD).unwrap());
-        self.event(Event::Metadata(vec![name]));
+        let name = kept::name(TopicId::from_wire(OLD_TOPIC_ID).unwrap());
+        self.handle_event(Event::Metadata(vec![name]));
     }
 
     /// Checks the offsets that a client sees at three points: now, after the in-flight records are committed, and after a failover.
     #[track_caller]
-    fn assert_shows(&mut self, expected: &[(&str, i64)]) {
+    fn assert_visible_offsets(&mut self, expected: &[(&str, i64)]) {
         for step in 0..3 {
             let ask = self.ask(Request::FetchOffsets(FetchOffsets {
                 group: "g".into(),
@@ -80,46 +88,53 @@ impl World {
 #[test]
 fn offsets_are_hidden_with_their_topic_and_return_with_it() {
     let mut world = World::with_offset();
-    world.ask(commit("g", 8));
+    world.ask(commit_request("g", 8));
     world.delete_topic();
-    world.assert_shows(&[]);
+    world.assert_visible_offsets(&[]);
     world.tick_after(world.settings.offsets_retention * 2);
-    world.assert_shows(&[]);
-    world.release_topic(restoration("t"));
-    world.assert_shows(&[("t", 8)]);
+    world.assert_visible_offsets(&[]);
+    world.restore_or_purge_topic(topic_restoration_record("t"));
+    world.assert_visible_offsets(&[("t", 8)]);
 }
 
 #[test]
 fn a_new_topic_of_the_same_name_has_offsets_of_its_own() {
     let mut world = World::with_offset();
     world.delete_topic();
-    world.image.apply_records(&[creation(NEW)]).unwrap();
-    assert_eq!(world.committed("g", false), None);
-    world.carry_out(commit("g", 1));
-    world.release_topic(restoration("old"));
-    world.assert_shows(&[("old", 7), ("t", 1)]);
+    world
+        .image
+        .apply_records(&[topic_creation_record(NEW_TOPIC_ID)])
+        .unwrap();
+    assert_eq!(world.fetch_committed_offset("g", false), None);
+    world.complete_request(commit_request("g", 1));
+    world.restore_or_purge_topic(topic_restoration_record("old"));
+    world.assert_visible_offsets(&[("old", 7), ("t", 1)]);
 }
 
 #[test]
 fn a_new_coordinator_moves_the_offsets_of_a_topic_restored_under_another_name() {
     let mut world = World::with_offset();
-    let missed = [deletion(), creation(NEW), restoration("old")];
+    let missed = [
+        topic_deletion_record(),
+        topic_creation_record(NEW_TOPIC_ID),
+        topic_restoration_record("old"),
+    ];
     world.image.apply_records(&missed).unwrap();
     world.fail_over();
     world.append();
     world.commit();
-    world.assert_shows(&[("old", 7)]);
+    world.assert_visible_offsets(&[("old", 7)]);
 }
 
 #[test]
 fn purging_a_topic_deletes_its_offsets_and_the_emptied_group() {
     let mut world = World::with_offset();
     world.delete_topic();
-    world.release_topic(Metadata::TopicPurge {
-        id: OLD,
+    world.restore_or_purge_topic(Metadata::TopicPurge {
+        id: OLD_TOPIC_ID,
         purged_at: Some(1),
     });
-    world.assert_shows(&[]);
+    world.assert_visible_offsets(&[]);
     assert_eq!(world.shard.group_count(), 0);
 }
 
@@ -128,11 +143,11 @@ fn purging_a_topic_deletes_its_offsets_and_the_emptied_group() {
 fn the_offset_of_an_open_transaction_follows_its_outcome() {
     for (is_commit, expected) in [(true, 9), (false, 7)] {
         let mut world = World::with_offset();
-        world.carry_out(commit_in(1, 9, anonymous()));
+        world.complete_request(transactional_commit_request(1, 9, anonymous_identity()));
         world.delete_topic();
-        world.carry_out(marker(1, is_commit));
-        world.assert_shows(&[]);
-        world.release_topic(restoration("old"));
-        world.assert_shows(&[("old", expected)]);
+        world.complete_request(end_transaction_request(1, is_commit));
+        world.assert_visible_offsets(&[]);
+        world.restore_or_purge_topic(topic_restoration_record("old"));
+        world.assert_visible_offsets(&[("old", expected)]);
     }
 }

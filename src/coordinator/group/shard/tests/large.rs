@@ -4,12 +4,12 @@ use ottla_config::group::ADDED_PARTITIONS_MEMBER;
 use ottla_metadata::record::{PartitionState, Record as Metadata, Resource};
 
 use super::conversion::classic_join;
-use super::share::call;
+use super::share::ask_and_commit;
 use super::*;
 use crate::group::request::ConsumerHeard;
 use crate::group::share::{DescribeShare, ShareHeartbeat};
 
-fn create(world: &mut World, number: u8, name: &str, partition_count: i32) {
+fn create_topic(world: &mut World, number: u8, name: &str, partition_count: i32) {
     let id = [number; 16];
     let state = PartitionState {
         replicas: vec![1],
@@ -34,7 +34,7 @@ fn create(world: &mut World, number: u8, name: &str, partition_count: i32) {
     world.image.apply_records(&records).unwrap();
 }
 
-fn share_beat(world: &mut World, member: &str, epoch: i32) -> ConsumerHeard {
+fn send_share_heartbeat(world: &mut World, member: &str, epoch: i32) -> ConsumerHeard {
     let heartbeat = ShareHeartbeat {
         group: "g".into(),
         member: member.into(),
@@ -47,7 +47,7 @@ fn share_beat(world: &mut World, member: &str, epoch: i32) -> ConsumerHeard {
         ),
         client: join("g").client,
     };
-    call(world, heartbeat).unwrap()
+    ask_and_commit(world, heartbeat).unwrap()
 }
 
 /// Regression: each join to a share group reassigned all topics among all members, which is slow in a large group.
@@ -56,7 +56,7 @@ fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
     let world = &mut World::new();
     world.settings.work_at_once = 10;
     for number in 1..=4 {
-        create(world, number, &format!("t{number}"), 6);
+        create_topic(world, number, &format!("t{number}"), 6);
     }
     let divided = Metadata::Config {
         resource: Resource::Group("g".to_owned()),
@@ -65,7 +65,7 @@ fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
     };
     world.image.apply_records(&[divided]).unwrap();
     let beat = |world: &mut World, member: &str| {
-        let assignment = share_beat(world, member, 0).assignment.unwrap();
+        let assignment = send_share_heartbeat(world, member, 0).assignment.unwrap();
         let mut counts: Vec<_> = assignment.values().map(BTreeSet::len).collect();
         counts.sort_unstable();
         counts
@@ -76,20 +76,22 @@ fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
     assert_eq!(beat(world, "b"), [1, 1, 3, 3]);
     assert_eq!(beat(world, "a"), [3; 4]);
     assert_eq!(beat(world, "b"), [3; 4]);
-    let members = call(world, DescribeShare("g".into())).unwrap().members;
+    let members = ask_and_commit(world, DescribeShare("g".into()))
+        .unwrap()
+        .members;
     for (topic, of_a) in &members["a"].assigned {
         assert!(of_a.is_disjoint(&members["b"].assigned[topic]));
     }
 }
 
 #[test]
-fn an_added_partitions_start_is_stored_despite_members_and_replaces_no_offset() {
+fn an_added_partition_gets_offset_0_unless_the_group_has_an_offset() {
     let start = |world: &mut World, member: &str, offset| {
-        let Request::CommitOffsets(mut request) = commit("g", offset) else {
+        let Request::CommitOffsets(mut request) = commit_request("g", offset) else {
             unreachable!()
         };
         request.by.member = member.into();
-        call(world, request).and_then(|mut answers| answers.remove(0))
+        ask_and_commit(world, request).and_then(|mut answers| answers.remove(0))
     };
     let world = &mut World::new();
     assert_eq!(
@@ -98,17 +100,17 @@ fn an_added_partitions_start_is_stored_despite_members_and_replaces_no_offset() 
     );
     assert_eq!(start(world, "", 7), Ok(()));
     assert_eq!(start(world, ADDED_PARTITIONS_MEMBER, 0), Ok(()));
-    assert_eq!(world.committed("g", false), Some(7));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(7));
 
-    let world = &mut conversion::with_classic(true);
+    let world = &mut conversion::world_with_classic_group(true);
     assert_eq!(start(world, "", 0), Err(GroupError::UnknownMemberId));
     assert!(matches!(
         start(world, ADDED_PARTITIONS_MEMBER, 5),
         Err(GroupError::InvalidRequest(_))
     ));
-    assert_eq!(world.committed("g", false), None);
+    assert_eq!(world.fetch_committed_offset("g", false), None);
     assert_eq!(start(world, ADDED_PARTITIONS_MEMBER, 0), Ok(()));
-    assert_eq!(world.committed("g", false), Some(0));
+    assert_eq!(world.fetch_committed_offset("g", false), Some(0));
 }
 
 /// Earlier releases limited a group's size by the node's setting alone, and ignored `segment.bytes` of `__consumer_offsets`. A cluster

@@ -3,15 +3,17 @@
 use ottla_metadata::mirror::Site;
 use ottla_metadata::record::Record as Metadata;
 
-use super::conversion::{joining, send_heartbeat, with_both_kinds, with_classic};
-use super::share::{beat, call};
+use super::conversion::{
+    join_heartbeat, send_heartbeat, world_with_classic_group, world_with_mixed_protocol_group,
+};
+use super::share::{ask_and_commit, share_heartbeat};
 use super::*;
 use crate::group::request::DeleteGroup;
 
-fn with_queue() -> World {
+fn world_with_share_group() -> World {
     let mut world = World::new();
-    beat(&mut world, "a", 0).unwrap();
-    beat(&mut world, "b", 0).unwrap();
+    share_heartbeat(&mut world, "a", 0).unwrap();
+    share_heartbeat(&mut world, "b", 0).unwrap();
     world
 }
 
@@ -19,10 +21,17 @@ fn with_queue() -> World {
 #[test]
 fn a_read_only_cluster_removes_all_members_and_admits_none() {
     for is_failover in [false, true] {
-        for mut world in [with_classic(true), with_both_kinds(), with_queue()] {
+        for mut world in [
+            world_with_classic_group(true),
+            world_with_mixed_protocol_group(),
+            world_with_share_group(),
+        ] {
             let world = &mut world;
             let delete = || DeleteGroup("g".into());
-            assert_eq!(call(world, delete()), Err(GroupError::NonEmptyGroup));
+            assert_eq!(
+                ask_and_commit(world, delete()),
+                Err(GroupError::NonEmptyGroup)
+            );
             let site = Metadata::Site(Box::new(Site {
                 is_read_only: true,
                 ..Site::default()
@@ -31,15 +40,18 @@ fn a_read_only_cluster_removes_all_members_and_admits_none() {
             if is_failover {
                 world.fail_over();
             } else {
-                world.event(Event::Metadata(Vec::new()));
+                world.handle_event(Event::Metadata(Vec::new()));
             }
-            assert_eq!(call(world, join("g")).err(), Some(GroupError::ReadOnly));
             assert_eq!(
-                send_heartbeat(world, joining("c")),
+                ask_and_commit(world, join("g")).err(),
+                Some(GroupError::ReadOnly)
+            );
+            assert_eq!(
+                send_heartbeat(world, join_heartbeat("c")),
                 Err(GroupError::ReadOnly)
             );
-            assert_eq!(beat(world, "c", 0), Err(GroupError::ReadOnly));
-            assert_eq!(call(world, delete()), Ok(()));
+            assert_eq!(share_heartbeat(world, "c", 0), Err(GroupError::ReadOnly));
+            assert_eq!(ask_and_commit(world, delete()), Ok(()));
         }
     }
 }

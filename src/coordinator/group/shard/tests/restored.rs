@@ -5,24 +5,24 @@ use ottla_metadata::record::Record as Metadata;
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::batch::BatchView;
 
-use super::share::{beat, call};
+use super::share::{ask_and_commit, share_heartbeat};
 use super::*;
 use crate::group::readers::{Position, Readers, RestorePositions};
 use crate::group::share::StoreShare;
 use crate::share::{Claim, Fate, Progress, Span, Stored};
 
-const ID: [u8; 16] = [1; 16];
+const TOPIC_ID: [u8; 16] = [1; 16];
 
 fn topic() -> TopicId {
-    TopicId::from_wire(ID).unwrap()
+    TopicId::from_wire(TOPIC_ID).unwrap()
 }
 
-fn first() -> PartitionIndex {
+fn first_partition() -> PartitionIndex {
     PartitionIndex::default()
 }
 
 /// Creates a fixture in which topic "t" is being restored from a backup, and the restore is in `phase`.
-fn restoring(phase: Phase) -> World {
+fn world_with_restoring_topic(phase: Phase) -> World {
     let state = MirroredTopic {
         mirror: NO_MIRROR.to_owned(),
         source_id: [2; 16],
@@ -33,7 +33,7 @@ fn restoring(phase: Phase) -> World {
     };
     let name = "t".to_owned();
     let records = [
-        Metadata::Topic { id: ID, name },
+        Metadata::Topic { id: TOPIC_ID, name },
         Metadata::of_mirrored_topic(topic(), &state),
     ];
     let mut world = World::new();
@@ -41,12 +41,12 @@ fn restoring(phase: Phase) -> World {
     world
 }
 
-fn committed(offset: u32) -> Position {
+fn committed_position(offset: u32) -> Position {
     Position::Committed(offset.into(), "".into())
 }
 
 /// A share group's position in which offset 3 must still be delivered, and offsets 4 and 5 are finished.
-fn shared() -> Position {
+fn share_group_position() -> Position {
     let span = |end, fate| Span {
         end,
         fate,
@@ -58,50 +58,77 @@ fn shared() -> Position {
     })
 }
 
-fn restore(position: Position) -> RestorePositions {
+fn restore_request(position: Position) -> RestorePositions {
     RestorePositions {
         group: "g".into(),
         topic: topic(),
-        positions: [(first(), position)].into(),
+        positions: [(first_partition(), position)].into(),
     }
 }
 
 /// Replays the log, and returns the position of group "g" in partition 0 of the topic with this `id` and the name "t".
-fn logged(world: &World, id: TopicId) -> Option<Position> {
+fn position_in_log(world: &World, id: TopicId) -> Option<Position> {
     let bytes = crate::batch::encode(&world.log, WallMillis::ZERO).unwrap();
     let mut readers = Readers::of(id, "t");
     readers.replay(&BatchView::parse(&bytes).unwrap()).unwrap();
-    readers.positions(1).remove("g")?.remove(&first())
+    readers.positions(1).remove("g")?.remove(&first_partition())
 }
 
 #[test]
-fn a_group_gets_a_position_only_where_it_has_none() {
-    let world = &mut restoring(Phase::Frozen(0));
-    assert_eq!(call(world, restore(committed(60))), Ok(Vec::new()));
-    assert_eq!(call(world, restore(committed(60))), Ok(Vec::new()));
-    assert_eq!(call(world, restore(committed(7))), Ok(vec![first()]));
+fn a_restore_does_not_overwrite_an_existing_offset() {
+    let world = &mut world_with_restoring_topic(Phase::Frozen(0));
     assert_eq!(
-        call(world, restore(shared())),
+        ask_and_commit(world, restore_request(committed_position(60))),
+        Ok(Vec::new())
+    );
+    assert_eq!(
+        ask_and_commit(world, restore_request(committed_position(60))),
+        Ok(Vec::new())
+    );
+    assert_eq!(
+        ask_and_commit(world, restore_request(committed_position(7))),
+        Ok(vec![first_partition()])
+    );
+    assert_eq!(
+        ask_and_commit(world, restore_request(share_group_position())),
         Err(GroupError::NotOfKind("share"))
     );
     world.fail_over();
-    assert_eq!(call(world, restore(committed(7))), Ok(vec![first()]));
-    assert_eq!(logged(world, topic()), Some(committed(60)));
-    assert_eq!(logged(world, TopicId::from_wire([9; 16]).unwrap()), None);
+    assert_eq!(
+        ask_and_commit(world, restore_request(committed_position(7))),
+        Ok(vec![first_partition()])
+    );
+    assert_eq!(
+        position_in_log(world, topic()),
+        Some(committed_position(60))
+    );
+    assert_eq!(
+        position_in_log(world, TopicId::from_wire([9; 16]).unwrap()),
+        None
+    );
 }
 
 #[test]
 fn a_running_share_groups_progress_is_restored_only_once() {
-    let world = &mut restoring(Phase::Frozen(0));
-    beat(world, "a", 0).unwrap();
-    assert_eq!(call(world, restore(shared())), Ok(Vec::new()));
-    let other = Position::Shared(Progress::at(0));
-    assert_eq!(call(world, restore(other)), Ok(vec![first()]));
+    let world = &mut world_with_restoring_topic(Phase::Frozen(0));
+    share_heartbeat(world, "a", 0).unwrap();
     assert_eq!(
-        call(world, restore(committed(0))),
+        ask_and_commit(world, restore_request(share_group_position())),
+        Ok(Vec::new())
+    );
+    let other = Position::Shared(Progress::at(0));
+    assert_eq!(
+        ask_and_commit(world, restore_request(other)),
+        Ok(vec![first_partition()])
+    );
+    assert_eq!(
+        ask_and_commit(world, restore_request(committed_position(0))),
         Err(GroupError::NotOfKind("consumer"))
     );
-    assert_eq!(logged(world, topic()), Some(shared()));
+    assert_eq!(
+        position_in_log(world, topic()),
+        Some(share_group_position())
+    );
     world.fail_over();
     let claim = Claim {
         serial: 1,
@@ -109,19 +136,21 @@ fn a_running_share_groups_progress_is_restored_only_once() {
     };
     let load = StoreShare {
         group: "g".into(),
-        of: (topic(), first()),
+        of: (topic(), first_partition()),
         state: Stored::load(claim),
     };
-    let loaded = call(world, load).unwrap().progress;
-    assert_eq!(loaded.map(Position::Shared), Some(shared()));
+    let loaded = ask_and_commit(world, load).unwrap().progress;
+    assert_eq!(loaded.map(Position::Shared), Some(share_group_position()));
 }
 
 #[test]
 fn a_repeated_restore_is_not_confirmed_before_the_first_is_committed() {
-    let world = &mut restoring(Phase::Frozen(0));
-    world.ask(Request::RestorePositions(restore(committed(60))));
+    let world = &mut world_with_restoring_topic(Phase::Frozen(0));
+    world.ask(Request::RestorePositions(restore_request(
+        committed_position(60),
+    )));
     assert_eq!(
-        call(world, restore(committed(60))),
+        ask_and_commit(world, restore_request(committed_position(60))),
         Err(GroupError::NotAvailable)
     );
 }
@@ -143,9 +172,9 @@ fn an_offset_fetch_is_deferred_until_offsets_and_records_are_restored() {
         (Phase::Following, true, true),
         (promoted, true, false),
     ] {
-        let world = &mut restoring(phase);
+        let world = &mut world_with_restoring_topic(phase);
         if has_position {
-            call(world, restore(committed(60))).unwrap();
+            ask_and_commit(world, restore_request(committed_position(60))).unwrap();
         }
         let mut ask = |of, require_stable| {
             let fetch = FetchOffsets {
@@ -154,7 +183,7 @@ fn an_offset_fetch_is_deferred_until_offsets_and_records_are_restored() {
                 of,
                 require_stable,
             };
-            call(world, fetch).map(|it| it.offsets.iter().any(|one| one.is_unstable))
+            ask_and_commit(world, fetch).map(|it| it.offsets.iter().any(|one| one.is_unstable))
         };
         assert_eq!(ask(Some(vec![test_partition()]), true), Ok(is_held));
         let refusal = is_held.then_some(GroupError::LoadInProgress);

@@ -3,18 +3,21 @@
 use ottla_metadata::mirror::Site;
 use ottla_metadata::record::Record as Metadata;
 
-use super::conversion::{joining, send_heartbeat};
-use super::kept::{NEW, OLD, creation, deletion, restoration};
-use super::transactions::{commit_in, marker};
+use super::conversion::{join_heartbeat, send_heartbeat};
+use super::kept::{
+    NEW_TOPIC_ID, OLD_TOPIC_ID, topic_creation_record, topic_deletion_record,
+    topic_restoration_record,
+};
+use super::transactions::{end_transaction_request, transactional_commit_request};
 use super::*;
 use crate::group::record::Fact;
 use crate::group::request::ConsumerHeartbeat;
 
 /// The number of offsets in group "a". The background scan needs several steps for these offsets before it reaches group "g".
-const MANY: i32 = 700;
+const LARGE_GROUP_OFFSET_COUNT: i32 = 700;
 
 fn commit_many(group: &str, count: i32) -> Request {
-    let Request::CommitOffsets(mut request) = commit(group, 7) else {
+    let Request::CommitOffsets(mut request) = commit_request(group, 7) else {
         unreachable!()
     };
     let one = request.offsets.remove(0);
@@ -30,7 +33,7 @@ fn commit_many(group: &str, count: i32) -> Request {
     Request::CommitOffsets(request)
 }
 
-fn fetch_of(group: &str, of: Option<Vec<TopicPartition>>) -> Request {
+fn fetch_request_for(group: &str, of: Option<Vec<TopicPartition>>) -> Request {
     Request::FetchOffsets(FetchOffsets {
         group: group.into(),
         by: None,
@@ -45,17 +48,23 @@ impl World {
     fn with_many_offsets(has_ids: bool) -> Self {
         let mut world = Self::new();
         if has_ids {
-            world.image.apply_records(&[creation(OLD)]).unwrap();
+            world
+                .image
+                .apply_records(&[topic_creation_record(OLD_TOPIC_ID)])
+                .unwrap();
         }
-        world.carry_out(commit_many("a", MANY));
-        world.carry_out(commit("g", 7));
+        world.complete_request(commit_many("a", LARGE_GROUP_OFFSET_COUNT));
+        world.complete_request(commit_request("g", 7));
         if !has_ids {
-            world.image.apply_records(&[creation(OLD)]).unwrap();
+            world
+                .image
+                .apply_records(&[topic_creation_record(OLD_TOPIC_ID)])
+                .unwrap();
         }
         world
     }
 
-    fn fetched(&mut self, request: Request) -> Vec<(String, i64)> {
+    fn fetch_offsets(&mut self, request: Request) -> Vec<(String, i64)> {
         let ask = self.ask(request);
         let Some(Response::FetchOffsets(Ok(fetched))) = self.answers.remove(&ask) else {
             panic!()
@@ -71,8 +80,11 @@ impl World {
             topic: topic.into(),
             partition: 0,
         });
-        let all = self.fetched(fetch_of("g", None));
-        assert_eq!(self.fetched(fetch_of("g", Some(named.into()))), all);
+        let all = self.fetch_offsets(fetch_request_for("g", None));
+        assert_eq!(
+            self.fetch_offsets(fetch_request_for("g", Some(named.into()))),
+            all
+        );
         all
     }
 
@@ -97,14 +109,14 @@ impl World {
 /// Regression: all offsets of a deleted topic were moved to their new keys in one step. The step blocked all other groups, and needed
 /// ten times as much memory as the offsets themselves.
 #[test]
-fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
+fn a_deleted_topics_offsets_move_in_steps_that_each_wait_for_a_commit() {
     let mut world = World::with_many_offsets(true);
     world.delete_topic();
     assert_eq!(world.shard.next_deadline(), None, "it waits for the log");
     let mut sizes = Vec::new();
     for _ in 0..10 {
-        world.event(Event::Tick);
-        world.event(Event::Tick);
+        world.handle_event(Event::Tick);
+        world.handle_event(Event::Tick);
         let before = world.log.len();
         world.append();
         world.commit();
@@ -137,41 +149,51 @@ fn apply_step(world: &mut World, step: Step) {
         Step::Delete => world.delete_topic(),
         Step::Drop => {
             world.image = MetadataImage::default();
-            world.event(Event::Metadata(vec!["t".into()]));
+            world.handle_event(Event::Metadata(vec!["t".into()]));
         }
-        Step::Create => world.image.apply_records(&[creation(NEW)]).unwrap(),
-        Step::Restore(name) => world.release_topic(restoration(name)),
+        Step::Create => world
+            .image
+            .apply_records(&[topic_creation_record(NEW_TOPIC_ID)])
+            .unwrap(),
+        Step::Restore(name) => world.restore_or_purge_topic(topic_restoration_record(name)),
         Step::RenameNew => {
-            let mut deleted = deletion();
+            let mut deleted = topic_deletion_record();
             if let Metadata::TopicDeletion { id, deleted_at, .. } = &mut deleted {
-                *id = NEW;
+                *id = NEW_TOPIC_ID;
                 *deleted_at = -1;
             }
             let name = "old".to_owned();
-            let restored = Metadata::TopicRestoration { id: NEW, name };
+            let restored = Metadata::TopicRestoration {
+                id: NEW_TOPIC_ID,
+                name,
+            };
             world.image.apply_records(&[deleted, restored]).unwrap();
-            world.event(Event::Metadata(vec!["t".into()]));
+            world.handle_event(Event::Metadata(vec!["t".into()]));
         }
-        Step::Purge => world.release_topic(Metadata::TopicPurge {
-            id: OLD,
+        Step::Purge => world.restore_or_purge_topic(Metadata::TopicPurge {
+            id: OLD_TOPIC_ID,
             purged_at: Some(1),
         }),
-        Step::Commit(offset) => assert!(is_accepted(Some(&world.carry_out(commit("g", offset))))),
-        Step::CommitInTransaction(offset) => {
-            drop(world.carry_out(commit_in(1, offset, anonymous())))
-        }
-        Step::End(is_commit) => drop(world.carry_out(marker(1, is_commit))),
-        Step::DeleteOffset => drop(world.carry_out(Request::DeleteOffsets(DeleteOffsets {
-            group: "g".into(),
-            of: vec![test_partition()],
-        }))),
+        Step::Commit(offset) => assert!(is_commit_accepted(Some(
+            &world.complete_request(commit_request("g", offset))
+        ))),
+        Step::CommitInTransaction(offset) => drop(world.complete_request(
+            transactional_commit_request(1, offset, anonymous_identity()),
+        )),
+        Step::End(is_commit) => drop(world.complete_request(end_transaction_request(1, is_commit))),
+        Step::DeleteOffset => drop(
+            world.complete_request(Request::DeleteOffsets(DeleteOffsets {
+                group: "g".into(),
+                of: vec![test_partition()],
+            })),
+        ),
     }
 }
 
 /// Invariant C2: fetches return the right offsets while a background pass moves a deleted or restored topic's offsets to new keys.
 /// After each step, the test either finishes the pass or leaves the pass partway through group "a". The test tries every combination.
 #[test]
-fn no_answer_depends_on_how_far_the_offsets_have_moved() {
+fn fetches_are_correct_while_a_deleted_topics_offsets_are_being_moved() {
     use Step::{
         Commit, CommitInTransaction, Create, Delete, DeleteOffset, Drop, End, Purge, RenameNew,
         Restore,
@@ -215,7 +237,7 @@ fn no_answer_depends_on_how_far_the_offsets_have_moved() {
 /// Regression: the log has no topic id for an offset with a retention time, so a new coordinator attributed such an offset to a deleted
 /// topic of the same name.
 #[test]
-fn an_offset_with_its_own_retention_stays_with_its_topic_at_the_next_coordinator() {
+fn an_offset_with_its_own_retention_stays_with_its_topic_after_a_failover() {
     use Step::{Commit, Create, Delete, Purge, Restore};
     #[rustfmt::skip]
     let table = [
@@ -228,12 +250,15 @@ fn an_offset_with_its_own_retention_stays_with_its_topic_at_the_next_coordinator
     for (steps, expected) in table {
         let expected: Vec<_> = expected.iter().map(|it| (it.0.to_owned(), it.1)).collect();
         let mut world = World::new();
-        world.image.apply_records(&[creation(OLD)]).unwrap();
+        world
+            .image
+            .apply_records(&[topic_creation_record(OLD_TOPIC_ID)])
+            .unwrap();
         for step in &steps {
             world.tick_after(Duration::from_secs(1));
             match *step {
                 Commit(offset) => commit_with_retention(&mut world, offset),
-                Delete => delete_now(&mut world),
+                Delete => delete_topic_at_current_time(&mut world),
                 other => apply_step(&mut world, other),
             }
             world.run_until_idle();
@@ -250,21 +275,21 @@ fn an_offset_with_its_own_retention_stays_with_its_topic_at_the_next_coordinator
 }
 
 fn commit_with_retention(world: &mut World, offset: i64) {
-    let Request::CommitOffsets(mut request) = commit("g", offset) else {
+    let Request::CommitOffsets(mut request) = commit_request("g", offset) else {
         unreachable!()
     };
     request.retention = Some(Duration::from_hours(24));
-    let answer = world.carry_out(Request::CommitOffsets(request));
-    assert!(is_accepted(Some(&answer)));
+    let answer = world.complete_request(Request::CommitOffsets(request));
+    assert!(is_commit_accepted(Some(&answer)));
 }
 
-fn delete_now(world: &mut World) {
-    let mut deleted = deletion();
+fn delete_topic_at_current_time(world: &mut World) {
+    let mut deleted = topic_deletion_record();
     if let Metadata::TopicDeletion { deleted_at, .. } = &mut deleted {
-        world.with(|_, cx, _| *deleted_at = cx.wall.as_millis());
+        world.with_shard(|_, cx, _| *deleted_at = cx.wall.as_millis());
     }
     world.image.apply_records(&[deleted]).unwrap();
-    world.event(Event::Metadata(vec!["t".into()]));
+    world.handle_event(Event::Metadata(vec!["t".into()]));
 }
 
 #[test]
@@ -272,28 +297,28 @@ fn two_topics_that_swap_their_names_keep_their_offsets() {
     let mut world = World::with_many_offsets(true);
     let named = |name: &str| name.to_owned();
     let other = Metadata::Topic {
-        id: NEW,
+        id: NEW_TOPIC_ID,
         name: named("old"),
     };
     world.image.apply_records(&[other]).unwrap();
-    let Request::CommitOffsets(mut in_other) = commit("g", 1) else {
+    let Request::CommitOffsets(mut in_other) = commit_request("g", 1) else {
         unreachable!()
     };
     in_other.offsets[0].of.topic = "old".into();
-    world.carry_out(Request::CommitOffsets(in_other));
-    let mut other_deletion = deletion();
+    world.complete_request(Request::CommitOffsets(in_other));
+    let mut other_deletion = topic_deletion_record();
     if let Metadata::TopicDeletion { id, name, .. } = &mut other_deletion {
-        *id = NEW;
+        *id = NEW_TOPIC_ID;
         *name = named("old");
     }
     let other_restoration = Metadata::TopicRestoration {
-        id: NEW,
+        id: NEW_TOPIC_ID,
         name: named("t"),
     };
     let swap = [
-        deletion(),
+        topic_deletion_record(),
         other_deletion,
-        restoration("old"),
+        topic_restoration_record("old"),
         other_restoration,
     ];
     world.image.apply_records(&swap).unwrap();
@@ -305,7 +330,7 @@ fn two_topics_that_swap_their_names_keep_their_offsets() {
 }
 
 #[test]
-fn the_next_coordinator_finishes_a_move_and_nothing_expires_on_the_way() {
+fn moving_a_deleted_topics_offsets_resumes_after_a_failover_without_expiry() {
     for has_ids in [true, false] {
         let mut world = World::with_many_offsets(has_ids);
         world.delete_topic();
@@ -322,10 +347,10 @@ fn the_next_coordinator_finishes_a_move_and_nothing_expires_on_the_way() {
             [701]
         );
         world.settings.offsets_retention *= 10;
-        world.release_topic(restoration("old"));
+        world.restore_or_purge_topic(topic_restoration_record("old"));
         world.append();
         world.fail_over();
-        assert_eq!(world.fetched(fetch_of("a", None)).len(), 700);
+        assert_eq!(world.fetch_offsets(fetch_request_for("a", None)).len(), 700);
         world.run_until_idle();
         assert_eq!(
             world.stored_offset_counts(),
@@ -338,17 +363,23 @@ fn the_next_coordinator_finishes_a_move_and_nothing_expires_on_the_way() {
 fn an_offset_committed_during_its_groups_expiry_is_kept() {
     let mut world = World::with_many_offsets(true);
     world.tick_after(world.settings.offsets_retention);
-    world.carry_out(commit("a", 8));
-    assert_eq!(world.fetched(fetch_of("a", None)).len(), 700 - 256 + 1);
+    world.complete_request(commit_request("a", 8));
+    assert_eq!(
+        world.fetch_offsets(fetch_request_for("a", None)).len(),
+        700 - 256 + 1
+    );
     world.run_until_idle();
-    assert_eq!(world.fetched(fetch_of("a", None)), [("t".to_owned(), 8)]);
+    assert_eq!(
+        world.fetch_offsets(fetch_request_for("a", None)),
+        [("t".to_owned(), 8)]
+    );
     assert_eq!(world.shard.group_count(), 1);
 }
 
 #[test]
-fn a_large_group_is_deleted_in_parts_and_is_closed_meanwhile() {
+fn a_large_group_is_deleted_in_steps_and_rejects_joins_meanwhile() {
     let mut world = World::new();
-    world.carry_out(commit_many("g", 9000));
+    world.complete_request(commit_many("g", 9000));
     let deletion = world.ask(Request::DeleteGroup("g".into()));
     let mut sizes = Vec::new();
     for _ in 0..2 {
@@ -367,12 +398,12 @@ fn a_large_group_is_deleted_in_parts_and_is_closed_meanwhile() {
     let answer = &world.answers[&deletion];
     assert!(matches!(answer, Response::DeleteGroup(Ok(()))));
     assert_eq!(world.shard.group_count(), 0);
-    assert!(send_heartbeat(&mut world, joining("m")).is_ok());
+    assert!(send_heartbeat(&mut world, join_heartbeat("m")).is_ok());
 }
 
 /// Sends a join, and returns its error if the shard rejects it without waiting for the log.
 fn immediate_join_error(world: &mut World) -> Option<GroupError> {
-    let ask = world.ask(Request::ConsumerHeartbeat(joining("m")));
+    let ask = world.ask(Request::ConsumerHeartbeat(join_heartbeat("m")));
     match world.answers.remove(&ask)? {
         Response::ConsumerHeartbeat(answer) => answer.err(),
         other => panic!("{other:?}"),
@@ -380,7 +411,7 @@ fn immediate_join_error(world: &mut World) -> Option<GroupError> {
 }
 
 #[test]
-fn many_members_are_dismissed_or_time_out_a_slice_at_a_time() {
+fn members_of_many_groups_are_removed_over_several_steps() {
     let stable_count = |world: &World| {
         let listed = world.shard.list(&ListFilter::default());
         listed.iter().filter(|it| it.state != "Empty").count()
@@ -390,7 +421,7 @@ fn many_members_are_dismissed_or_time_out_a_slice_at_a_time() {
         for number in 0..100 {
             let member = ConsumerHeartbeat {
                 group: format!("g{number}").into(),
-                ..joining("m")
+                ..join_heartbeat("m")
             };
             send_heartbeat(&mut world, member).unwrap();
         }
@@ -400,7 +431,7 @@ fn many_members_are_dismissed_or_time_out_a_slice_at_a_time() {
                 ..Site::default()
             }));
             world.image.apply_records(&[site]).unwrap();
-            world.event(Event::Metadata(Vec::new()));
+            world.handle_event(Event::Metadata(Vec::new()));
         } else {
             world.tick_after(Duration::from_mins(2));
         }

@@ -11,8 +11,8 @@ fn pid(id: i64) -> ProducerId {
     ProducerId::from_wire(id).unwrap()
 }
 
-pub(super) fn commit_in(producer: i64, offset: i64, by: Identity) -> Request {
-    let Request::CommitOffsets(plain) = commit("g", offset) else {
+pub(super) fn transactional_commit_request(producer: i64, offset: i64, by: Identity) -> Request {
+    let Request::CommitOffsets(plain) = commit_request("g", offset) else {
         unreachable!()
     };
     let transaction = Some(InTransaction {
@@ -27,7 +27,7 @@ pub(super) fn commit_in(producer: i64, offset: i64, by: Identity) -> Request {
     })
 }
 
-pub(super) fn marker(producer: i64, is_commit: bool) -> Request {
+pub(super) fn end_transaction_request(producer: i64, is_commit: bool) -> Request {
     Request::EndTransaction(MarkerAppend {
         id: pid(producer),
         epoch: ProducerEpoch::ZERO,
@@ -41,19 +41,20 @@ pub(super) fn marker(producer: i64, is_commit: bool) -> Request {
 
 impl World {
     /// Sends the request, appends and commits its records, and returns the response.
-    pub(super) fn carry_out(&mut self, request: Request) -> Response {
+    pub(super) fn complete_request(&mut self, request: Request) -> Response {
         let ask = self.ask(request);
         self.append();
-        for id in std::mem::take(&mut self.of_producers) {
-            self.event(Event::Appended(id, self.end()));
+        for id in std::mem::take(&mut self.transactional_batches) {
+            self.handle_event(Event::Appended(id, self.log_end_offset()));
         }
         self.commit();
         self.answers.remove(&ask).unwrap()
     }
 
     /// The group's committed offset, and whether an open transaction may still change it.
-    fn position(&mut self) -> (Option<i64>, bool) {
-        let Response::FetchOffsets(Ok(fetched)) = self.carry_out(fetch("g", true)) else {
+    fn offset_and_is_unstable(&mut self) -> (Option<i64>, bool) {
+        let Response::FetchOffsets(Ok(fetched)) = self.complete_request(fetch_request("g", true))
+        else {
             panic!()
         };
         let fetched = &fetched.offsets[0];
@@ -68,27 +69,28 @@ impl World {
 /// record in the log wins.
 #[test]
 fn c3_the_last_committed_offset_in_log_order_wins() {
-    let pending = |producer, offset| commit_in(producer, offset, anonymous());
+    let pending =
+        |producer, offset| transactional_commit_request(producer, offset, anonymous_identity());
     let delete = || Request::DeleteGroup("g".into());
     #[rustfmt::skip]
     let table = [
         (vec![pending(1, 5)], (None, true)),
-        (vec![pending(1, 5), marker(1, true)], (Some(5), false)),
-        (vec![pending(1, 5), pending(1, 6), marker(1, true)], (Some(6), false)),
-        (vec![commit("g", 3), pending(1, 5), marker(1, false)], (Some(3), false)),
-        (vec![pending(1, 5), commit("g", 3), marker(1, true)], (Some(3), false)),
-        (vec![pending(1, 5), marker(2, true)], (None, true)),
-        (vec![pending(1, 5), pending(2, 6), marker(1, true)], (Some(5), true)),
-        (vec![pending(1, 5), pending(2, 6), marker(2, true), marker(1, true)], (Some(6), false)),
-        (vec![pending(1, 5), pending(2, 6), marker(2, false), marker(1, true)], (Some(5), false)),
-        (vec![pending(1, 5), delete(), marker(1, true)], (None, false)),
+        (vec![pending(1, 5), end_transaction_request(1, true)], (Some(5), false)),
+        (vec![pending(1, 5), pending(1, 6), end_transaction_request(1, true)], (Some(6), false)),
+        (vec![commit_request("g", 3), pending(1, 5), end_transaction_request(1, false)], (Some(3), false)),
+        (vec![pending(1, 5), commit_request("g", 3), end_transaction_request(1, true)], (Some(3), false)),
+        (vec![pending(1, 5), end_transaction_request(2, true)], (None, true)),
+        (vec![pending(1, 5), pending(2, 6), end_transaction_request(1, true)], (Some(5), true)),
+        (vec![pending(1, 5), pending(2, 6), end_transaction_request(2, true), end_transaction_request(1, true)], (Some(6), false)),
+        (vec![pending(1, 5), pending(2, 6), end_transaction_request(2, false), end_transaction_request(1, true)], (Some(5), false)),
+        (vec![pending(1, 5), delete(), end_transaction_request(1, true)], (None, false)),
     ];
     for (requests, expected) in table {
         let (mut world, case) = (World::new(), format!("{requests:?}"));
         for request in requests {
-            world.carry_out(request);
+            world.complete_request(request);
         }
-        assert_eq!(world.position(), expected, "{case}");
+        assert_eq!(world.offset_and_is_unstable(), expected, "{case}");
     }
 }
 
@@ -96,12 +98,12 @@ fn c3_the_last_committed_offset_in_log_order_wins() {
 #[test]
 fn c4_a_batch_that_the_log_refuses_fails_its_request_and_nothing_else() {
     let mut world = World::new();
-    let zombie = world.ask(commit_in(1, 5, anonymous()));
-    let plain = world.ask(commit("g", 3));
+    let zombie = world.ask(transactional_commit_request(1, 5, anonymous_identity()));
+    let plain = world.ask(commit_request("g", 3));
     let error = ProducerError::NotVerified { id: pid(1) };
-    let refused = world.of_producers.pop().unwrap();
-    world.event(Event::Refused(refused, error));
-    assert_eq!(world.position(), (Some(3), false));
+    let refused = world.transactional_batches.pop().unwrap();
+    world.handle_event(Event::Refused(refused, error));
+    assert_eq!(world.offset_and_is_unstable(), (Some(3), false));
     assert!(
         matches!(&world.answers[&zombie], Response::CommitOffsets(Err(GroupError::Producer(it))) if *it == error)
     );
@@ -124,11 +126,13 @@ fn c4_a_transactional_commit_with_a_member_id_needs_the_current_generation() {
     };
     for (by, expected) in [
         (by("m", 1), None),
-        (anonymous(), None),
+        (anonymous_identity(), None),
         (by("m", 0), Some(GroupError::IllegalGeneration)),
         (by("gone", 1), Some(GroupError::UnknownMemberId)),
     ] {
-        let Response::CommitOffsets(answer) = world.carry_out(commit_in(1, 5, by)) else {
+        let Response::CommitOffsets(answer) =
+            world.complete_request(transactional_commit_request(1, 5, by))
+        else {
             panic!()
         };
         assert_eq!(answer.err(), expected);
