@@ -86,7 +86,7 @@ impl Admission {
         };
         let coming = session
             .as_ref()
-            .and_then(|session| session.coming_refusal());
+            .and_then(|session| session.predicted_login_failure());
         let stream = stream.map_err(|end| coming.map_or(end, |refusal| refused(refusal.0)))?;
         Ok(Admitted { stream, session })
     }

@@ -35,7 +35,7 @@ use self::turn::{Turn, yield_to_other_tasks};
 use super::admit::Admitted;
 use super::buffer::{Budget, LARGE_BUFFER_BYTES, Pool, SMALL_BUFFER_BYTES, Share};
 use super::last_read;
-use super::output::{Output, Progress};
+use super::output::{Output, WriteOutcome};
 use super::pace::StallDetector;
 use super::session::Session;
 use super::stopwatch::Stopwatch;
@@ -43,7 +43,7 @@ use super::stream::Stream;
 use crate::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 
 /// The length of a frame's size prefix.
-const SIZE_BYTES: usize = 4;
+const SIZE_PREFIX_BYTES: usize = 4;
 /// A connection yields to the core's other connections after it has read `TURN_BYTES` bytes, or has run for `TURN_TIME`.
 const TURN_BYTES: usize = 4 << 20;
 const TURN_TIME: Duration = Duration::from_micros(500);
@@ -84,26 +84,26 @@ pub(crate) struct Shared {
 }
 
 /// The longest idle timeout. It is practically unlimited, but cannot overflow a timer.
-const IDLE_MAX: Duration = Duration::from_hours(365 * 24);
+const IDLE_TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
 
 impl Shared {
     fn idle_timeout(&self) -> Duration {
-        self.limits.idle.min(IDLE_MAX)
+        self.limits.idle.min(IDLE_TIMEOUT_MAX)
     }
 }
 
 /// A request that is not yet answered.
-struct Slot {
-    state: State,
+struct RequestSlot {
+    state: ReplyState,
     /// The memory that the request's frame has reserved in the budget. A handler that keeps parts of the frame after the response clones
     /// the reservation.
     holding: Option<Holding>,
     /// The waker of the pending reply. `None` if no reply is pending, or if the reply has not been polled yet.
-    wakeup: Option<Arc<Wakeup>>,
+    wakeup: Option<Arc<RequestWaker>>,
     stopwatch: Stopwatch,
 }
 
-enum State {
+enum ReplyState {
     Ready(Response),
     Silent,
     Close(CloseReason),
@@ -111,7 +111,7 @@ enum State {
     Held(Pending),
 }
 
-impl From<Reply> for State {
+impl From<Reply> for ReplyState {
     fn from(reply: Reply) -> Self {
         match reply {
             Reply::Ready(response) => Self::Ready(response),
@@ -124,31 +124,31 @@ impl From<Reply> for State {
 }
 
 /// The waker of one request. It marks the request as woken, so that the connection does not have to poll all its other requests.
-struct Wakeup {
-    is_due: AtomicBool,
+struct RequestWaker {
+    is_woken: AtomicBool,
     connection: Waker,
 }
 
-impl Wake for Wakeup {
+impl Wake for RequestWaker {
     fn wake(self: Arc<Self>) {
-        self.is_due.store(true, Ordering::Release);
+        self.is_woken.store(true, Ordering::Release);
         self.connection.wake_by_ref();
     }
 }
 
-impl Slot {
+impl RequestSlot {
     /// Polls the pending reply until it completes or has to wait. Returns whether the slot's state changed.
     fn poll(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut changed = false;
-        while let State::Waiting(pending) | State::Held(pending) = &mut self.state {
+        while let ReplyState::Waiting(pending) | ReplyState::Held(pending) = &mut self.state {
             let wakeup = match &self.wakeup {
                 Some(wakeup) if wakeup.connection.will_wake(cx.waker()) => wakeup,
-                _ => self.wakeup.insert(Arc::new(Wakeup {
-                    is_due: AtomicBool::new(true),
+                _ => self.wakeup.insert(Arc::new(RequestWaker {
+                    is_woken: AtomicBool::new(true),
                     connection: cx.waker().clone(),
                 })),
             };
-            if !wakeup.is_due.swap(false, Ordering::AcqRel) {
+            if !wakeup.is_woken.swap(false, Ordering::AcqRel) {
                 break;
             }
             let waker = Waker::from(wakeup.clone());
@@ -187,10 +187,10 @@ pub(crate) struct Connection<S> {
     /// Detects whether the incomplete frame in `buffer` has stalled.
     pace: StallDetector,
     /// The unanswered requests, in the order of their arrival.
-    slots: VecDeque<Slot>,
+    slots: VecDeque<RequestSlot>,
     output: Output,
     /// For each response in `output`, the stopwatch that measures the latency of its request.
-    sending: VecDeque<Stopwatch>,
+    response_stopwatches: VecDeque<Stopwatch>,
     /// The reason for closing the connection. For some reasons, earlier requests are still answered first (see `is_drained`).
     end: Option<End>,
     /// The client id of the first request, for log messages.
@@ -200,7 +200,7 @@ pub(crate) struct Connection<S> {
     idle: Pin<Box<Sleep>>,
     /// Set while the client is throttled for exceeding a quota. No request starts until this timer expires.
     throttle: Option<Pin<Box<Sleep>>>,
-    active: Instant,
+    last_active_at: Instant,
     last_read: Instant,
 }
 
@@ -211,7 +211,7 @@ impl<S: Service> Connection<S> {
         shared: Rc<Shared>,
         stopping: Pin<Box<OwnedNotified>>,
     ) -> Self {
-        let active = Instant::now();
+        let last_active_at = Instant::now();
         Self {
             stream,
             session,
@@ -225,14 +225,16 @@ impl<S: Service> Connection<S> {
             pace: StallDetector::new(shared.frame_within),
             slots: VecDeque::new(),
             output: Output::default(),
-            sending: VecDeque::new(),
+            response_stopwatches: VecDeque::new(),
             end: None,
             client_id: None,
             freed: None,
             stopping,
-            idle: Box::pin(tokio::time::sleep_until(active + shared.idle_timeout())),
-            active,
-            last_read: active,
+            idle: Box::pin(tokio::time::sleep_until(
+                last_active_at + shared.idle_timeout(),
+            )),
+            last_active_at,
+            last_read: last_active_at,
             shared,
         }
     }
@@ -256,26 +258,26 @@ impl<S: Service> Connection<S> {
     /// Starts requests, writes responses and reads frames, until no step can make progress or the time slice (`turn`) is used up.
     fn poll_turn(&mut self, turn: &Turn, cx: &mut Context<'_>) -> Poll<Result<End, End>> {
         let mut read = 0;
-        last_read::expire();
+        last_read::clear_cache_if_expired();
         loop {
-            let mut progress = self.start_frames(turn);
+            let mut progress = self.start_buffered_requests(turn);
             progress |= self.poll_slots(turn, cx);
             progress |= self.queue_ready_responses();
             let written = self.poll_write(cx)?;
-            progress |= self.finish_sent();
+            progress |= self.report_sent_responses();
             if self.is_drained() {
                 return Poll::Ready(Ok(self.end.take().unwrap_or(End::Left)));
             }
-            let is_over = written == Poll::Ready(Progress::Yield) || read >= TURN_BYTES;
+            let is_over = written == Poll::Ready(WriteOutcome::Yield) || read >= TURN_BYTES;
             if is_over || (progress && turn.is_over()) {
                 yield_to_other_tasks(cx);
                 return Poll::Pending;
             }
             match self.poll_read(cx)? {
                 Poll::Ready(count) => read += count,
-                Poll::Pending if progress || self.poll_timers(cx).is_ready() => {}
+                Poll::Pending if progress || self.poll_timers_and_signals(cx).is_ready() => {}
                 Poll::Pending => {
-                    self.release_queues();
+                    self.shrink_idle_queues();
                     // The idle timeout also limits how long a closing connection waits for its client to read the last responses.
                     ready!(self.poll_idle(cx));
                     return Poll::Ready(Ok(self.end.take().unwrap_or(End::Idle)));
@@ -285,11 +287,15 @@ impl<S: Service> Connection<S> {
     }
 
     /// Frees the queue capacity that is left over from a burst of pipelined requests.
-    fn release_queues(&mut self) {
-        let is_large = self.slots.capacity().max(self.sending.capacity()) > IDLE_SLOTS_MAX;
+    fn shrink_idle_queues(&mut self) {
+        let is_large = self
+            .slots
+            .capacity()
+            .max(self.response_stopwatches.capacity())
+            > IDLE_SLOTS_MAX;
         if is_large && self.slots.is_empty() && self.output.is_empty() {
             self.slots.shrink_to_fit();
-            self.sending.shrink_to_fit();
+            self.response_stopwatches.shrink_to_fit();
             self.output = Output::default();
         }
     }
@@ -316,7 +322,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Splits complete frames off the buffer and starts their requests. Returns whether it made progress.
-    fn start_frames(&mut self, turn: &Turn) -> bool {
+    fn start_buffered_requests(&mut self, turn: &Turn) -> bool {
         let mut progress = false;
         while self.apply_session_and_quota() && !(progress && turn.is_over()) {
             match self.next_frame() {
@@ -331,9 +337,9 @@ impl<S: Service> Connection<S> {
                     let reply =
                         own.unwrap_or_else(|| self.service.start_holding(frame, holding.clone()));
                     turn.record_handler_run(stopwatch.record_local_time());
-                    let state = State::from(reply);
-                    let is_last = matches!(state, State::Close(_));
-                    self.slots.push_back(Slot {
+                    let state = ReplyState::from(reply);
+                    let is_last = matches!(state, ReplyState::Close(_));
+                    self.slots.push_back(RequestSlot {
                         state,
                         holding: Some(holding),
                         wakeup: None,
@@ -389,7 +395,7 @@ impl<S: Service> Connection<S> {
             && self.throttle.is_none()
             && self.slots.len() + self.output.response_count() < self.shared.limits.in_flight_count
             && self.output.size() < UNSENT_RESPONSE_BYTES_MAX
-            && !matches!(last, Some(State::Held(_) | State::Close(_)))
+            && !matches!(last, Some(ReplyState::Held(_) | ReplyState::Close(_)))
     }
 
     fn next_frame(&mut self) -> Result<Option<(BytesMut, Share)>, FrameError> {
@@ -397,13 +403,13 @@ impl<S: Service> Connection<S> {
         let Some(size) = frame::announced_size(&self.buffer, limit)? else {
             return Ok(None);
         };
-        if !self.reserve_frame_memory(size) || self.buffer.len() - SIZE_BYTES < size {
+        if !self.reserve_frame_memory(size) || self.buffer.len() - SIZE_PREFIX_BYTES < size {
             return Ok(None);
         }
         if self.longest_frame == 0 {
             self.client_id = self
                 .buffer
-                .get(SIZE_BYTES..SIZE_BYTES + size)
+                .get(SIZE_PREFIX_BYTES..SIZE_PREFIX_BYTES + size)
                 .and_then(client_id);
         }
         self.last_frame = size;
@@ -415,7 +421,7 @@ impl<S: Service> Connection<S> {
     /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL_BUFFER_BYTES`, but at most the
     /// frame's `size`. If the budget has no room, returns false and subscribes `self.freed` to the next release of memory.
     fn reserve_frame_memory(&mut self, size: usize) -> bool {
-        let received = self.buffer.len() - SIZE_BYTES;
+        let received = self.buffer.len() - SIZE_PREFIX_BYTES;
         let wanted = size.min((2 * received).max(SMALL_BUFFER_BYTES)).max(1);
         if self
             .share
@@ -457,21 +463,21 @@ impl<S: Service> Connection<S> {
     /// Moves the completed requests at the front of the queue to the output. Returns whether there were any.
     fn queue_ready_responses(&mut self) -> bool {
         let mut progress = false;
-        let is_decided = |slot: &mut Slot| {
+        let is_decided = |slot: &mut RequestSlot| {
             matches!(
                 slot.state,
-                State::Ready(_) | State::Silent | State::Close(_)
+                ReplyState::Ready(_) | ReplyState::Silent | ReplyState::Close(_)
             )
         };
         while let Some(mut slot) = self.slots.pop_front_if(is_decided) {
             progress = true;
             match slot.state {
-                State::Ready(response) => {
+                ReplyState::Ready(response) => {
                     slot.stopwatch.set_response_bytes(response.segments.len);
-                    self.sending.push_back(slot.stopwatch);
+                    self.response_stopwatches.push_back(slot.stopwatch);
                     self.output.push(response, slot.holding);
                 }
-                State::Close(reason) => {
+                ReplyState::Close(reason) => {
                     self.slots.clear();
                     self.end = Some(End::Closed(reason));
                 }
@@ -482,43 +488,46 @@ impl<S: Service> Connection<S> {
     }
 
     /// Calls `Service::finished` for each request whose response has been sent. Returns whether there were any.
-    fn finish_sent(&mut self) -> bool {
-        let count = self.sending.len() - self.output.response_count();
-        for stopwatch in self.sending.drain(..count) {
+    fn report_sent_responses(&mut self) -> bool {
+        let count = self.response_stopwatches.len() - self.output.response_count();
+        for stopwatch in self.response_stopwatches.drain(..count) {
             self.service.finished(&stopwatch.stop());
         }
         count > 0
     }
 
     /// Writes queued responses. Returns `Pending` if the socket is full, in which case the task is woken when it becomes writable.
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<Progress>, End> {
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<WriteOutcome>, End> {
         while !self.output.is_empty() || self.stream.has_unsent() {
             if self.stream.poll_write_ready(cx)?.is_pending() {
                 return Ok(Poll::Pending);
             }
             match self.output.write(&mut self.stream)? {
-                Progress::Blocked => {}
+                WriteOutcome::Blocked => {}
                 // Encrypted bytes are still unsent. The next iteration waits for the socket to become writable.
-                Progress::Done if self.stream.has_unsent() => self.active = Instant::now(),
+                WriteOutcome::Done if self.stream.has_unsent() => {
+                    self.last_active_at = Instant::now()
+                }
                 progress => {
-                    self.active = Instant::now();
+                    self.last_active_at = Instant::now();
                     return Ok(Poll::Ready(progress));
                 }
             }
         }
-        Ok(Poll::Ready(Progress::Done))
+        Ok(Poll::Ready(WriteOutcome::Done))
     }
 
     /// Reads from the socket once, if another request may start. Returns the number of bytes read.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<Poll<usize>, End> {
-        if self.end.is_some() || !self.wants_bytes() {
+        if self.end.is_some() || !self.may_read_more() {
             return Ok(Poll::Pending);
         }
         if self.stream.poll_read_ready(cx)?.is_pending() {
-            self.stream.wait_for(self.missing_frame_bytes(), cx)?;
+            self.stream
+                .update_low_water_mark(self.missing_frame_bytes(), cx)?;
             return Ok(Poll::Pending);
         }
-        let room = self.make_room();
+        let room = self.prepare_read_buffer();
         let Poll::Ready(count) = self
             .stream
             .poll_read_buf(cx, &mut (&mut self.buffer).limit(room))?
@@ -527,8 +536,8 @@ impl<S: Service> Connection<S> {
             return Ok(Poll::Pending);
         };
         if count > 0 {
-            self.active = Instant::now();
-            self.last_read = self.active;
+            self.last_active_at = Instant::now();
+            self.last_read = self.last_active_at;
         } else if self.buffer.is_empty() {
             self.end = Some(End::Left);
         } else {
@@ -540,18 +549,21 @@ impl<S: Service> Connection<S> {
     /// The number of bytes of the current frame that have not arrived yet. Returns 0 while the frame's size is unknown.
     fn missing_frame_bytes(&self) -> usize {
         let size = frame::announced_size(&self.buffer, self.shared.limits.frame_bytes);
-        let whole = size.ok().flatten().map_or(0, |size| SIZE_BYTES + size);
+        let whole = size
+            .ok()
+            .flatten()
+            .map_or(0, |size| SIZE_PREFIX_BYTES + size);
         whole.saturating_sub(self.buffer.len())
     }
 
     /// Whether the next frame is incomplete, and the limits allow reading more of it.
-    fn wants_bytes(&self) -> bool {
+    fn may_read_more(&self) -> bool {
         self.may_start() && self.read_allowance() > 0
     }
 
     /// The number of bytes that may be read before more budget has to be reserved.
     fn read_allowance(&self) -> usize {
-        match self.buffer.len().checked_sub(SIZE_BYTES) {
+        match self.buffer.len().checked_sub(SIZE_PREFIX_BYTES) {
             None => SMALL_BUFFER_BYTES,
             Some(received) => {
                 let share = self.share.as_ref().map_or(0, Share::size);
@@ -564,13 +576,13 @@ impl<S: Service> Connection<S> {
     ///
     /// A long frame gets its own buffer, and the read stops at the frame's end. The next frame of the same length then starts at the front
     /// of a buffer, and does not have to be copied. A frame that is longer than all earlier ones is copied each time its buffer grows.
-    fn make_room(&mut self) -> usize {
+    fn prepare_read_buffer(&mut self) -> usize {
         let limit = self.shared.limits.frame_bytes;
         let announced = frame::announced_size(&self.buffer, limit).ok().flatten();
-        let whole =
-            SIZE_BYTES + announced.unwrap_or_else(|| self.last_frame.min(LARGE_BUFFER_BYTES));
+        let whole = SIZE_PREFIX_BYTES
+            + announced.unwrap_or_else(|| self.last_frame.min(LARGE_BUFFER_BYTES));
         let received = self.buffer.len();
-        let is_usual = whole <= SIZE_BYTES + self.longest_frame.max(SMALL_BUFFER_BYTES);
+        let is_usual = whole <= SIZE_PREFIX_BYTES + self.longest_frame.max(SMALL_BUFFER_BYTES);
         let wanted = if is_usual {
             whole
         } else {
@@ -595,7 +607,7 @@ impl<S: Service> Connection<S> {
 
     /// Polls for released budget memory, the shutdown signal, the end of a quota throttle, and a stalled frame. Returns `Ready` if one of
     /// these events has occurred.
-    fn poll_timers(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_timers_and_signals(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(freed) = &mut self.freed
             && freed.as_mut().poll(cx).is_ready()
         {
@@ -617,7 +629,7 @@ impl<S: Service> Connection<S> {
             return Poll::Ready(());
         }
         let received = self.buffer.len();
-        if received == 0 || !self.wants_bytes() {
+        if received == 0 || !self.may_read_more() {
             self.pace.reset();
         } else {
             let small = self.shared.small_budget.as_deref();
@@ -635,7 +647,7 @@ impl<S: Service> Connection<S> {
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.idle.as_mut().poll(cx));
-            let idle_at = self.active + self.shared.idle_timeout();
+            let idle_at = self.last_active_at + self.shared.idle_timeout();
             if idle_at <= Instant::now() && self.slots.is_empty() {
                 return Poll::Ready(());
             }

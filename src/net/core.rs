@@ -44,15 +44,15 @@ struct AssignedSocket {
     peer: SocketAddr,
     /// How long to wait before serving the connection, because the client's IP address has exceeded its connection rate quota.
     delay: Duration,
-    count: (Count, IpCountGuard),
-    pass: Option<DescriptorGuard>,
+    count_guards: (CoreCountGuard, IpCountGuard),
+    descriptor: Option<DescriptorGuard>,
 }
 
 /// A guard that decrements a core's connection count when it is dropped.
 #[derive(Debug)]
-struct Count(Arc<AtomicUsize>);
+struct CoreCountGuard(Arc<AtomicUsize>);
 
-impl Drop for Count {
+impl Drop for CoreCountGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -91,15 +91,15 @@ pub trait CoreStart: Clone + Send + 'static {
 impl CoreHandle {
     /// Spawns the core's thread, with a single-threaded runtime.
     pub(crate) fn start<F: CoreStart>(config: CoreConfig, start: F) -> io::Result<Self> {
-        let (sockets, dealt) = mpsc::channel(QUEUED_SOCKETS_MAX);
+        let (sockets, assigned) = mpsc::channel(QUEUED_SOCKETS_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
-            .on_thread_park(last_read::forget)
+            .on_thread_park(last_read::clear_cache)
             .build()?;
         let name = format!("core-{}", config.index);
         let thread = std::thread::Builder::new().name(name).spawn(move || {
-            LocalSet::new().block_on(&runtime, serve(config, start, dealt));
+            LocalSet::new().block_on(&runtime, serve_assigned_sockets(config, start, assigned));
             // Do not wait for blocking tasks, because a read may be stuck on a hanging disk.
             runtime.shutdown_background();
         })?;
@@ -122,17 +122,17 @@ impl CoreHandle {
         peer: SocketAddr,
         of_ip: IpCountGuard,
         delay: Duration,
-        pass: Option<DescriptorGuard>,
+        descriptor: Option<DescriptorGuard>,
     ) -> bool {
         self.connections.fetch_add(1, Ordering::AcqRel);
-        let count = (Count(self.connections.clone()), of_ip);
+        let count_guards = (CoreCountGuard(self.connections.clone()), of_ip);
         self.sockets
             .blocking_send(AssignedSocket {
                 socket,
                 peer,
                 delay,
-                count,
-                pass,
+                count_guards,
+                descriptor,
             })
             .is_ok()
     }
@@ -151,10 +151,10 @@ impl CoreHandle {
     }
 }
 
-async fn serve<F: CoreStart>(
+async fn serve_assigned_sockets<F: CoreStart>(
     config: CoreConfig,
     start: F,
-    mut dealt: mpsc::Receiver<AssignedSocket>,
+    mut assigned: mpsc::Receiver<AssignedSocket>,
 ) {
     let shared = Rc::new(Shared {
         pool: RefCell::new(Pool::default()),
@@ -172,9 +172,9 @@ async fn serve<F: CoreStart>(
         socket,
         peer,
         delay,
-        count,
-        pass,
-    }) = dealt.recv().await
+        count_guards,
+        descriptor,
+    }) = assigned.recv().await
     {
         // Subscribe to `stopping` before checking `accepting`, so that a shutdown between the two steps is not missed.
         let stopping = config.stopping.clone().notified_owned();
@@ -183,7 +183,7 @@ async fn serve<F: CoreStart>(
         }
         match configure_socket(socket, config.guard.silence_max) {
             Ok(socket) => {
-                let service = AccountedService::new(service(peer), pass);
+                let service = AccountedService::new(service(peer), descriptor);
                 let admission = admission.clone();
                 let shared = shared.clone();
                 let unauthenticated = config.unauthenticated.clone();
@@ -199,7 +199,7 @@ async fn serve<F: CoreStart>(
                     };
                     unauthenticated.add(matches!(end, End::Closed(CloseReason::Refused(_))).into());
                     end.log(peer, client_id.as_deref());
-                    drop(count);
+                    drop(count_guards);
                 });
                 // Remove the finished tasks, so that the set does not grow without bound.
                 while connections.try_join_next().is_some() {}
@@ -271,7 +271,7 @@ mod tests {
 
     /// Regression: a broker whose machine loses power never closes its connections, so they stayed open for ever.
     #[tokio::test]
-    async fn a_guarded_socket_notices_that_the_other_end_is_gone() {
+    async fn silence_max_enables_keepalive_and_the_tcp_user_timeout() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         for silence_max in [None, Some(Duration::from_secs(10))] {
             let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

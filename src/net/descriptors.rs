@@ -26,11 +26,11 @@ use ottla_telemetry::holdings::{Hold, Holdings, Kind, Pool, Refusal, Size};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 pub(crate) use self::accounted::AccountedService;
-use self::lobby::{Lobby, Ticket};
+use self::lobby::{Lobby, LobbyTicket};
 pub use self::shares::Process;
 use self::shares::{CONNECTION_BYTES, Caller, DirectoryUse, Shares};
 
-const CONNECTION: Size = Size::one(CONNECTION_BYTES as u64);
+const ONE_CONNECTION: Size = Size::one(CONNECTION_BYTES as u64);
 
 /// Divides one node's file descriptors between segment files and connections.
 #[derive(Debug)]
@@ -40,8 +40,8 @@ pub struct Descriptors {
     /// The open segment files of each data directory. `recompute_limits` holds this lock throughout, so that two concurrent calls cannot
     /// apply their descriptor limits out of order.
     directories: Mutex<Vec<SegmentFiles>>,
-    for_nodes: Arc<Semaphore>,
-    for_tools: Arc<Semaphore>,
+    node_reserve: Arc<Semaphore>,
+    cli_reserve: Arc<Semaphore>,
 }
 
 impl Descriptors {
@@ -51,8 +51,8 @@ impl Descriptors {
             shares,
             holdings,
             directories: Mutex::default(),
-            for_nodes: Arc::new(Semaphore::new(shares.nodes)),
-            for_tools: Arc::new(Semaphore::new(shares.tools)),
+            node_reserve: Arc::new(Semaphore::new(shares.nodes)),
+            cli_reserve: Arc::new(Semaphore::new(shares.tools)),
         };
         descriptors.recompute_limits();
         Arc::new(descriptors)
@@ -118,7 +118,9 @@ impl ListenerDescriptors {
                 .holdings
                 .holder(principal::ANONYMOUS, "", address);
             return DescriptorGuard {
-                place: Some(Place::Ledger(holder.hold(Kind::Connections, CONNECTION))),
+                charge: Some(DescriptorCharge::Ledger(
+                    holder.hold(Kind::Connections, ONE_CONNECTION),
+                )),
                 displaced: None,
                 descriptors,
                 address,
@@ -126,7 +128,7 @@ impl ListenerDescriptors {
         }
         let (ticket, displaced) = self.lobby.enter(address, refused);
         DescriptorGuard {
-            place: Some(Place::Lobby { _ticket: ticket }),
+            charge: Some(DescriptorCharge::Lobby { _ticket: ticket }),
             displaced: Some(displaced),
             descriptors,
             address,
@@ -140,27 +142,27 @@ pub(crate) struct DescriptorGuard {
     descriptors: Arc<Descriptors>,
     address: IpAddr,
     /// The pool of descriptors that this connection counts against. `None` once the connection has been refused.
-    place: Option<Place>,
+    charge: Option<DescriptorCharge>,
     /// Set if the connection began in the lobby, the reserve for new connections on a nearly full node. Resolves when the connection is
     /// displaced from the lobby or leaves it.
     displaced: Option<oneshot::Receiver<()>>,
 }
 
 #[derive(Debug)]
-enum Place {
-    Lobby { _ticket: Ticket },
+enum DescriptorCharge {
+    Lobby { _ticket: LobbyTicket },
     Ledger(Hold),
     Reserve { _permit: OwnedSemaphorePermit },
 }
 
 impl DescriptorGuard {
     fn is_in_lobby(&self) -> bool {
-        matches!(self.place, Some(Place::Lobby { .. }))
+        matches!(self.charge, Some(DescriptorCharge::Lobby { .. }))
     }
 
     /// Charges the connection to a client that has logged in, but has sent no request yet.
     fn charge_to_principal(&mut self, principal: &str, client_id: &str) {
-        if let Some(Place::Ledger(hold)) = &mut self.place {
+        if let Some(DescriptorCharge::Ledger(hold)) = &mut self.charge {
             let holdings = &self.descriptors.holdings;
             hold.move_to(&holdings.holder(principal, client_id, self.address));
         }
@@ -175,34 +177,36 @@ impl DescriptorGuard {
         client_id: &str,
     ) -> Result<(), Refusal> {
         // Release the charge that was made when the connection was accepted, so that the connection is not counted twice.
-        self.place = None;
+        self.charge = None;
         let descriptors = &self.descriptors;
         let room = descriptors.recompute_limits();
         let reserve = match caller {
-            Caller::Node => Some(&descriptors.for_nodes),
+            Caller::Node => Some(&descriptors.node_reserve),
             // A connection from the `ottla` CLI takes a reserved descriptor only if the node is nearly full. Otherwise long-running
             // commands could use up the reserve before it is needed.
-            Caller::Tool if room.free < descriptors.shares.tools => Some(&descriptors.for_tools),
+            Caller::Tool if room.free < descriptors.shares.tools => Some(&descriptors.cli_reserve),
             Caller::Tool | Caller::Client => None,
         };
         if let Some(permit) = reserve.and_then(|it| it.clone().try_acquire_owned().ok()) {
-            self.place = Some(Place::Reserve { _permit: permit });
+            self.charge = Some(DescriptorCharge::Reserve { _permit: permit });
             return Ok(());
         }
         let holder = descriptors
             .holdings
             .holder(principal, client_id, self.address);
         if !principal::is_node(principal) {
-            holder.admit(Kind::Connections, CONNECTION)?;
+            holder.admit(Kind::Connections, ONE_CONNECTION)?;
         }
-        self.place = Some(Place::Ledger(holder.hold(Kind::Connections, CONNECTION)));
+        self.charge = Some(DescriptorCharge::Ledger(
+            holder.hold(Kind::Connections, ONE_CONNECTION),
+        ));
         Ok(())
     }
 }
 
 impl Drop for DescriptorGuard {
     fn drop(&mut self) {
-        self.place = None;
+        self.charge = None;
         self.descriptors.recompute_limits();
     }
 }

@@ -30,7 +30,7 @@ pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
         Err(_) => resolve(host.to_owned(), port).await?,
     };
     let stream = TcpStream::connect(&*addresses).await?;
-    if is_to_itself(&stream)? {
+    if is_connected_to_itself(&stream)? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     Ok(stream)
@@ -63,7 +63,7 @@ pub(super) fn warn_rate_limited(host: &str, reason: std::fmt::Arguments<'_>) {
     }
 }
 
-fn is_to_itself(stream: &TcpStream) -> io::Result<bool> {
+fn is_connected_to_itself(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.local_addr()? == stream.peer_addr()?)
 }
 
@@ -78,11 +78,11 @@ mod tests {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let own = socket.local_addr().unwrap();
-        assert!(is_to_itself(&socket.connect(own).await.unwrap()).unwrap());
+        assert!(is_connected_to_itself(&socket.connect(own).await.unwrap()).unwrap());
 
         let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = peer.local_addr().unwrap().port();
         let stream = connect(("127.0.0.1", port)).await.unwrap();
-        assert!(!is_to_itself(&stream).unwrap());
+        assert!(!is_connected_to_itself(&stream).unwrap());
     }
 }

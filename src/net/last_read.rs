@@ -20,11 +20,11 @@ const CACHE_LIFETIME: Duration = Duration::from_millis(10);
 struct LastRead {
     slice: FileSlice,
     bytes: Bytes,
-    at: Instant,
+    read_at: Instant,
 }
 
 thread_local! {
-    static LAST: RefCell<Option<LastRead>> = const { RefCell::new(None) };
+    static LAST_READ: RefCell<Option<LastRead>> = const { RefCell::new(None) };
 }
 
 /// Returns the bytes of `slice` from this thread's cache, or else calls `read` and caches the result.
@@ -32,7 +32,7 @@ pub(super) fn read_cached(
     slice: &FileSlice,
     read: impl FnOnce() -> io::Result<Bytes>,
 ) -> io::Result<Bytes> {
-    LAST.with_borrow_mut(|last| {
+    LAST_READ.with_borrow_mut(|last| {
         if let Some(last) = last
             .as_ref()
             .filter(|last| is_same_range(&last.slice, slice))
@@ -43,7 +43,7 @@ pub(super) fn read_cached(
         *last = Some(LastRead {
             slice: slice.clone(),
             bytes: bytes.clone(),
-            at: Instant::now(),
+            read_at: Instant::now(),
         });
         Ok(bytes)
     })
@@ -56,13 +56,13 @@ fn is_same_range(one: &FileSlice, other: &FileSlice) -> bool {
 }
 
 /// Clears this thread's cache.
-pub(super) fn forget() {
-    LAST.set(None);
+pub(super) fn clear_cache() {
+    LAST_READ.set(None);
 }
 
 /// Clears this thread's cache if its entry is older than [`CACHE_LIFETIME`].
-pub(super) fn expire() {
-    LAST.with_borrow_mut(|last| last.take_if(|last| last.at.elapsed() >= CACHE_LIFETIME));
+pub(super) fn clear_cache_if_expired() {
+    LAST_READ.with_borrow_mut(|last| last.take_if(|last| last.read_at.elapsed() >= CACHE_LIFETIME));
 }
 
 #[cfg(test)]
@@ -76,16 +76,16 @@ mod tests {
     use crate::sendfile;
 
     #[derive(Debug)]
-    struct Held(Arc<dyn File>);
+    struct WholeFile(Arc<dyn File>);
 
-    impl HeldFile for Held {
+    impl HeldFile for WholeFile {
         fn file(&self) -> Option<&dyn File> {
             Some(&*self.0)
         }
     }
 
     #[test]
-    fn only_readers_of_the_same_range_share_its_bytes_and_not_for_long() {
+    fn the_cache_serves_only_an_identical_range_and_expires() {
         let dir = tempfile::tempdir().unwrap();
         let [one, other] = ["abcdef", "uvwxyz"].map(|content| {
             let path = dir.path().join(content);
@@ -93,7 +93,7 @@ mod tests {
             StdFs.open(&path, OpenMode::Read).unwrap()
         });
         let read = |file: &Arc<dyn File>, position, len| {
-            let file = Arc::new(Held(file.clone()));
+            let file = Arc::new(WholeFile(file.clone()));
             let mut slice = FileSlice {
                 file,
                 position,
@@ -107,8 +107,8 @@ mod tests {
         assert_eq!(read(&one, 2, 4), "cdef");
         assert_eq!(read(&other, 2, 4), "wxyz");
         assert_eq!((Arc::strong_count(&one), Arc::strong_count(&other)), (1, 2));
-        LAST.with_borrow_mut(|last| last.as_mut().unwrap().at -= CACHE_LIFETIME);
-        expire();
+        LAST_READ.with_borrow_mut(|last| last.as_mut().unwrap().read_at -= CACHE_LIFETIME);
+        clear_cache_if_expired();
         assert_eq!(Arc::strong_count(&other), 1);
     }
 }

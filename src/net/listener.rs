@@ -24,7 +24,7 @@ use super::core::{CoreConfig, CoreHandle, CoreStart};
 use super::descriptors::{Descriptors, ListenerDescriptors};
 
 /// The pause after `accept` has failed, for example because no file descriptors are left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 /// Small requests get their own memory budget, whose size is `ListenerConfig::in_flight_bytes` divided by this number.
 const SMALL_BUDGET_DIVISOR: usize = 8;
 /// The lowest and the highest value of a listener's limit on unauthenticated connections. Within this range, the limit is
@@ -146,7 +146,7 @@ impl Listener {
         let every_v4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
         let is_every = address.ip() == Ipv6Addr::UNSPECIFIED;
         let bound = match bind(address) {
-            Err(error) if is_every && is_without_ipv6(&error) => bind(every_v4),
+            Err(error) if is_every && is_ipv6_unavailable(&error) => bind(every_v4),
             bound => bound,
         };
         match bound {
@@ -187,7 +187,7 @@ impl Listener {
 }
 
 /// Whether `error`, from binding `[::]`, means that IPv6 is unavailable or disabled on this machine.
-fn is_without_ipv6(error: &io::Error) -> bool {
+fn is_ipv6_unavailable(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(errno, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
@@ -203,12 +203,12 @@ pub struct ConnectionCounts {
     /// The connections that were closed because their TLS handshake or SASL login failed, or because their principal was refused or had
     /// been deleted.
     pub unauthenticated: Arc<Counter>,
-    by_core: Vec<Arc<AtomicUsize>>,
+    open_by_core: Vec<Arc<AtomicUsize>>,
 }
 
 impl ConnectionCounts {
     pub fn open(&self) -> usize {
-        self.by_core
+        self.open_by_core
             .iter()
             .map(|count| count.load(Ordering::Acquire))
             .sum()
@@ -292,10 +292,10 @@ impl Server {
         let counts = Arc::new(ConnectionCounts {
             listener: listener.name.clone(),
             unauthenticated,
-            by_core: cores.iter().map(|core| core.connections.clone()).collect(),
+            open_by_core: cores.iter().map(|core| core.connections.clone()).collect(),
             ..ConnectionCounts::default()
         });
-        let dealer = AcceptLoop {
+        let accept_loop = AcceptLoop {
             counts: counts.clone(),
             socket: socket.clone(),
             accepting: accepting.clone(),
@@ -303,12 +303,12 @@ impl Server {
             quota: config.quota.clone(),
             by_ip: ByIp::new(config.quota.clone()),
             rates: Rates::default(),
-            entrance: listener.descriptors.map(ListenerDescriptors::new),
+            descriptors: listener.descriptors.map(ListenerDescriptors::new),
             cores,
         };
         let thread = std::thread::Builder::new()
-            .name(format!("accept-{}", dealer.name))
-            .spawn(move || dealer.run())
+            .name(format!("accept-{}", accept_loop.name))
+            .spawn(move || accept_loop.run())
             .map_err(StartError::Core)?;
         Ok(Self {
             counts,
@@ -377,7 +377,7 @@ struct AcceptLoop {
     quota: Arc<ConnectionQuota>,
     by_ip: Arc<ByIp>,
     rates: Rates,
-    entrance: Option<ListenerDescriptors>,
+    descriptors: Option<ListenerDescriptors>,
     cores: Vec<CoreHandle>,
 }
 
@@ -395,7 +395,7 @@ impl AcceptLoop {
                     self.assign_or_refuse(socket, peer);
                     pause(self.rates.pause(&self.quota));
                 }
-                Err(error) => self.pause_after(&error),
+                Err(error) => self.pause_after_accept_error(&error),
             }
         }
     }
@@ -413,11 +413,11 @@ impl AcceptLoop {
         };
         let count = self.counts.open();
         let fewest = self.cores.iter().min_by_key(|core| core.connection_count());
-        let entrance = self.entrance.as_ref();
-        let pass = || entrance.map(|it| it.enter(peer.ip(), &self.counts.refused));
-        let is_dealt = count < self.quota.count_max()
+        let descriptors = self.descriptors.as_ref();
+        let pass = || descriptors.map(|it| it.enter(peer.ip(), &self.counts.refused));
+        let is_assigned = count < self.quota.count_max()
             && fewest.is_some_and(|core| core.assign(socket, peer, of_ip, delay, pass()));
-        if is_dealt {
+        if is_assigned {
             self.counts.accepted.add(1);
         } else {
             self.counts.refused.add(1);
@@ -426,11 +426,11 @@ impl AcceptLoop {
         }
     }
 
-    fn pause_after(&self, error: &io::Error) {
+    fn pause_after_accept_error(&self, error: &io::Error) {
         // A client that gave up before it was accepted is no reason to pause.
         if error.kind() != io::ErrorKind::ConnectionAborted {
             tracing::warn!(listener = %self.name, %error, "could not accept a connection");
-            pause(ACCEPT_PAUSE);
+            pause(ACCEPT_ERROR_PAUSE);
         }
     }
 }
@@ -495,7 +495,7 @@ mod tests {
 
     /// Regression: the cores' grace periods ran one after the other, so a shutdown took ten seconds per core.
     #[test]
-    fn cores_wait_for_their_requests_at_the_same_time() {
+    fn the_shutdown_grace_periods_of_all_cores_run_concurrently() {
         const CORES: usize = 8;
         let grace = Duration::from_secs(1);
         let mute = UnresponsiveService::default();

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 /// The maximum size of a TLS record in bytes, including its header (RFC 5246, section 6.2.3).
-const RECORD_MAX: usize = 5 + (16 << 10) + 2048;
+const TLS_RECORD_BYTES_MAX: usize = 5 + (16 << 10) + 2048;
 /// The highest `SO_RCVLOWAT` value to set. It is low enough that the received bytes are still in the CPU cache when they are read.
 const MARK_MAX: usize = 256 << 10;
 const MARK_TIMEOUT: Duration = Duration::from_millis(20);
@@ -26,24 +26,24 @@ const MARK_TIMEOUT: Duration = Duration::from_millis(20);
 pub(super) struct LowWater {
     /// The current mark. 0 stands for the system's default, with which any byte makes the socket readable.
     mark: usize,
-    /// The number of bytes that the frame lacked at the last call of `wait_for`, and a timer that restarts when this number changes. When
-    /// the timer expires, the low-water mark is reset.
-    waiting: Option<(usize, Pin<Box<Sleep>>)>,
+    /// The number of bytes that the frame lacked at the last call of `update_low_water_mark`, and a timer that restarts when this number
+    /// changes. When the timer expires, the low-water mark is reset.
+    last_progress: Option<(usize, Pin<Box<Sleep>>)>,
 }
 
 impl LowWater {
     /// Adjusts the socket's low-water mark to `missing`, the number of plaintext bytes that the current frame still lacks. Call this
     /// whenever the socket has nothing to read.
-    pub(super) fn wait_for(
+    pub(super) fn update_low_water_mark(
         &mut self,
         socket: &TcpStream,
         missing: usize,
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
         // Some of the missing bytes may already have arrived in an incomplete TLS record.
-        let wanted = missing.saturating_sub(RECORD_MAX).min(MARK_MAX);
-        let mark = if wanted < RECORD_MAX {
-            self.waiting = None;
+        let wanted = missing.saturating_sub(TLS_RECORD_BYTES_MAX).min(MARK_MAX);
+        let mark = if wanted < TLS_RECORD_BYTES_MAX {
+            self.last_progress = None;
             0
         } else if self.has_recent_progress(missing, cx) {
             wanted
@@ -61,7 +61,7 @@ impl LowWater {
     /// Whether the frame has made progress within the last `MARK_TIMEOUT`.
     fn has_recent_progress(&mut self, missing: usize, cx: &mut Context<'_>) -> bool {
         let begin = || (missing, Box::pin(tokio::time::sleep(MARK_TIMEOUT)));
-        let (before, timer) = self.waiting.get_or_insert_with(begin);
+        let (before, timer) = self.last_progress.get_or_insert_with(begin);
         if *before != missing {
             *before = missing;
             timer.as_mut().reset(Instant::now() + MARK_TIMEOUT);
@@ -92,19 +92,27 @@ mod tests {
         server.try_read(&mut [0]).unwrap_err();
         let mut low_water = LowWater::default();
         let mut cx = Context::from_waker(std::task::Waker::noop());
-        low_water.wait_for(&server, 1 << 20, &mut cx).unwrap();
+        low_water
+            .update_low_water_mark(&server, 1 << 20, &mut cx)
+            .unwrap();
         assert_eq!(low_water.mark, MARK_MAX);
         client.write_all(&[0; 10]).await.unwrap();
         poll_fn(|cx| {
-            low_water.wait_for(&server, 1 << 20, cx).unwrap();
+            low_water
+                .update_low_water_mark(&server, 1 << 20, cx)
+                .unwrap();
             server.poll_read_ready(cx)
         })
         .await
         .unwrap();
         assert_eq!(low_water.mark, 0);
-        low_water.wait_for(&server, 100_000, &mut cx).unwrap();
-        assert_eq!(low_water.mark, 100_000 - RECORD_MAX);
-        low_water.wait_for(&server, RECORD_MAX, &mut cx).unwrap();
+        low_water
+            .update_low_water_mark(&server, 100_000, &mut cx)
+            .unwrap();
+        assert_eq!(low_water.mark, 100_000 - TLS_RECORD_BYTES_MAX);
+        low_water
+            .update_low_water_mark(&server, TLS_RECORD_BYTES_MAX, &mut cx)
+            .unwrap();
         assert_eq!(low_water.mark, 0);
     }
 }

@@ -19,14 +19,14 @@ use super::{sendfile, tls};
 use crate::reply::{FileSlice, Holding, Response};
 
 /// The maximum number of buffers in one `writev`.
-const SLICES_MAX: usize = 32;
+const WRITEV_SLICES_MAX: usize = 32;
 /// `Output::write` returns after writing this many bytes, so that other connections can run.
 const TURN_BYTES: u64 = 1 << 20;
 /// `Output::write` returns after this time even if it has written little, because reading files that are not in the page cache is slow.
 const TURN_TIME: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
-enum Item {
+enum OutputItem {
     Bytes(Bytes),
     File(FileSlice),
     /// Marks the end of a response. Dropping it releases the request's share of the memory budget.
@@ -37,7 +37,7 @@ enum Item {
 
 /// The reason why `Output::write` has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum WriteOutcome {
     /// All responses have been written.
     Done,
     /// The socket's send buffer is full.
@@ -49,7 +49,7 @@ pub(crate) enum Progress {
 /// The responses that have not been sent completely, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    items: VecDeque<Item>,
+    items: VecDeque<OutputItem>,
     /// The number of responses that have not been sent completely.
     response_count: usize,
     /// The number of unsent bytes in memory. File ranges count only once they have been read.
@@ -77,31 +77,33 @@ impl Output {
             self.items.push_back(match piece {
                 Piece::Bytes(bytes) => {
                     self.size += bytes.len();
-                    Item::Bytes(bytes)
+                    OutputItem::Bytes(bytes)
                 }
                 Piece::External(range) => {
                     let index = usize::try_from(range.token).unwrap_or(usize::MAX);
                     match files.get_mut(index) {
-                        Some(file) => Item::File(file.clone()),
+                        Some(file) => OutputItem::File(file.clone()),
                         // This node built the response itself, so a missing file range is a bug and cannot result from bad input.
                         None => unreachable!("a response names file {index} of {}", files.len()),
                     }
                 }
             });
         }
-        self.items.push_back(Item::End { _holding: holding });
+        self.items.push_back(OutputItem::End { _holding: holding });
         self.response_count += 1;
     }
 
     /// Writes queued responses until the socket is full, the queue is empty, or the call has reached `TURN_BYTES` or `TURN_TIME`.
-    pub(super) fn write(&mut self, stream: &mut Stream) -> io::Result<Progress> {
+    pub(super) fn write(&mut self, stream: &mut Stream) -> io::Result<WriteOutcome> {
         let mut turn = TURN_BYTES;
         let end = Instant::now() + TURN_TIME;
-        self.drop_finished();
+        self.pop_sent_items();
         loop {
-            let step = match (self.items.front_mut(), stream.plain()) {
-                (None, _) => return Ok(Progress::Done),
-                (Some(Item::File(slice)), Some(socket)) if sendfile::is_sendable(slice) => {
+            let step = match (self.items.front_mut(), stream.plaintext_socket()) {
+                (None, _) => return Ok(WriteOutcome::Done),
+                (Some(OutputItem::File(slice)), Some(socket))
+                    if sendfile::qualifies_for_sendfile(slice) =>
+                {
                     let before = slice.len;
                     let sent = sendfile::try_send(socket, slice);
                     turn = turn.saturating_sub(u64::from(before - slice.len));
@@ -115,13 +117,15 @@ impl Output {
                     written
                 }),
             };
-            self.drop_finished();
+            self.pop_sent_items();
             match step {
-                Ok(()) if turn == 0 => return Ok(Progress::Yield),
-                Ok(()) if !self.is_empty() && Instant::now() >= end => return Ok(Progress::Yield),
+                Ok(()) if turn == 0 => return Ok(WriteOutcome::Yield),
+                Ok(()) if !self.is_empty() && Instant::now() >= end => {
+                    return Ok(WriteOutcome::Yield);
+                }
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok(Progress::Blocked);
+                    return Ok(WriteOutcome::Blocked);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -129,13 +133,13 @@ impl Output {
         }
     }
 
-    fn drop_finished(&mut self) {
+    fn pop_sent_items(&mut self) {
         while let Some(front) = self.items.front() {
             match front {
-                Item::Bytes(bytes) if bytes.is_empty() => {}
-                Item::File(slice) if slice.len == 0 => {}
-                Item::End { .. } => self.response_count -= 1,
-                Item::Bytes(_) | Item::File(_) => return,
+                OutputItem::Bytes(bytes) if bytes.is_empty() => {}
+                OutputItem::File(slice) if slice.len == 0 => {}
+                OutputItem::End { .. } => self.response_count -= 1,
+                OutputItem::Bytes(_) | OutputItem::File(_) => return,
             }
             self.items.pop_front();
         }
@@ -150,27 +154,27 @@ impl Output {
         };
         let mut index = 0;
         let mut loaded = 0;
-        while index < SLICES_MAX && loaded < most {
+        while index < WRITEV_SLICES_MAX && loaded < most {
             let Some(item) = self.items.get_mut(index) else {
                 break;
             };
             // With TLS, load only about `PIECE_BYTES` ahead, counting the bytes that are already in memory. Otherwise a slow client would
             // cause whole files to be loaded.
-            if !is_plain && let Item::Bytes(bytes) = item {
+            if !is_plain && let OutputItem::Bytes(bytes) = item {
                 loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             }
-            if let Item::File(slice) = item {
+            if let OutputItem::File(slice) = item {
                 let is_late = index > 1 && Instant::now() >= end;
-                if is_late || (is_plain && sendfile::is_sendable(slice)) {
+                if is_late || (is_plain && sendfile::qualifies_for_sendfile(slice)) {
                     break;
                 }
                 let bytes = sendfile::read(slice, piece)?;
                 let rest = slice.clone();
                 loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
                 self.size += bytes.len();
-                *item = Item::Bytes(bytes);
+                *item = OutputItem::Bytes(bytes);
                 if rest.len > 0 {
-                    self.items.insert(index + 1, Item::File(rest));
+                    self.items.insert(index + 1, OutputItem::File(rest));
                     break;
                 }
             }
@@ -180,32 +184,32 @@ impl Output {
     }
 
     fn write_bytes(&mut self, stream: &mut Stream) -> io::Result<()> {
-        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+        let mut slices = [IoSlice::new(&[]); WRITEV_SLICES_MAX];
         let mut count = 0;
         let mut file_follows = false;
         for item in &self.items {
             match (item, slices.get_mut(count)) {
-                (Item::Bytes(bytes), Some(slot)) => {
+                (OutputItem::Bytes(bytes), Some(slot)) => {
                     *slot = IoSlice::new(bytes);
                     count += 1;
                 }
-                (Item::End { .. }, _) => {}
-                (Item::File(_), _) => {
+                (OutputItem::End { .. }, _) => {}
+                (OutputItem::File(_), _) => {
                     file_follows = true;
                     break;
                 }
-                (Item::Bytes(_), None) => break,
+                (OutputItem::Bytes(_), None) => break,
             }
         }
         let filled = slices.get(..count).unwrap_or_default();
         let written = stream.try_write(filled, file_follows)?;
-        self.advance(written);
+        self.consume_written_bytes(written);
         Ok(())
     }
 
-    fn advance(&mut self, mut written: usize) {
+    fn consume_written_bytes(&mut self, mut written: usize) {
         for item in &mut self.items {
-            if let Item::Bytes(bytes) = item {
+            if let OutputItem::Bytes(bytes) = item {
                 let here = written.min(bytes.len());
                 bytes.advance(here);
                 self.size -= here;

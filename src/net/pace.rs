@@ -22,7 +22,7 @@ const CHECKS_PER_WINDOW: u32 = 12;
 #[derive(Debug)]
 pub(crate) struct StallDetector {
     within: Duration,
-    window: Option<Window>,
+    window: Option<ProgressWindow>,
     /// The timer for the next progress check. To avoid a timer reset for every frame, it may still hold the deadline for an earlier frame.
     /// `poll_stalled` corrects the deadline when the timer fires too early.
     timer: Option<Pin<Box<Sleep>>>,
@@ -30,17 +30,17 @@ pub(crate) struct StallDetector {
 
 /// One period over which a frame's progress is measured. Each field holds a time, and the number of bytes received by that time.
 #[derive(Clone, Copy, Debug)]
-struct Window {
+struct ProgressWindow {
     begin: (Instant, usize),
-    last_look: (Instant, usize),
+    last_check: (Instant, usize),
 }
 
-impl Window {
+impl ProgressWindow {
     fn begin(received: usize) -> Self {
         let begin = (Instant::now(), received);
         Self {
             begin,
-            last_look: begin,
+            last_check: begin,
         }
     }
 }
@@ -69,8 +69,10 @@ impl StallDetector {
         cx: &mut Context<'_>,
     ) -> Poll<()> {
         loop {
-            let window = self.window.get_or_insert_with(|| Window::begin(received));
-            let due = window.last_look.0 + self.within / CHECKS_PER_WINDOW;
+            let window = self
+                .window
+                .get_or_insert_with(|| ProgressWindow::begin(received));
+            let due = window.last_check.0 + self.within / CHECKS_PER_WINDOW;
             let timer = self
                 .timer
                 .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due)));
@@ -82,13 +84,13 @@ impl StallDetector {
             }
             let is_over = now >= window.begin.0 + self.within;
             let is_slow = is_over && received.saturating_sub(window.begin.1) < SMALL_BUFFER_BYTES;
-            if is_slow || (is_awaited && received == window.last_look.1) {
+            if is_slow || (is_awaited && received == window.last_check.1) {
                 return Poll::Ready(());
             }
             if is_over {
-                *window = Window::begin(received);
+                *window = ProgressWindow::begin(received);
             } else {
-                window.last_look = (now, received);
+                window.last_check = (now, received);
             }
             timer.as_mut().reset(now + self.within / CHECKS_PER_WINDOW);
         }
@@ -132,7 +134,7 @@ mod tests {
     async fn advance_time(pace: &mut StallDetector, time: Duration) {
         let window = pace.window.as_mut().unwrap();
         window.begin.0 -= time;
-        window.last_look.0 -= time;
+        window.last_check.0 -= time;
         pace.timer = None;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }

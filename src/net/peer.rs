@@ -33,10 +33,10 @@ use super::dial;
 use super::stream::Stream;
 
 /// The length of a correlation id, which is also the minimum length of a response.
-const CORRELATION_BYTES: usize = 4;
+const CORRELATION_ID_BYTES: usize = 4;
 /// How long a receive buffer is reused before the next response gets a new buffer. Reuse avoids expensive page faults. Replacing the buffer
 /// frees the memory to which one large response has made it grow.
-const BUFFER_LIFE: Duration = Duration::from_secs(5);
+const RECEIVE_BUFFER_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The fraction of a SASL session's lifetime during which new requests may start.
 const USABLE_SESSION_FRACTION: f64 = 0.85;
@@ -101,12 +101,12 @@ pub enum PeerError {
 #[derive(Debug)]
 pub struct PeerConnection {
     writer: Mutex<Writer>,
-    slots: Arc<Semaphore>,
+    in_flight_permits: Arc<Semaphore>,
     /// Set after a failure, and never cleared.
     is_broken: Arc<AtomicBool>,
     received_bytes: Arc<AtomicU64>,
     /// The time from which the SASL session is too close to its expiry for another request.
-    stale_at: Option<Instant>,
+    session_usable_until: Option<Instant>,
     /// The task that reads responses. It owns half of the stream, so it must be aborted to close the socket.
     reader: AbortHandle,
 }
@@ -120,15 +120,15 @@ impl Drop for PeerConnection {
 #[derive(Debug)]
 struct Writer {
     socket: WriteHalf<Stream>,
-    pending: mpsc::Sender<Pending>,
+    pending: mpsc::Sender<PendingRequest>,
     next_correlation_id: i32,
     /// Whether a partial frame may have been sent, because a write failed or was cancelled.
-    is_torn: bool,
+    may_have_sent_partial_frame: bool,
 }
 
 /// A request that is waiting for its response. It counts against `PeerLimits::in_flight_count` until it is dropped.
 #[derive(Debug)]
-struct Pending {
+struct PendingRequest {
     correlation_id: i32,
     answer: oneshot::Sender<Result<Bytes, PeerError>>,
     _slot: OwnedSemaphorePermit,
@@ -205,14 +205,14 @@ impl PeerConnection {
             limit_unacknowledged(stream.as_fd(), limit).map_err(PeerError::Connect)?;
         }
         let stream = match &security.tls {
-            Some(tls) => secure::encrypt(stream, address.0, tls, limits.connect).await?,
+            Some(tls) => secure::run_tls_handshake(stream, address.0, tls, limits.connect).await?,
             None => Stream::Plain(stream),
         };
         let mut connection = Self::from_stream(stream, limits);
         if let Some(login) = &security.login {
             let began = Instant::now();
             let lifetime = secure::log_in(&connection, login, limits.connect).await?;
-            connection.stale_at = lifetime
+            connection.session_usable_until = lifetime
                 .and_then(|lifetime| began.checked_add(lifetime.mul_f64(USABLE_SESSION_FRACTION)));
         }
         Ok(connection)
@@ -223,7 +223,7 @@ impl PeerConnection {
         let (pending, waiting) = mpsc::channel(limits.in_flight_count.max(1));
         let is_broken = Arc::new(AtomicBool::new(false));
         let received_bytes = Arc::default();
-        let reader = tokio::spawn(read_answers(
+        let reader = tokio::spawn(read_responses(
             BufReader::new(reader),
             limits.response_bytes,
             waiting,
@@ -231,15 +231,15 @@ impl PeerConnection {
             Arc::clone(&received_bytes),
         ));
         Self {
-            stale_at: None,
+            session_usable_until: None,
             reader: reader.abort_handle(),
             writer: Mutex::new(Writer {
                 socket,
                 pending,
                 next_correlation_id: 0,
-                is_torn: false,
+                may_have_sent_partial_frame: false,
             }),
-            slots: Arc::new(Semaphore::new(limits.in_flight_count.max(1))),
+            in_flight_permits: Arc::new(Semaphore::new(limits.in_flight_count.max(1))),
             is_broken,
             received_bytes,
         }
@@ -253,7 +253,9 @@ impl PeerConnection {
     /// Whether the connection must be replaced, because it has failed or its SASL session is about to expire.
     pub fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Acquire)
-            || self.stale_at.is_some_and(|stale| Instant::now() >= stale)
+            || self
+                .session_usable_until
+                .is_some_and(|stale| Instant::now() >= stale)
     }
 
     /// Sends the frame that `encode` builds for a correlation id, and returns the response without its size prefix. If the future is
@@ -316,14 +318,14 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
     ) -> Result<Awaited, PeerError> {
         let not_connected = |()| PeerError::Closed(io::ErrorKind::NotConnected.into());
-        let slot = Arc::clone(&self.slots).acquire_owned().await;
+        let slot = Arc::clone(&self.in_flight_permits).acquire_owned().await;
         let slot = slot.map_err(|_| not_connected(()))?;
         let (answer, answered) = oneshot::channel();
         // Hold the lock during the write, so that the pending requests are queued in the order in which they are sent.
         let mut writer = self.writer.lock().await;
         let correlation_id = writer.take_correlation_id();
         let frame = encode(correlation_id).map_err(PeerError::Encode)?;
-        let pending = Pending {
+        let pending = PendingRequest {
             correlation_id,
             answer,
             _slot: slot,
@@ -335,11 +337,11 @@ impl PeerConnection {
     }
 
     async fn write(&self, writer: &mut Writer, frame: &Segments) -> Result<(), PeerError> {
-        if writer.is_torn {
+        if writer.may_have_sent_partial_frame {
             self.is_broken.store(true, Ordering::Release);
             return Err(PeerError::Closed(io::ErrorKind::NotConnected.into()));
         }
-        writer.is_torn = true;
+        writer.may_have_sent_partial_frame = true;
         let written = async {
             for piece in &frame.pieces {
                 // Requests never contain file ranges.
@@ -352,7 +354,7 @@ impl PeerConnection {
             self.is_broken.store(true, Ordering::Release);
             PeerError::Closed(cause)
         })?;
-        writer.is_torn = false;
+        writer.may_have_sent_partial_frame = false;
         Ok(())
     }
 }
@@ -366,19 +368,19 @@ impl Writer {
 }
 
 /// Reads responses and delivers them to the pending requests in order, until the connection ends.
-async fn read_answers(
+async fn read_responses(
     mut reader: BufReader<ReadHalf<Stream>>,
     size_max: usize,
-    mut waiting: mpsc::Receiver<Pending>,
+    mut waiting: mpsc::Receiver<PendingRequest>,
     is_broken: Arc<AtomicBool>,
     received_bytes: Arc<AtomicU64>,
 ) {
     let (mut buffer, mut made) = (BytesMut::new(), Instant::now());
     while let Some(pending) = next_pending_request(&mut reader, &mut waiting, &is_broken).await {
-        if made.elapsed() > BUFFER_LIFE {
+        if made.elapsed() > RECEIVE_BUFFER_LIFETIME {
             (buffer, made) = (BytesMut::new(), Instant::now());
         }
-        let outcome = read_answer(
+        let outcome = read_response(
             &mut reader,
             &mut buffer,
             size_max,
@@ -409,9 +411,9 @@ async fn read_answers(
 /// Without this check, the next caller would send on a dead connection, and could not know whether its request had arrived.
 async fn next_pending_request(
     reader: &mut BufReader<ReadHalf<Stream>>,
-    waiting: &mut mpsc::Receiver<Pending>,
+    waiting: &mut mpsc::Receiver<PendingRequest>,
     is_broken: &AtomicBool,
-) -> Option<Pending> {
+) -> Option<PendingRequest> {
     let is_answered = tokio::select! {
         biased;
         pending = waiting.recv() => return pending,
@@ -425,7 +427,7 @@ async fn next_pending_request(
     pending
 }
 
-async fn read_answer(
+async fn read_response(
     reader: &mut BufReader<ReadHalf<Stream>>,
     buffer: &mut BytesMut,
     size_max: usize,
@@ -434,7 +436,7 @@ async fn read_answer(
 ) -> Result<Bytes, PeerError> {
     let length = reader.read_i32().await.map_err(PeerError::Closed)?;
     let size = usize::try_from(length).ok();
-    let Some(size) = size.filter(|size| (CORRELATION_BYTES..=size_max).contains(size)) else {
+    let Some(size) = size.filter(|size| (CORRELATION_ID_BYTES..=size_max).contains(size)) else {
         return Err(PeerError::Frame { length });
     };
     while buffer.len() < size {
@@ -469,7 +471,7 @@ mod tests {
     /// After a peer restarts, the next request must not use the dead connection. The caller could not tell whether the peer had received
     /// the request.
     #[test]
-    fn the_end_of_a_connection_is_noticed_while_nobody_calls() {
+    fn an_idle_connection_breaks_on_a_close_or_on_unrequested_bytes() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()

@@ -25,7 +25,7 @@ pub const CONTROLLER_CLIENT_ID: &str = "ottla-controller";
 pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
 
 /// The timeout of `Peers::call`. It is longer than the called broker's own timeout for committing a record or a transaction marker.
-const ANSWER_WITHIN: Duration = Duration::from_secs(7);
+const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 /// The timeout of [`Peers::call_alone`].
 pub const SLOW_ANSWER_WITHIN: Duration = Duration::from_mins(1);
 /// The maximum number of concurrent [`Peers::call_alone`] calls for each address and API.
@@ -35,7 +35,7 @@ const LIMITS: PeerLimits = PeerLimits {
     in_flight_count: 64,
     response_bytes: 64 << 20,
     connect: Duration::from_secs(1),
-    unacknowledged: Some(ANSWER_WITHIN),
+    unacknowledged: Some(CALL_TIMEOUT),
 };
 
 /// Builds a request's frame for a given correlation id.
@@ -55,19 +55,19 @@ pub trait Peers: fmt::Debug + Send + Sync {
 }
 
 type Address = (String, u16);
-type Slot = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;
+type ConnectionSlot = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;
 
 /// The connections for `call_alone` to one address and API. Each of these connections carries one request at a time.
 #[derive(Debug)]
-struct Exclusive {
-    places: Arc<Semaphore>,
-    idle: Mutex<Vec<Arc<Slot>>>,
+struct ExclusiveConnections {
+    call_permits: Arc<Semaphore>,
+    idle: Mutex<Vec<Arc<ConnectionSlot>>>,
 }
 
-impl Default for Exclusive {
+impl Default for ExclusiveConnections {
     fn default() -> Self {
         Self {
-            places: Arc::new(Semaphore::new(ALONE_MAX)),
+            call_permits: Arc::new(Semaphore::new(ALONE_MAX)),
             idle: Mutex::default(),
         }
     }
@@ -78,8 +78,8 @@ impl Default for Exclusive {
 pub struct PeerPool {
     runtime: Handle,
     security: Arc<ClientSecurity>,
-    slots: Mutex<BTreeMap<(Address, ApiKey), Arc<Slot>>>,
-    exclusive: Mutex<BTreeMap<(Address, ApiKey), Arc<Exclusive>>>,
+    slots: Mutex<BTreeMap<(Address, ApiKey), Arc<ConnectionSlot>>>,
+    exclusive: Mutex<BTreeMap<(Address, ApiKey), Arc<ExclusiveConnections>>>,
 }
 
 impl PeerPool {
@@ -100,8 +100,8 @@ impl Peers for PeerPool {
         let slot = slots.entry((address.clone(), api)).or_default().clone();
         let security = self.security.clone();
         // The call runs in its own task, so that a cancelled caller cannot leave half a frame on a shared connection.
-        let calling = call(slot, address, api, security, encode, ANSWER_WITHIN);
-        Box::pin(answer_of(self.runtime.spawn(calling)))
+        let calling = call(slot, address, api, security, encode, CALL_TIMEOUT);
+        Box::pin(join_call_task(self.runtime.spawn(calling)))
     }
 
     fn call_alone(&self, address: Address, api: ApiKey, encode: Encode) -> Called {
@@ -110,8 +110,8 @@ impl Peers for PeerPool {
         let security = self.security.clone();
         let runtime = self.runtime.clone();
         Box::pin(async move {
-            let waiting = exclusive.places.clone().acquire_owned();
-            let Ok(place) = tokio::time::timeout(ANSWER_WITHIN, waiting).await else {
+            let waiting = exclusive.call_permits.clone().acquire_owned();
+            let Ok(place) = tokio::time::timeout(CALL_TIMEOUT, waiting).await else {
                 return Err(format!("it has not answered {ALONE_MAX} earlier calls yet"));
             };
             let slot = exclusive.idle.lock().pop().unwrap_or_default();
@@ -130,12 +130,12 @@ impl Peers for PeerPool {
                 drop(place);
                 answer
             });
-            answer_of(task).await
+            join_call_task(task).await
         })
     }
 }
 
-async fn answer_of(task: JoinHandle<Result<Bytes, PeerError>>) -> Result<Bytes, String> {
+async fn join_call_task(task: JoinHandle<Result<Bytes, PeerError>>) -> Result<Bytes, String> {
     let answer = task.await.map_err(|_| "this node is stopping".to_owned())?;
     answer.map_err(|error| error.to_string())
 }
@@ -152,7 +152,7 @@ fn limits(api: ApiKey) -> PeerLimits {
 }
 
 async fn call(
-    slot: Arc<Slot>,
+    slot: Arc<ConnectionSlot>,
     (host, port): Address,
     api: ApiKey,
     security: Arc<ClientSecurity>,
@@ -197,7 +197,7 @@ mod tests {
 
     /// Regression: a broker forwarded all schema registry calls over one connection, so one slow call delayed all other calls.
     #[tokio::test]
-    async fn a_call_alone_waits_for_no_other_and_its_connection_is_used_again() {
+    async fn call_alone_bypasses_a_slow_call_and_reuses_idle_connections() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let pool = PeerPool::new(Handle::current(), ClientSecurity::default());

@@ -43,9 +43,9 @@ const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
 pub(super) struct Session {
     policy: Arc<Policy>,
     client: IpAddr,
-    state: RefCell<State>,
+    state: RefCell<LoginState>,
     /// The result of the last successful login.
-    established: RefCell<Option<Established>>,
+    established: RefCell<Option<EstablishedSession>>,
     /// Whether a login must succeed before other requests are served.
     is_pending: Cell<bool>,
     /// The principal of a successful first login, or the reason for a failed login. The connection collects it with `take_login_result`.
@@ -53,7 +53,7 @@ pub(super) struct Session {
 }
 
 #[derive(Debug, Default)]
-enum State {
+enum LoginState {
     #[default]
     Idle,
     Exchanging(Login, Exchange),
@@ -66,16 +66,16 @@ struct Login {
     /// How long the session lasts before the client must re-authenticate (`connections.max.reauth.ms`). `None` means no limit.
     lifetime: Option<Duration>,
     /// Whether SASL messages arrive as bare frames without a request header, as they do after a handshake of version 0.
-    is_bare: bool,
+    uses_headerless_frames: bool,
 }
 
 #[derive(Debug)]
-struct Established {
+struct EstablishedSession {
     mechanism: Mechanism,
     principal: Arc<str>,
-    ends: Option<Instant>,
+    expires_at: Option<Instant>,
     /// When the client last began to log in again.
-    renewed: Option<Instant>,
+    reauth_started_at: Option<Instant>,
     /// The version of the user list when the session last checked that its user was not deleted. A new version triggers another check.
     users_version: Option<u64>,
 }
@@ -131,12 +131,12 @@ impl Session {
 
     /// If the login in progress is already certain to fail, returns the reason. The caller can then log the reason even if the client
     /// disconnects before the last step of the login.
-    pub(super) fn coming_refusal(&self) -> Option<Refusal> {
+    pub(super) fn predicted_login_failure(&self) -> Option<Refusal> {
         match &*self.state.borrow() {
-            State::Exchanging(login, exchange) => exchange
+            LoginState::Exchanging(login, exchange) => exchange
                 .refusal()
                 .map(|refusal| prefix_with_mechanism(login.mechanism, refusal)),
-            State::Idle => None,
+            LoginState::Idle => None,
         }
     }
 
@@ -146,16 +146,16 @@ impl Session {
     pub(super) fn intercept(self: &Rc<Self>, frame: &BytesMut) -> Option<Reply> {
         let key = frame.first_chunk().copied().map_or(-1, i16::from_be_bytes);
         let reply = match self.state.take() {
-            State::Exchanging(login, exchange) => {
+            LoginState::Exchanging(login, exchange) => {
                 self.clone().continue_login(login, exchange, frame.clone())
             }
-            State::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin_login() => {
+            LoginState::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin_login() => {
                 self.clone().handle_handshake(frame.clone())
             }
-            State::Idle if self.is_pending() => {
+            LoginState::Idle if self.is_pending() => {
                 return (key != ApiKey::ApiVersions.code()).then(|| reject_before_login(key));
             }
-            State::Idle => Reply::Close(self.reason_to_end()?),
+            LoginState::Idle => Reply::Close(self.reason_to_end()?),
         };
         Some(reply)
     }
@@ -173,18 +173,18 @@ impl Session {
             return Some(CloseReason::Refused(Refusal(reason)));
         }
         session.users_version = version;
-        let ends = session.ends?;
-        (Instant::now() >= ends).then_some(CloseReason::SessionEnded)
+        let expires_at = session.expires_at?;
+        (Instant::now() >= expires_at).then_some(CloseReason::SessionEnded)
     }
 
     /// Whether a SASL handshake may start a login. A first login always may. Re-authentication is rate-limited, and requires a session that
     /// expires. A handshake that may not start a login is treated like any other request.
     fn may_begin_login(&self) -> bool {
         self.established.borrow().as_ref().is_none_or(|session| {
-            session.ends.is_some()
-                && session
-                    .renewed
-                    .is_none_or(|renewed| renewed.elapsed() >= REAUTH_INTERVAL_MIN)
+            session.expires_at.is_some()
+                && session.reauth_started_at.is_none_or(|reauth_started_at| {
+                    reauth_started_at.elapsed() >= REAUTH_INTERVAL_MIN
+                })
         })
     }
 
@@ -212,8 +212,10 @@ impl Session {
             let error_code = match self.negotiate_mechanism(&name, asked.version == 0) {
                 Ok(login) => {
                     self.is_pending.set(true);
-                    self.state
-                        .replace(State::Exchanging(login, Exchange::begin(login.mechanism)));
+                    self.state.replace(LoginState::Exchanging(
+                        login,
+                        Exchange::begin(login.mechanism),
+                    ));
                     ErrorCode::None
                 }
                 // This listener offers no SASL mechanisms to clients. Only other nodes log in on it.
@@ -233,7 +235,11 @@ impl Session {
         })
     }
 
-    fn negotiate_mechanism(&self, name: &str, is_bare: bool) -> Result<Login, Refusal> {
+    fn negotiate_mechanism(
+        &self,
+        name: &str,
+        uses_headerless_frames: bool,
+    ) -> Result<Login, Refusal> {
         let offered = self.policy.users.offered(name);
         let (mechanism, lifetime) = offered.ok_or_else(|| {
             Refusal(format!(
@@ -242,25 +248,25 @@ impl Session {
             ))
         })?;
         if let Some(session) = &mut *self.established.borrow_mut() {
-            if session.mechanism != mechanism || is_bare {
+            if session.mechanism != mechanism || uses_headerless_frames {
                 return Err(Refusal(format!(
                     "{:?} tried to re-authenticate with a mechanism other than {}",
                     shortened(&session.principal),
                     session.mechanism
                 )));
             }
-            session.renewed = Some(Instant::now());
+            session.reauth_started_at = Some(Instant::now());
         }
         Ok(Login {
             mechanism,
             lifetime,
-            is_bare,
+            uses_headerless_frames,
         })
     }
 
     fn continue_login(self: Rc<Self>, login: Login, exchange: Exchange, frame: BytesMut) -> Reply {
         Reply::held(async move {
-            if login.is_bare {
+            if login.uses_headerless_frames {
                 let answer = self.process_sasl_message(login, exchange, &frame).await;
                 let bare = answer.and_then(|(message, _)| frame::encode_bare(&message).ok());
                 return bare.map_or(Reply::Silent, |segments| Reply::Ready(segments.into()));
@@ -345,7 +351,7 @@ impl Session {
             .await
             .and_then(|step| match step {
                 Step::Challenge(message, exchange) => {
-                    self.state.replace(State::Exchanging(login, exchange));
+                    self.state.replace(LoginState::Exchanging(login, exchange));
                     Ok((message, None))
                 }
                 Step::Done(message, identity) => Ok((message, self.establish(login, identity)?)),
@@ -368,9 +374,9 @@ impl Session {
         // Report at least 1 ms, because 0 would tell the client that the session never expires.
         let left = left.map(|left| Duration::from_millis(left.max(1).unsigned_abs()));
         let lifetime = left.into_iter().chain(login.lifetime).min();
-        let ends = lifetime.map(|lifetime| Instant::now() + lifetime.min(LIFETIME_MAX));
+        let expires_at = lifetime.map(|lifetime| Instant::now() + lifetime.min(LIFETIME_MAX));
         match &mut *self.established.borrow_mut() {
-            Some(session) if session.principal == principal => session.ends = ends,
+            Some(session) if session.principal == principal => session.expires_at = expires_at,
             Some(session) => {
                 return Err(Refusal(format!(
                     "{:?} tried to re-authenticate as a different user, {:?}",
@@ -380,11 +386,11 @@ impl Session {
             }
             none => {
                 self.login_result.replace(Some(Ok(principal.clone())));
-                *none = Some(Established {
+                *none = Some(EstablishedSession {
                     mechanism: login.mechanism,
                     principal,
-                    ends,
-                    renewed: None,
+                    expires_at,
+                    reauth_started_at: None,
                     users_version: None,
                 });
             }

@@ -14,11 +14,11 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub struct Strangers {
     count_max: usize,
-    table: RefCell<Table>,
+    table: RefCell<EvictionTable>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Table {
+pub(crate) struct EvictionTable {
     /// The connections by IP address, and then by ticket, a sequence number that is lowest for the connection that has waited longest.
     /// Dropping a sender tells its connection to close. The inner maps are never empty.
     waiting: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
@@ -29,7 +29,7 @@ pub(crate) struct Table {
 /// A guard that counts one connection against the limit on unauthenticated connections, until the guard is dropped.
 #[derive(Debug)]
 pub struct Place<'a> {
-    table: &'a RefCell<Table>,
+    table: &'a RefCell<EvictionTable>,
     address: IpAddr,
     ticket: u64,
 }
@@ -44,7 +44,7 @@ impl Strangers {
     /// for a newer connection.
     pub fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
         let mut table = self.table.borrow_mut();
-        table.make_room(self.count_max);
+        table.evict_if_full(self.count_max);
         let (sender, displaced) = oneshot::channel();
         let ticket = table.insert(address, sender);
         (
@@ -58,10 +58,10 @@ impl Strangers {
     }
 }
 
-impl Table {
+impl EvictionTable {
     /// If the table holds at least `count_max` connections, evicts the longest-waiting connection of the address with the most connections.
     /// Returns whether a connection was evicted.
-    pub(crate) fn make_room(&mut self, count_max: usize) -> bool {
+    pub(crate) fn evict_if_full(&mut self, count_max: usize) -> bool {
         if self.count < count_max {
             return false;
         }
@@ -122,7 +122,7 @@ mod tests {
     /// Regression: a connection flood from one address evicted another client in the middle of its login, because the oldest connection was
     /// evicted regardless of its address.
     #[test]
-    fn a_flood_displaces_its_own_stalled_connections() {
+    fn the_stalest_connection_of_the_busiest_address_is_evicted() {
         let strangers = Strangers::new(3);
         let (client, flood) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let mut all = [client, flood, flood].map(|address| strangers.enter(address));

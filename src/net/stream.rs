@@ -19,7 +19,7 @@ pub(super) enum Stream {
 
 impl Stream {
     /// Returns the socket if the stream is not encrypted, so that `sendfile` can be used.
-    pub(super) const fn plain(&self) -> Option<&TcpStream> {
+    pub(super) const fn plaintext_socket(&self) -> Option<&TcpStream> {
         match self {
             Self::Plain(socket) => Some(socket),
             Self::Tls(_) => None,
@@ -50,10 +50,14 @@ impl Stream {
 
     /// Call this when nothing could be read and the current frame still lacks `missing` bytes. A TLS stream then adjusts `SO_RCVLOWAT` to
     /// avoid a wake-up for each packet. A plaintext stream does nothing.
-    pub(super) fn wait_for(&mut self, missing: usize, cx: &mut Context<'_>) -> io::Result<()> {
+    pub(super) fn update_low_water_mark(
+        &mut self,
+        missing: usize,
+        cx: &mut Context<'_>,
+    ) -> io::Result<()> {
         match self {
             Self::Plain(_) => Ok(()),
-            Self::Tls(tls) => tls.wait_for(missing, cx),
+            Self::Tls(tls) => tls.update_low_water_mark(missing, cx),
         }
     }
 
@@ -135,7 +139,7 @@ mod tests {
     /// Regression: after each request, the stream read the socket a second time and found nothing. The test also checks that the stream
     /// still detects a close that arrives together with the last bytes.
     #[tokio::test]
-    async fn a_short_read_is_followed_by_another_only_if_more_has_come() {
+    async fn a_short_read_clears_readiness_but_does_not_hide_a_close() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(address).await.unwrap();

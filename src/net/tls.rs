@@ -27,7 +27,7 @@ const HANDSHAKE_READ_BYTES: usize = 4 << 10;
 /// The number of bytes read from a file at once. This is small enough for the bytes to stay in the CPU cache until they are encrypted.
 pub(super) const PIECE_BYTES: u32 = 64 << 10;
 /// The maximum number of bytes encrypted at once. It has room for `PIECE_BYTES` of file data plus a response header.
-const WRITE_BYTES: usize = PIECE_BYTES as usize + (16 << 10);
+const ENCRYPT_BYTES_MAX: usize = PIECE_BYTES as usize + (16 << 10);
 
 #[derive(Debug)]
 pub(super) struct TlsStream {
@@ -50,7 +50,7 @@ impl TlsStream {
             received: BytesMut::new(),
             low_water: LowWater::default(),
         });
-        stream.tls.set_buffer_limit(Some(WRITE_BYTES));
+        stream.tls.set_buffer_limit(Some(ENCRYPT_BYTES_MAX));
         loop {
             std::future::poll_fn(|cx| stream.poll_flush(cx)).await?;
             if !stream.tls.is_handshaking() {
@@ -59,7 +59,7 @@ impl TlsStream {
             if stream.received.is_empty() {
                 stream.received.reserve(HANDSHAKE_READ_BYTES);
                 if stream.socket.read_buf(&mut stream.received).await? == 0 {
-                    return Err(closed_early());
+                    return Err(closed_during_handshake_error());
                 }
             }
             let fed = stream.feed_rustls().inspect_err(|_| {
@@ -69,10 +69,10 @@ impl TlsStream {
                     .try_read_buf(&mut Vec::with_capacity(SMALL_BUFFER_BYTES));
             });
             if fed? == 0 {
-                return Err(closed_early());
+                return Err(closed_during_handshake_error());
             }
         }
-        keep_freed_memory();
+        raise_glibc_trim_threshold();
         let certificate = stream
             .tls
             .peer_certificates()
@@ -101,7 +101,7 @@ impl TlsStream {
         }
     }
 
-    fn has_data(&mut self) -> bool {
+    fn has_plaintext(&mut self) -> bool {
         self.tls
             .reader()
             .fill_buf()
@@ -110,7 +110,7 @@ impl TlsStream {
 
     /// Decrypts received bytes until plaintext is available. Returns whether there is plaintext or the peer has closed its side.
     fn is_readable(&mut self) -> io::Result<bool> {
-        while !self.has_data() && !self.process_records()? {
+        while !self.has_plaintext() && !self.process_records()? {
             if self.received.is_empty() {
                 return Ok(false);
             }
@@ -166,9 +166,14 @@ impl TlsStream {
         Poll::Ready(Ok(total))
     }
 
-    /// Adjusts the socket's `SO_RCVLOWAT` for a frame that still lacks `missing` bytes. See [`LowWater::wait_for`].
-    pub(super) fn wait_for(&mut self, missing: usize, cx: &mut Context<'_>) -> io::Result<()> {
-        self.low_water.wait_for(&self.socket, missing, cx)
+    /// Adjusts the socket's `SO_RCVLOWAT` for a frame that still lacks `missing` bytes. See [`LowWater::update_low_water_mark`].
+    pub(super) fn update_low_water_mark(
+        &mut self,
+        missing: usize,
+        cx: &mut Context<'_>,
+    ) -> io::Result<()> {
+        self.low_water
+            .update_low_water_mark(&self.socket, missing, cx)
     }
 
     pub(super) fn has_unsent(&self) -> bool {
@@ -206,7 +211,7 @@ impl TlsStream {
     fn try_flush(&mut self, more: bool) -> io::Result<()> {
         let socket = &self.socket;
         let mut sender =
-            Sender(|buffers: &[IoSlice<'_>]| sendfile::try_write(socket, buffers, more));
+            WriteFn(|buffers: &[IoSlice<'_>]| sendfile::try_write(socket, buffers, more));
         while self.tls.wants_write() {
             match self.tls.write_tls(&mut sender) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
@@ -226,14 +231,14 @@ impl Drop for TlsStream {
         // Write to the socket directly, because the runtime may be shutting down.
         let socket = self.socket.as_fd();
         let send = |buffers: &[IoSlice<'_>]| ottla_platform::socket::send(socket, buffers, false);
-        let _ = self.tls.write_tls(&mut Sender(send));
+        let _ = self.tls.write_tls(&mut WriteFn(send));
     }
 }
 
 /// Adapts a function to `Write`, so that rustls can send all its records in one vectored write.
-struct Sender<F>(F);
+struct WriteFn<F>(F);
 
-impl<F: FnMut(&[IoSlice<'_>]) -> io::Result<usize>> Write for Sender<F> {
+impl<F: FnMut(&[IoSlice<'_>]) -> io::Result<usize>> Write for WriteFn<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_vectored(&[IoSlice::new(bytes)])
     }
@@ -251,7 +256,7 @@ fn invalid_data_error(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-fn closed_early() -> io::Error {
+fn closed_during_handshake_error() -> io::Error {
     let reason = "the other side closed the connection during the handshake";
     io::Error::new(io::ErrorKind::UnexpectedEof, reason)
 }
@@ -264,6 +269,6 @@ fn closed_early() -> io::Error {
 ///
 /// This function allocates and frees one large block, which makes glibc raise the threshold to twice the block's size (see
 /// `M_MMAP_THRESHOLD` in mallopt(3)). Calling `mallopt` instead would disable glibc's automatic adjustment.
-fn keep_freed_memory() {
+fn raise_glibc_trim_threshold() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

@@ -312,7 +312,7 @@ impl Node {
         ));
         let systemd =
             Systemd::start(monitor.clone(), ending.owns_process).map_err(StartError::Thread)?;
-        let mut listeners = bind(&config, &ending)?;
+        let mut listeners = bind_client_listeners(&config, &ending)?;
         let mut quorum_listener = identity::bind_quorum(&config, &*disks.storage, &ending)?;
         let descriptors = descriptors::create_budget(
             &config,
@@ -720,7 +720,10 @@ fn unspecified_address() -> SocketAddr {
     SocketAddr::from(([0, 0, 0, 0], 0))
 }
 
-fn bind(config: &NodeConfig, ending: &StopRequests) -> Result<Vec<Listener>, StartError> {
+fn bind_client_listeners(
+    config: &NodeConfig,
+    ending: &StopRequests,
+) -> Result<Vec<Listener>, StartError> {
     let size = |given: Option<u32>| given.and_then(|size| usize::try_from(size).ok());
     let network = &config.network;
     let options = SocketOptions {
@@ -730,11 +733,11 @@ fn bind(config: &NodeConfig, ending: &StopRequests) -> Result<Vec<Listener>, Sta
     };
     let listeners = config.listeners.iter();
     listeners
-        .map(|listener| bind_one(listener, options, ending))
+        .map(|listener| bind_listener(listener, options, ending))
         .collect()
 }
 
-fn bind_one(
+fn bind_listener(
     listener: &ListenerConfig,
     options: SocketOptions,
     ending: &StopRequests,

@@ -45,7 +45,7 @@ use crate::task;
 
 use crate::security::{ClientSecurity, Policy};
 use application::Application;
-use bootstrap::{PeerResponse, Step, Waiting};
+use bootstrap::{BootstrapStep, PeerResponse, WaitReason};
 use hello::{Hello, PeersDigest};
 use keeper::MembershipManager;
 use transport::Peers;
@@ -66,7 +66,7 @@ pub(crate) use transport::host_port;
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a node with an empty disk waits before it creates a new cluster. If the node's cluster already exists, its members call the
 /// node at least twice in this time, which prevents the creation of a second cluster.
-const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(600);
+const CLUSTER_CREATION_DELAY: Duration = Duration::from_millis(600);
 /// How often a node that is waiting for its quorum repeats the warning about that wait.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for the calls in flight on the quorum listener.
@@ -75,12 +75,12 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 /// forwarding header. Raft's appends and snapshot chunks are smaller.
 const FRAME_BYTES: u32 = (100 << 20) + (1 << 20);
 /// The first bytes of a TLS handshake, read as a frame size. The listener must reject this size instead of waiting for that many bytes.
-const TLS_HELLO: u32 = 0x1603_0000;
-const _: () = assert!(FRAME_BYTES < TLS_HELLO);
+const TLS_HELLO_AS_FRAME_SIZE: u32 = 0x1603_0000;
+const _: () = assert!(FRAME_BYTES < TLS_HELLO_AS_FRAME_SIZE);
 const IN_FLIGHT_BYTES: usize = 64 << 20;
 /// Small calls, such as votes and heartbeats, have their own memory budget, so that snapshots and forwarded requests cannot delay an
 /// election.
-const GUARD: Guard = Guard {
+const LISTENER_GUARD: Guard = Guard {
     frame_within: Duration::from_secs(10),
     small_in_flight_bytes: Some(IN_FLIGHT_BYTES),
     silence_max: Some(Duration::from_secs(10)),
@@ -324,42 +324,46 @@ impl QuorumMember {
             is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
             peers: PeersDigest::of(&config.peers),
         };
-        let doors = ListenerState::new(me, roster.clone());
+        let listener_state = ListenerState::new(me, roster.clone());
         let limits = listener_config(config.policy.clone());
-        let visits = listener::QuorumConnectionFactory(doors.clone(), config.policy.clone());
-        let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &visits);
+        let visits =
+            listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
+        let serve = |listener| Server::start_guarded(listener, &limits, LISTENER_GUARD, &visits);
         let server = listener.map(serve).transpose()?;
         let asking = PeerPoller {
             peers: config.peers.clone(),
             connections: Peers::of(roster, &config.dialling),
-            doors: doors.clone(),
+            listener_state: listener_state.clone(),
         };
         let mut search = QuorumStartup {
             config,
-            doors,
+            listener_state,
             asking,
             seeds: joining.seeds.clone(),
             raft: None,
         };
         let raft = search.run(machine).await?;
-        let me = search.doors.hello();
+        let me = search.listener_state.hello();
         let left_behind = MovedMembers::find(&raft, &search.asking, joining.address.as_deref());
         let would_found = search.is_alone();
         let has_registry = registry.is_some();
         let keeper =
             MembershipManager::new(raft.clone(), search.asking, search.config.leaving, registry);
-        search.doors.set_membership_manager(&keeper);
+        search.listener_state.set_membership_manager(&keeper);
         let (admitted, admission) = watch::channel(Admission::Pending);
         task::spawn(keeper::log_leader_changes(raft.clone()));
-        let mut tasks = vec![task::spawn(majority::watch(raft.clone()))];
+        let mut tasks = vec![task::spawn(majority::warn_about_lost_majority(
+            raft.clone(),
+        ))];
         if server.is_some() {
             tasks.push(task::spawn(keeper.clone().run()));
             let named = joining.seeds.iter().chain(&keeper.asking.peers);
-            tasks.extend(
-                named.map(|it| {
-                    task::spawn(following::greet_if_absent(keeper.clone(), it.address()))
-                }),
-            );
+            tasks.extend(named.map(|it| {
+                task::spawn(following::announce_cluster_to_non_member(
+                    keeper.clone(),
+                    it.address(),
+                ))
+            }));
             tasks.push(task::spawn(following::run(
                 keeper.clone(),
                 search.config.identity,
@@ -372,7 +376,7 @@ impl QuorumMember {
         Ok(Self {
             raft,
             cluster: me.cluster.unwrap_or_default(),
-            door: BrokerDoor(search.doors),
+            door: BrokerDoor(search.listener_state),
             left_behind,
             server,
             quorum: me.quorum().unwrap_or_default(),
@@ -401,13 +405,13 @@ impl QuorumMember {
 struct PeerPoller {
     peers: Vec<Peer>,
     connections: Peers,
-    doors: ListenerState,
+    listener_state: ListenerState,
 }
 
 impl PeerPoller {
     /// Requests a `Hello` from all peers concurrently. For the peer with this node's id, the local `Hello` is used without a call.
-    async fn ask_all(&self) -> Vec<PeerResponse> {
-        let me = self.doors.hello();
+    async fn request_hellos(&self) -> Vec<PeerResponse> {
+        let me = self.listener_state.hello();
         let mut asking = tokio::task::JoinSet::new();
         for (at, peer) in self.peers.iter().cloned().enumerate() {
             let peers = self.connections.clone();
@@ -418,7 +422,7 @@ impl PeerPoller {
                 };
                 match &hello {
                     Ok(hello) if peer.id.is_none() => {
-                        peers.found(node_id(hello.node), &peer.address());
+                        peers.record_peer_address(node_id(hello.node), &peer.address());
                         if (hello.node, hello.directory) == (me.node, me.directory) {
                             peers.roster().set_address(peer.address());
                         }
@@ -439,7 +443,7 @@ impl PeerPoller {
 /// The state of a starting node while it finds or creates its quorum.
 struct QuorumStartup {
     config: QuorumConfig,
-    doors: ListenerState,
+    listener_state: ListenerState,
     asking: PeerPoller,
     /// The addresses of `--join`.
     seeds: Vec<Peer>,
@@ -450,21 +454,21 @@ impl QuorumStartup {
     async fn run(&mut self, machine: impl StateMachine) -> Result<Raft, QuorumError> {
         let mut machine = Some(machine);
         let mut said = ThrottledWarning::default();
-        let me = self.doors.hello();
+        let me = self.listener_state.hello();
         let (is_alone, dir) = (self.is_alone(), self.config.log_dir.clone());
         if me.is_initialized && is_alone {
             return Err(QuorumError::LogElsewhere { dir });
         }
         if let Some(cluster) = me.cluster {
             if me.incarnation.is_some() {
-                self.begin_imported().await?;
+                self.bootstrap_after_import().await?;
             }
             self.repair_log().await?;
             let raft = self.open((cluster, me.incarnation), &mut machine).await?;
             if raft.is_initialized().await? {
                 return Ok(raft);
             }
-            match (self.doors.hello().is_initialized, is_alone) {
+            match (self.listener_state.hello().is_initialized, is_alone) {
                 (true, true) => return Err(QuorumError::LogLost { dir }),
                 (true, false) => return Ok(raft),
                 (false, _) => {}
@@ -478,28 +482,30 @@ impl QuorumStartup {
         let started = tokio::time::Instant::now();
         loop {
             let is_early =
-                !self.asking.peers.is_empty() && started.elapsed() < LISTEN_BEFORE_FOUNDING;
+                !self.asking.peers.is_empty() && started.elapsed() < CLUSTER_CREATION_DELAY;
             let (asked, step) = self.next_step().await;
             match step {
-                Step::Initialize { .. } if is_early => tokio::time::sleep(PEER_POLL_INTERVAL).await,
-                Step::Wait(waiting) => {
+                BootstrapStep::Initialize { .. } if is_early => {
+                    tokio::time::sleep(PEER_POLL_INTERVAL).await
+                }
+                BootstrapStep::Wait(waiting) => {
                     said.warn(waiting.to_string());
                     tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
                 // A peer reports an incarnation id, so the cluster was recovered, restored or imported. That peer's id may be outdated, so
                 // get the current id from the quorum's leader.
-                Step::Join { .. }
+                BootstrapStep::Join { .. }
                     if asked
                         .iter()
                         .any(|it| it.hello.is_some_and(|it| it.incarnation.is_some())) =>
                 {
                     return self.join(&self.asking.peers.clone(), &mut machine).await;
                 }
-                Step::Join { cluster } => {
+                BootstrapStep::Join { cluster } => {
                     tracing::info!(cluster = %ottla_storage::LogId::new(cluster), "joining the quorum of an existing cluster");
                     return self.open((cluster, None), &mut machine).await;
                 }
-                Step::Initialize { cluster, members } => {
+                BootstrapStep::Initialize { cluster, members } => {
                     let cluster = cluster.unwrap_or_else(|| self.config.identity.new_cluster());
                     let raft = self.open((cluster, None), &mut machine).await?;
                     let members = members.into_iter().map(|(node, founder)| {
@@ -514,23 +520,26 @@ impl QuorumStartup {
     }
 
     /// Requests a `Hello` from all peers, and decides from the responses whether this node waits, joins a cluster or creates a cluster.
-    async fn next_step(&self) -> (Vec<PeerResponse>, Step) {
-        let asked = self.asking.ask_all().await;
-        if let Some(peers) = bootstrap::found(&asked) {
-            self.doors.set_peers(PeersDigest::of(&peers));
+    async fn next_step(&self) -> (Vec<PeerResponse>, BootstrapStep) {
+        let asked = self.asking.request_hellos().await;
+        if let Some(peers) = bootstrap::peers_with_ids(&asked) {
+            self.listener_state
+                .set_peers_digest(PeersDigest::of(&peers));
         }
         let step = match (
-            bootstrap::decide(&self.doors.hello(), &asked),
-            self.doors.calling_member(),
+            bootstrap::decide(&self.listener_state.hello(), &asked),
+            self.listener_state.calling_member(),
         ) {
             (
-                Step::Initialize { .. }
-                | Step::Wait(Waiting::Silent(_) | Waiting::Unnamed(_) | Waiting::Lowest(_)),
+                BootstrapStep::Initialize { .. }
+                | BootstrapStep::Wait(
+                    WaitReason::Silent(_) | WaitReason::Unnamed(_) | WaitReason::Lowest(_),
+                ),
                 Some((node, address)),
-            ) => Step::Wait(Waiting::Called(node, address)),
+            ) => BootstrapStep::Wait(WaitReason::Called(node, address)),
             (step, _) => step,
         };
-        (asked, self.unless_ambiguous(step).await)
+        (asked, self.postpone_if_ambiguous(step).await)
     }
 
     /// Whether this node is configured to run alone: it has no `--join`, and `--peers` has at most one entry.
@@ -540,7 +549,7 @@ impl QuorumStartup {
 
     /// Waits until a leader of this node's own cluster answers at the addresses of `--join`.
     async fn await_leader_at_seeds(&self) {
-        let me = self.doors.hello();
+        let me = self.listener_state.hello();
         let connections = &self.asking.connections;
         joining::apply_until_granted(connections, &self.seeds, Some(&me), &Application::Cluster)
             .await;
@@ -552,7 +561,7 @@ impl QuorumStartup {
         seeds: &[Peer],
         machine: &mut Option<impl StateMachine>,
     ) -> Result<Raft, QuorumError> {
-        let me = self.doors.hello();
+        let me = self.listener_state.hello();
         let me = Some(&me).filter(|me| me.cluster.is_some());
         let found = joining::apply_until_granted(
             &self.asking.connections,
@@ -571,11 +580,11 @@ impl QuorumStartup {
 
     /// Returns `step`, but turns `Initialize` into `Wait` if a peer without a configured id has a host name with several addresses. A
     /// different machine could answer each call to such a peer.
-    async fn unless_ambiguous(&self, step: Step) -> Step {
-        if matches!(step, Step::Initialize { .. }) {
+    async fn postpone_if_ambiguous(&self, step: BootstrapStep) -> BootstrapStep {
+        if matches!(step, BootstrapStep::Initialize { .. }) {
             for peer in self.asking.peers.iter().filter(|peer| peer.id.is_none()) {
                 if has_several_addresses(peer).await {
-                    return Step::Wait(Waiting::Ambiguous(peer.clone()));
+                    return BootstrapStep::Wait(WaitReason::Ambiguous(peer.clone()));
                 }
             }
         }
@@ -601,7 +610,7 @@ impl QuorumStartup {
         let config = RaftConfig::new(
             ClusterId(*incarnation.unwrap_or(cluster).as_bytes()),
             node_id(self.config.node),
-            DirectoryId(*self.doors.hello().directory.as_bytes()),
+            DirectoryId(*self.listener_state.hello().directory.as_bytes()),
         );
         let (disk, dir) = (self.config.disk.clone(), self.config.log_dir.clone());
         let machine = machine.take();
@@ -619,14 +628,17 @@ impl QuorumStartup {
             .identity
             .note_quorum_log()
             .map_err(QuorumError::Bind)?;
-        self.doors.set_cluster(cluster, incarnation);
+        self.listener_state.set_cluster(cluster, incarnation);
         if self.config.identity.voter().is_some() {
             // A replacement voter id means that this node has lost an earlier log. Tell the peers that the quorum already exists, so that
             // the cluster is not created a second time even if all nodes have lost their logs.
-            self.doors.set_initialized();
+            self.listener_state.set_initialized();
         }
-        self.asking.connections.roster().follow(&raft.metrics());
-        self.doors.open(raft.clone());
+        self.asking
+            .connections
+            .roster()
+            .update_from_membership(&raft.metrics());
+        self.listener_state.open(raft.clone());
         self.raft = Some(raft.clone());
         Ok(raft)
     }

@@ -25,9 +25,9 @@ use crate::{
 struct Script {
     started: Mutex<Vec<Vec<u8>>>,
     started_bytes: AtomicUsize,
-    go: Notify,
+    finish_waiting: Notify,
     file: Mutex<Option<FileSlice>>,
-    long_answer: Mutex<usize>,
+    long_response_bytes: Mutex<usize>,
     kept: Mutex<Vec<Holding>>,
     gate: Mutex<()>,
 }
@@ -100,7 +100,7 @@ impl Service for Echo {
                 source: DecodeError::LeftOver { at: 9, left: 1 },
             }),
             Some(b'l') => {
-                let size = *script.long_answer.lock();
+                let size = *script.long_response_bytes.lock();
                 Reply::Ready(response(&vec![b'l'; size]))
             }
             Some(b'f') => {
@@ -115,11 +115,11 @@ impl Service for Echo {
                 Reply::Ready(response(&frame))
             }
             Some(b'w') => Reply::waiting(async move {
-                script.go.notified().await;
+                script.finish_waiting.notified().await;
                 Reply::Ready(response(&frame))
             }),
             Some(b'h') => Reply::held(async move {
-                script.go.notified().await;
+                script.finish_waiting.notified().await;
                 Reply::Ready(response(&frame))
             }),
             _ => Reply::Ready(response(&frame)),
@@ -128,9 +128,9 @@ impl Service for Echo {
 }
 
 #[derive(Clone)]
-struct Start(Arc<Script>);
+struct EchoFactory(Arc<Script>);
 
-impl CoreStart for Start {
+impl CoreStart for EchoFactory {
     type Service = Echo;
 
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Echo> {
@@ -156,17 +156,20 @@ fn bind(address: SocketAddr) -> Result<Listener, StartError> {
     Listener::bind("TEST".to_owned(), address, options)
 }
 
-struct Node {
+struct TestServer {
     server: Option<Server>,
     script: Arc<Script>,
 }
 
-impl Node {
+impl TestServer {
     fn start(connection: ConnectionLimits) -> Self {
-        Self::start_with(connection, 100)
+        Self::start_with_connection_limit(connection, 100)
     }
 
-    fn start_with(connection: ConnectionLimits, connection_count_max: usize) -> Self {
+    fn start_with_connection_limit(
+        connection: ConnectionLimits,
+        connection_count_max: usize,
+    ) -> Self {
         Self::start_guarded(connection, connection_count_max, Guard::default())
     }
 
@@ -186,7 +189,7 @@ impl Node {
         let script = Arc::new(Script::default());
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let server =
-            Server::start_guarded(listener, &config, guard, &Start(script.clone())).unwrap();
+            Server::start_guarded(listener, &config, guard, &EchoFactory(script.clone())).unwrap();
         Self {
             server: Some(server),
             script,
@@ -212,7 +215,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for TestServer {
     fn drop(&mut self) {
         if let Some(server) = self.server.take() {
             server.stop();
@@ -258,11 +261,11 @@ fn read_to_end(client: &mut Client) -> Vec<u8> {
 /// Invariant W2: responses are sent in the order of the requests, even if a later request completes first.
 #[test]
 fn answers_come_in_the_order_of_the_requests() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frames(&["w1", "a2", "a3"])).unwrap();
     node.wait_until("all three started", |script| script.started().len() == 3);
-    node.script.go.notify_one();
+    node.script.finish_waiting.notify_one();
     let answers: Vec<_> = (0..3).map(|_| read_text(&mut client)).collect();
     assert_eq!(answers, ["w1", "a2", "a3"]);
 }
@@ -271,7 +274,7 @@ fn answers_come_in_the_order_of_the_requests() {
 /// its partition's queue after the request has been answered.
 #[test]
 fn retained_request_bytes_count_after_the_response() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     let mut request = vec![b'k'; 700_000];
     client.write_all(&frame(&request)).unwrap();
@@ -290,20 +293,20 @@ fn retained_request_bytes_count_after_the_response() {
 
 #[test]
 fn a_held_request_holds_back_the_start_of_later_ones() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frames(&["h1", "a2"])).unwrap();
     node.wait_until("the first started", |script| script.started().len() == 1);
     std::thread::park_timeout(Duration::from_millis(50));
     assert_eq!(node.script.started().len(), 1);
-    node.script.go.notify_one();
+    node.script.finish_waiting.notify_one();
     assert_eq!(read_text(&mut client), "h1");
     assert_eq!(read_text(&mut client), "a2");
 }
 
 #[test]
 fn a_silent_reply_sends_no_response() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     client
         .write_all(&frames(&["01", "a2", "03", "a4"]))
@@ -314,8 +317,8 @@ fn a_silent_reply_sends_no_response() {
 
 /// Requests without a response (`acks=0`) are processed even if the client disconnects right after sending them.
 #[test]
-fn unanswered_requests_before_the_end_of_the_stream_are_started() {
-    let node = Node::start(limits());
+fn requests_sent_just_before_a_disconnect_are_started() {
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     let many: Vec<_> = (0..100).map(|n| format!("0{n}")).collect();
     let many: Vec<_> = many.iter().map(String::as_str).collect();
@@ -326,7 +329,7 @@ fn unanswered_requests_before_the_end_of_the_stream_are_started() {
 
 #[test]
 fn a_close_answers_earlier_requests_and_starts_no_later_ones() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frames(&["a1", "x2", "a3"])).unwrap();
     assert_eq!(read_to_end(&mut client), frame(b"a1"));
@@ -334,8 +337,8 @@ fn a_close_answers_earlier_requests_and_starts_no_later_ones() {
 }
 
 #[test]
-fn a_frame_above_the_limit_closes_the_connection_after_what_precedes() {
-    let node = Node::start(limits());
+fn an_oversized_frame_closes_the_connection_after_earlier_responses() {
+    let node = TestServer::start(limits());
     for size in [(8_u32 << 20) + 1, u32::MAX, 0x8000_0000] {
         let mut client = node.connect();
         client.write_all(&frame(b"a1")).unwrap();
@@ -346,7 +349,7 @@ fn a_frame_above_the_limit_closes_the_connection_after_what_precedes() {
 
 #[test]
 fn a_truncated_frame_is_not_started() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     let whole = frame(b"a truncated one");
     client.write_all(&whole[..10]).unwrap();
@@ -357,7 +360,7 @@ fn a_truncated_frame_is_not_started() {
 
 #[test]
 fn a_frame_that_comes_byte_by_byte_is_answered() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     client.set_nodelay(true).unwrap();
     for byte in frame(b"slow") {
@@ -369,7 +372,7 @@ fn a_frame_that_comes_byte_by_byte_is_answered() {
 /// Consecutive frames arrive intact, for sizes just below and above each buffer size.
 #[test]
 fn frames_longer_than_a_buffer_come_through_whole() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     let sizes = [
         1,
@@ -386,19 +389,21 @@ fn frames_longer_than_a_buffer_come_through_whole() {
     let mut writer = client.try_clone().unwrap();
     let sender = std::thread::spawn(move || {
         for (salt, size) in sizes.into_iter().enumerate() {
-            writer.write_all(&frame(&body(salt, size))).unwrap();
+            writer
+                .write_all(&frame(&patterned_body(salt, size)))
+                .unwrap();
         }
     });
     for (salt, size) in sizes.into_iter().enumerate() {
         assert!(
-            read_frame(&mut client) == body(salt, size),
+            read_frame(&mut client) == patterned_body(salt, size),
             "frame {salt} of {size} bytes"
         );
     }
     sender.join().unwrap();
 }
 
-fn body(salt: usize, size: usize) -> Vec<u8> {
+fn patterned_body(salt: usize, size: usize) -> Vec<u8> {
     (0..size)
         .map(|index| b'A' + u8::try_from((index * 7 + salt) % 26).unwrap())
         .collect()
@@ -406,14 +411,16 @@ fn body(salt: usize, size: usize) -> Vec<u8> {
 
 /// The server stops reading from a client that does not read its responses, but drops no request.
 #[test]
-fn a_client_that_does_not_read_is_not_read_from() {
-    let node = Node::start(limits());
+fn reading_pauses_while_the_client_does_not_read_its_responses() {
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     let mut writer = client.try_clone().unwrap();
     let count = 200;
     let sender = std::thread::spawn(move || {
         for salt in 0..count {
-            writer.write_all(&frame(&body(salt, 256 << 10))).unwrap();
+            writer
+                .write_all(&frame(&patterned_body(salt, 256 << 10)))
+                .unwrap();
         }
     });
     node.wait_until("the first started", |script| !script.started().is_empty());
@@ -428,7 +435,7 @@ fn a_client_that_does_not_read_is_not_read_from() {
     assert!(last < 30 << 20, "{last} bytes were started");
     for salt in 0..count {
         assert!(
-            read_frame(&mut client) == body(salt, 256 << 10),
+            read_frame(&mut client) == patterned_body(salt, 256 << 10),
             "answer {salt}"
         );
     }
@@ -438,8 +445,8 @@ fn a_client_that_does_not_read_is_not_read_from() {
 /// Unsent responses count as requests in flight, so back-pressure also stops small requests with large responses.
 #[test]
 fn answers_that_nobody_reads_are_bounded_in_count() {
-    let node = Node::start(limits());
-    *node.script.long_answer.lock() = 4 << 20;
+    let node = TestServer::start(limits());
+    *node.script.long_response_bytes.lock() = 4 << 20;
     let mut client = node.connect();
     let many = ["l"; 50];
     client.write_all(&frames(&many)).unwrap();
@@ -456,7 +463,7 @@ fn answers_that_nobody_reads_are_bounded_in_count() {
 /// Regression: one client had a hundred requests in flight, and the other clients on its core waited until all were answered.
 #[test]
 fn a_client_with_many_requests_lets_others_have_their_turn() {
-    let node = Node::start(ConnectionLimits {
+    let node = TestServer::start(ConnectionLimits {
         in_flight_count: 100,
         ..limits()
     });
@@ -484,19 +491,21 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
 /// Regression: clients that announced large frames and sent almost none of their bytes used up the whole memory budget.
 #[test]
 fn a_partial_frame_is_charged_by_its_received_bytes() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let stalled: Vec<_> = (0..20)
         .map(|_| {
             let mut client = node.connect();
             client.write_all(&(1_u32 << 20).to_be_bytes()).unwrap();
-            client.write_all(&body(0, 100)).unwrap();
+            client.write_all(&patterned_body(0, 100)).unwrap();
             client
         })
         .collect();
     let mut client = node.connect();
     for salt in 0..5 {
-        client.write_all(&frame(&body(salt, 900 << 10))).unwrap();
-        assert!(read_frame(&mut client) == body(salt, 900 << 10));
+        client
+            .write_all(&frame(&patterned_body(salt, 900 << 10)))
+            .unwrap();
+        assert!(read_frame(&mut client) == patterned_body(salt, 900 << 10));
     }
     drop(stalled);
 }
@@ -504,11 +513,11 @@ fn a_partial_frame_is_charged_by_its_received_bytes() {
 /// Partly received frames fill the whole budget, and all of them must still complete.
 #[test]
 fn partial_frames_that_fill_the_budget_still_complete() {
-    let node = Node::start(ConnectionLimits {
+    let node = TestServer::start(ConnectionLimits {
         in_flight_bytes: 8 << 20,
         ..limits()
     });
-    let whole = frame(&body(0, 1 << 20));
+    let whole = frame(&patterned_body(0, 1 << 20));
     let mut clients: Vec<_> = (0..7).map(|_| node.connect()).collect();
     for client in &mut clients {
         client.write_all(&whole[..700 << 10]).unwrap();
@@ -517,7 +526,7 @@ fn partial_frames_that_fill_the_budget_still_complete() {
         for client in &mut clients {
             scope.spawn(|| {
                 client.write_all(&whole[700 << 10..]).unwrap();
-                assert!(read_frame(client) == whole[SIZE_BYTES..]);
+                assert!(read_frame(client) == whole[SIZE_PREFIX_BYTES..]);
             });
         }
     });
@@ -526,11 +535,11 @@ fn partial_frames_that_fill_the_budget_still_complete() {
 /// A limit on the number of requests is not enough, because a few small requests can have very large responses.
 #[test]
 fn answers_that_nobody_reads_are_bounded_in_bytes() {
-    let node = Node::start(ConnectionLimits {
+    let node = TestServer::start(ConnectionLimits {
         in_flight_count: 100,
         ..limits()
     });
-    *node.script.long_answer.lock() = 2 << 20;
+    *node.script.long_response_bytes.lock() = 2 << 20;
     let mut client = node.connect();
     client.write_all(&frames(&["l"; 50])).unwrap();
     node.wait_until("the first started", |script| !script.started().is_empty());
@@ -545,7 +554,7 @@ fn answers_that_nobody_reads_are_bounded_in_bytes() {
 
 #[test]
 fn requests_in_flight_are_bounded_in_count() {
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     let many = ["w"; 10];
     client.write_all(&frames(&many)).unwrap();
@@ -553,14 +562,14 @@ fn requests_in_flight_are_bounded_in_count() {
     std::thread::park_timeout(Duration::from_millis(50));
     assert_eq!(node.script.started().len(), 4);
     for _ in 0..10 {
-        node.script.go.notify_one();
+        node.script.finish_waiting.notify_one();
         assert_eq!(read_text(&mut client), "w");
     }
 }
 
 #[test]
 fn an_idle_connection_is_closed() {
-    let node = Node::start(ConnectionLimits {
+    let node = TestServer::start(ConnectionLimits {
         idle: Duration::from_secs(1),
         ..limits()
     });
@@ -577,14 +586,16 @@ fn a_stalled_frame_releases_its_memory() {
         frame_within: Duration::from_millis(500),
         ..Guard::default()
     };
-    let node = Node::start_guarded(limits(), 100, guard);
+    let node = TestServer::start_guarded(limits(), 100, guard);
     let mut stalled = node.connect();
     stalled.write_all(&frame(b"a1")).unwrap();
     stalled.write_all(&(8_u32 << 20).to_be_bytes()).unwrap();
     assert_eq!(read_text(&mut stalled), "a1");
     let mut client = node.connect();
-    client.write_all(&frame(&body(1, 100 << 10))).unwrap();
-    assert!(read_frame(&mut client) == body(1, 100 << 10));
+    client
+        .write_all(&frame(&patterned_body(1, 100 << 10)))
+        .unwrap();
+    assert!(read_frame(&mut client) == patterned_body(1, 100 << 10));
     assert_eq!(read_to_end(&mut stalled), b"");
 }
 
@@ -595,21 +606,23 @@ fn small_frames_have_a_separate_memory_budget() {
         small_in_flight_bytes: Some(1 << 20),
         ..Guard::default()
     };
-    let node = Node::start_guarded(limits(), 100, guard);
+    let node = TestServer::start_guarded(limits(), 100, guard);
     let mut large = node.connect();
     large.write_all(&frame(b"a1")).unwrap();
     large.write_all(&(8_u32 << 20).to_be_bytes()).unwrap();
     assert_eq!(read_text(&mut large), "a1");
     let mut client = node.connect();
     for size in [1, SMALL_BUFFER_BYTES] {
-        client.write_all(&frame(&body(size, size))).unwrap();
-        assert!(read_frame(&mut client) == body(size, size));
+        client
+            .write_all(&frame(&patterned_body(size, size)))
+            .unwrap();
+        assert!(read_frame(&mut client) == patterned_body(size, size));
     }
 }
 
 #[test]
 fn connections_above_the_limit_are_refused() {
-    let node = Node::start_with(limits(), 2);
+    let node = TestServer::start_with_connection_limit(limits(), 2);
     let mut first = node.connect();
     let mut second = node.connect();
     for client in [&mut first, &mut second] {
@@ -625,15 +638,15 @@ fn connections_above_the_limit_are_refused() {
 }
 
 #[test]
-fn stopping_finishes_what_is_in_flight() {
-    let mut node = Node::start(limits());
+fn a_shutdown_answers_the_requests_in_flight() {
+    let mut node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frame(b"w1")).unwrap();
     node.wait_until("it started", |script| script.started().len() == 1);
     let server = node.server.take().unwrap();
     let stopping = std::thread::spawn(move || server.stop());
     std::thread::park_timeout(Duration::from_millis(30));
-    node.script.go.notify_one();
+    node.script.finish_waiting.notify_one();
     assert_eq!(read_to_end(&mut client), frame(b"w1"));
     stopping.join().unwrap();
 }
@@ -650,10 +663,10 @@ fn a_port_in_use_is_an_error_at_start() {
 fn file_ranges_are_sent_as_they_are() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("segment");
-    let content = body(3, 5 << 20);
+    let content = patterned_body(3, 5 << 20);
     std::fs::write(&path, &content).unwrap();
     let file = Arc::new(WholeFile(StdFs.open(&path, OpenMode::Read).unwrap()));
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let mut client = node.connect();
     for (position, len) in [
         (0, 1),
@@ -686,7 +699,7 @@ fn an_idle_core_holds_no_file() {
     let path = dir.path().join("segment");
     std::fs::write(&path, "records").unwrap();
     let file = Arc::new(WholeFile(StdFs.open(&path, OpenMode::Read).unwrap()));
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     let slice = FileSlice {
         file: file.clone(),
         position: 0,
@@ -705,9 +718,9 @@ fn an_idle_core_holds_no_file() {
 fn a_file_that_is_too_short_closes_the_connection() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("segment");
-    std::fs::write(&path, body(0, 100_000)).unwrap();
+    std::fs::write(&path, patterned_body(0, 100_000)).unwrap();
     let file = Arc::new(WholeFile(StdFs.open(&path, OpenMode::Read).unwrap()));
-    let node = Node::start(limits());
+    let node = TestServer::start(limits());
     for len in [1000, 90_000] {
         let slice = FileSlice {
             file: file.clone(),
@@ -724,11 +737,11 @@ fn a_file_that_is_too_short_closes_the_connection() {
 
 #[test]
 fn a_closing_connection_whose_client_never_reads_ends_when_idle() {
-    let node = Node::start(ConnectionLimits {
+    let node = TestServer::start(ConnectionLimits {
         idle: Duration::from_secs(1),
         ..limits()
     });
-    *node.script.long_answer.lock() = 900_000;
+    *node.script.long_response_bytes.lock() = 900_000;
     let mut client = node.connect();
     client.write_all(&frames(&["l", "x"])).unwrap();
     node.wait_until("both started", |script| script.started().len() == 2);
@@ -737,7 +750,7 @@ fn a_closing_connection_whose_client_never_reads_ends_when_idle() {
 }
 
 #[test]
-fn a_stalled_small_frame_gives_way_to_one_that_waits() {
+fn a_stalled_small_frame_is_dropped_early_if_another_waits_for_memory() {
     let guard = Guard {
         small_in_flight_bytes: Some(100),
         // This timeout is longer than the client's read timeout. So the test passes only if the server closes `stalled` early, because
@@ -745,7 +758,7 @@ fn a_stalled_small_frame_gives_way_to_one_that_waits() {
         frame_within: Duration::from_secs(24),
         ..Guard::default()
     };
-    let node = Node::start_guarded(limits(), 100, guard);
+    let node = TestServer::start_guarded(limits(), 100, guard);
     let mut stalled = node.connect();
     let mut bytes = frame(b"a1");
     bytes.extend(98_u32.to_be_bytes());

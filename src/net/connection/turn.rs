@@ -10,19 +10,19 @@ use ottla_wire::api::ApiKey;
 use tokio::time::Instant;
 
 use super::TURN_TIME;
-use crate::stopwatch::Lap;
+use crate::stopwatch::HandlerRun;
 
 pub(super) struct Turn {
     began: Instant,
     /// The longest single call of a request handler in this turn. If that call took at least half of the turn, telemetry names its API.
-    longest: Cell<Option<Lap>>,
+    longest_handler_run: Cell<Option<HandlerRun>>,
 }
 
 impl Turn {
     pub(super) fn begin() -> Self {
         Self {
             began: Instant::now(),
-            longest: Cell::new(None),
+            longest_handler_run: Cell::new(None),
         }
     }
 
@@ -30,16 +30,23 @@ impl Turn {
         self.began.elapsed() >= TURN_TIME
     }
 
-    pub(super) fn record_handler_run(&self, lap: Lap) {
-        if self.longest.get().is_none_or(|it| lap.time > it.time) {
-            self.longest.set(Some(lap));
+    pub(super) fn record_handler_run(&self, lap: HandlerRun) {
+        if self
+            .longest_handler_run
+            .get()
+            .is_none_or(|it| lap.time > it.time)
+        {
+            self.longest_handler_run.set(Some(lap));
         }
     }
 
     pub(super) fn end(self, client_id: Option<&str>) {
         let time = self.began.elapsed();
         let cause = fmt::from_fn(|f| {
-            let main_part = self.longest.get().filter(|lap| lap.time >= time / 2);
+            let main_part = self
+                .longest_handler_run
+                .get()
+                .filter(|lap| lap.time >= time / 2);
             match main_part.and_then(|lap| ApiKey::from_code(lap.api_key)) {
                 Some(api) => write!(f, "a {api} request")?,
                 None => f.write_str("reading and writing the connection")?,

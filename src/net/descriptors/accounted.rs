@@ -18,19 +18,19 @@ use crate::reply::{CloseReason, Holding, Reply, Served, Service};
 pub(crate) struct AccountedService<S> {
     service: S,
     /// Accounts for the connection's file descriptor. `None` on a listener that is not part of a node.
-    pass: Option<Rc<RefCell<DescriptorGuard>>>,
-    is_settled: Cell<bool>,
+    descriptor: Option<Rc<RefCell<DescriptorGuard>>>,
+    has_seen_first_request: Cell<bool>,
     principal: Option<Arc<str>>,
     /// The client id of a request that arrived before the login.
     early_client_id: Cell<Option<String>>,
 }
 
 impl<S: Service> AccountedService<S> {
-    pub(crate) fn new(service: S, pass: Option<DescriptorGuard>) -> Self {
+    pub(crate) fn new(service: S, descriptor: Option<DescriptorGuard>) -> Self {
         Self {
             service,
-            pass: pass.map(|pass| Rc::new(RefCell::new(pass))),
-            is_settled: Cell::new(false),
+            descriptor: descriptor.map(|descriptor| Rc::new(RefCell::new(descriptor))),
+            has_seen_first_request: Cell::new(false),
             principal: None,
             early_client_id: Cell::new(None),
         }
@@ -39,29 +39,33 @@ impl<S: Service> AccountedService<S> {
     /// Resolves if this connection must close to free its file descriptor for a newer connection. This can happen only before this
     /// connection's first request.
     pub(crate) fn displaced(&self) -> impl Future<Output = ()> + use<S> {
-        let pass = self.pass.clone();
+        let descriptor = self.descriptor.clone();
         async move {
-            let receiver = pass
+            let receiver = descriptor
                 .as_ref()
                 .and_then(|it| it.borrow_mut().displaced.take());
             if let Some(receiver) = receiver {
                 let _ = receiver.await;
             }
-            if !pass.as_ref().is_some_and(|it| it.borrow().is_in_lobby()) {
+            if !descriptor
+                .as_ref()
+                .is_some_and(|it| it.borrow().is_in_lobby())
+            {
                 std::future::pending::<()>().await;
             }
         }
     }
 
     fn charge_connection(&self, first_frame: &[u8]) -> Result<(), Refusal> {
-        let Some(pass) = &self.pass else {
+        let Some(descriptor) = &self.descriptor else {
             return Ok(());
         };
         let principal = self.principal.as_deref().unwrap_or(principal::ANONYMOUS);
         let client_id = client_id(first_frame).unwrap_or_default();
         let is_private_call = PrivateRequest::decode(first_frame).is_ok();
         let caller = Caller::of(principal, &client_id, is_private_call);
-        pass.borrow_mut()
+        descriptor
+            .borrow_mut()
             .charge_to_caller(caller, principal, &client_id)
     }
 }
@@ -74,7 +78,7 @@ impl<S: Service> Service for AccountedService<S> {
     }
 
     fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
-        let is_first = !self.is_settled.replace(true);
+        let is_first = !self.has_seen_first_request.replace(true);
         if is_first && let Err(refusal) = self.charge_connection(&frame) {
             return Reply::Close(CloseReason::NoRoom(refusal));
         }
@@ -86,9 +90,14 @@ impl<S: Service> Service for AccountedService<S> {
     }
 
     fn authenticated(&mut self, principal: Arc<str>) {
-        if let Some(pass) = self.pass.as_ref().filter(|_| !self.is_settled.get()) {
+        if let Some(descriptor) = self
+            .descriptor
+            .as_ref()
+            .filter(|_| !self.has_seen_first_request.get())
+        {
             let client_id = self.early_client_id.take().unwrap_or_default();
-            pass.borrow_mut()
+            descriptor
+                .borrow_mut()
                 .charge_to_principal(&principal, &client_id);
         }
         self.principal = Some(principal.clone());

@@ -11,29 +11,29 @@ use ottla_platform::sync::{Condvar, Mutex};
 use ottla_telemetry::counters::Counter;
 use tokio::sync::oneshot;
 
-use crate::strangers::Table;
+use crate::strangers::EvictionTable;
 
 /// How long the listener waits for a core to close a connection that was evicted from the full lobby. The wait is limited, so that a
 /// hanging core cannot stop the listener.
-const CLOSED_WITHIN: Duration = Duration::from_millis(100);
+const DISPLACED_CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct Lobby {
     sockets_max: usize,
     state: Mutex<State>,
-    left: Condvar,
+    socket_released: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    waiting: Table,
+    waiting: EvictionTable,
     /// The number of the lobby's open sockets. This includes connections that were evicted from `waiting`, but are not closed yet.
     sockets: usize,
 }
 
 /// A guard that keeps one connection in the lobby until it is dropped.
 #[derive(Debug)]
-pub(super) struct Ticket {
+pub(super) struct LobbyTicket {
     lobby: Arc<Lobby>,
     address: IpAddr,
     number: u64,
@@ -44,28 +44,31 @@ impl Lobby {
         Arc::new(Self {
             sockets_max,
             state: Mutex::default(),
-            left: Condvar::new(),
+            socket_released: Condvar::new(),
         })
     }
 
     /// Adds a connection. Returns its ticket, and a receiver that resolves when the connection is displaced or leaves the lobby. Blocks for
-    /// up to `CLOSED_WITHIN` if the lobby has no descriptor left.
+    /// up to `DISPLACED_CLOSE_TIMEOUT` if the lobby has no descriptor left.
     pub(super) fn enter(
         self: &Arc<Self>,
         address: IpAddr,
         refused: &Counter,
-    ) -> (Ticket, oneshot::Receiver<()>) {
+    ) -> (LobbyTicket, oneshot::Receiver<()>) {
         let mut state = self.state.lock();
         // An evicted connection keeps its descriptor until its core closes it. Leave a quarter of the descriptors for such connections,
         // so that the listener rarely has to wait.
         let waiting_max = self.sockets_max - self.sockets_max / 4;
-        refused.add(state.waiting.make_room(waiting_max).into());
+        refused.add(state.waiting.evict_if_full(waiting_max).into());
         let (sender, displaced) = oneshot::channel();
         let number = state.waiting.insert(address, sender);
         state.sockets += 1;
         let is_over = |state: &mut State| state.sockets > self.sockets_max;
-        drop(self.left.wait_timeout_while(state, CLOSED_WITHIN, is_over));
-        let ticket = Ticket {
+        drop(
+            self.socket_released
+                .wait_timeout_while(state, DISPLACED_CLOSE_TIMEOUT, is_over),
+        );
+        let ticket = LobbyTicket {
             lobby: self.clone(),
             address,
             number,
@@ -74,11 +77,11 @@ impl Lobby {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for LobbyTicket {
     fn drop(&mut self) {
         let mut state = self.lobby.state.lock();
         state.waiting.remove(self.address, self.number);
         state.sockets -= 1;
-        self.lobby.left.notify_one();
+        self.lobby.socket_released.notify_one();
     }
 }

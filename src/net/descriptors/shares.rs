@@ -42,7 +42,7 @@ pub(super) struct DirectoryUse {
 impl DirectoryUse {
     /// The number of descriptors that the directory should get: one per open file, plus one spare for every two logs in use. The spares
     /// are needed because a written file must be flushed before it can be closed to free its descriptor.
-    fn wanted(self) -> usize {
+    fn wanted_descriptors(self) -> usize {
         self.open_files + self.open_files.min(self.logs) / 2
     }
 }
@@ -59,7 +59,7 @@ pub(super) struct Shares {
     /// The descriptors reserved for connections from the `ottla` CLI. Used only when the node is nearly full.
     pub(super) tools: usize,
     /// The unreserved descriptors, for which segment files and client connections compete.
-    common: usize,
+    unreserved: usize,
     total: usize,
     /// A cap on client connections that protects memory: this many idle connections would fill half of the process's memory.
     clients_max: usize,
@@ -81,7 +81,7 @@ impl Shares {
             lobby,
             nodes,
             tools,
-            common: total.saturating_sub(reserved + process.cores * DESCRIPTORS_PER_CORE),
+            unreserved: total.saturating_sub(reserved + process.cores * DESCRIPTORS_PER_CORE),
             total,
             clients_max: process.memory_bytes / 2 / CONNECTION_BYTES,
         }
@@ -99,18 +99,21 @@ impl Shares {
     ) -> usize {
         let open: usize = directories.clone().map(|it| it.open_files).sum();
         // All directories get the same limit on open files, so size that limit for the directory that needs the most.
-        let busiest = directories.clone().map(DirectoryUse::wanted).max();
+        let busiest = directories
+            .clone()
+            .map(DirectoryUse::wanted_descriptors)
+            .max();
         let wanted = busiest.map_or(0, |most| most * directories.count());
         // Leave a quarter of all descriptors for clients, however many partitions are in use.
-        let granted = wanted.min(self.common.saturating_sub(self.total / 4));
+        let granted = wanted.min(self.unreserved.saturating_sub(self.total / 4));
         let kept = granted.max(open).max(self.segments_min());
-        let left = self.common.saturating_sub(kept);
+        let left = self.unreserved.saturating_sub(kept);
         left.min(self.clients_max).max(CLIENTS_MIN)
     }
 
     /// The total number of segment files that may be open while clients have `clients` connections.
     pub(super) fn segment_limit(&self, clients: usize) -> usize {
-        let left = self.common.saturating_sub(clients);
+        let left = self.unreserved.saturating_sub(clients);
         left.clamp(self.segments_min(), self.segments_max())
     }
 
@@ -169,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_get_what_the_segments_leave() {
+    fn clients_get_the_descriptors_that_segments_do_not_need() {
         let shares = Shares::of(process(20_000));
         let cases: [(&str, &[DirectoryUse], usize); 6] = [
             ("no logs", &[], 16_747),

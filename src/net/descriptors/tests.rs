@@ -24,10 +24,10 @@ fn connect(
     principal: &str,
     client_id: &str,
 ) -> Option<DescriptorGuard> {
-    let mut pass = entrance.enter(HOST.into(), &Counter::default());
+    let mut descriptor = entrance.enter(HOST.into(), &Counter::default());
     let caller = Caller::of(principal, client_id, false);
-    let verdict = pass.charge_to_caller(caller, principal, client_id);
-    verdict.is_ok().then_some(pass)
+    let verdict = descriptor.charge_to_caller(caller, principal, client_id);
+    verdict.is_ok().then_some(descriptor)
 }
 
 /// Opens connections until one is refused.
@@ -38,8 +38,8 @@ fn connect_until_refused(entrance: &ListenerDescriptors, client_id: &str) -> Vec
     leaked
 }
 
-fn is_displaced(pass: &mut DescriptorGuard) -> bool {
-    let receiver = pass.displaced.as_mut();
+fn is_displaced(descriptor: &mut DescriptorGuard) -> bool {
+    let receiver = descriptor.displaced.as_mut();
     receiver.is_some_and(|it| it.try_recv() == Err(TryRecvError::Closed))
 }
 
@@ -67,7 +67,7 @@ fn nodes_and_the_command_line_connect_to_a_full_node() {
 }
 
 #[test]
-fn silent_connections_displace_their_own_and_leave_room() {
+fn silent_connections_displace_only_connections_from_their_address() {
     let entrance = listener_descriptors();
     let refused = Counter::default();
     let mut silent = Vec::new();
@@ -77,7 +77,7 @@ fn silent_connections_displace_their_own_and_leave_room() {
         if number == 1000 {
             elsewhere = Some(entrance.enter([10, 0, 0, 2].into(), &refused));
         }
-        silent.retain_mut(|pass| !is_displaced(pass));
+        silent.retain_mut(|descriptor| !is_displaced(descriptor));
     }
     assert!((512..768).contains(&silent.len()), "{}", silent.len());
     assert_eq!(refused.get(), 2000 - silent.len() as u64);

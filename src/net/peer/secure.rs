@@ -25,7 +25,7 @@ use crate::tls::TlsStream;
 /// `SaslAuthenticate` response contains the session's lifetime.
 const SASL_API_VERSION: i16 = 1;
 
-pub(super) async fn encrypt(
+pub(super) async fn run_tls_handshake(
     socket: TcpStream,
     host: &str,
     tls: &ClientTls,

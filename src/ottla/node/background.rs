@@ -18,24 +18,24 @@ use crate::tiering;
 const SCRUBBER_NICENESS: i32 = 19;
 
 #[derive(Debug)]
-pub(super) struct Background {
-    awaited: Runner,
+pub(super) struct BackgroundJobs {
+    awaited_jobs: Runner,
     /// The jobs that `stop` does not wait for, because they may be in the middle of a slow call to a disk or an object store.
-    unawaited: Runner,
+    detached_jobs: Runner,
 }
 
-impl Background {
+impl BackgroundJobs {
     pub(super) fn start(
         broker: &Arc<Broker>,
         fs: &Arc<dyn Fs>,
         services: (Mirrors, tiering::Service),
     ) -> io::Result<Self> {
         let problems = broker.problem_list();
-        let (mut awaited, mut unawaited) = (Runner::new(problems), Runner::new(problems));
+        let (mut awaited_jobs, mut detached_jobs) = (Runner::new(problems), Runner::new(problems));
 
         // The thread that sends transaction markers also runs the pool of connections to other brokers.
         let own = broker.clone();
-        let runtime = awaited.start("markers", Needs::Sockets, || {
+        let runtime = awaited_jobs.start("markers", Needs::Sockets, || {
             transactions::send_markers(own)
         })?;
         let security = broker.security.to_brokers.clone();
@@ -44,27 +44,32 @@ impl Background {
             .get_or_init(|| Box::new(PeerPool::new(runtime, security)));
 
         let own = broker.clone();
-        awaited.start("repair", Needs::Timers, || keep_logs_intact(own))?;
+        awaited_jobs.start("repair", Needs::Timers, || run_log_maintenance(own))?;
         let (own, fs) = (broker.clone(), fs.clone());
-        unawaited.start("scrubber", Needs::Timers, async || {
+        detached_jobs.start("scrubber", Needs::Timers, async || {
             if let Err(error) = ottla_platform::process::lower_thread_priority(SCRUBBER_NICENESS) {
                 tracing::debug!(%error, "could not lower the scrubber's priority");
             }
             scrub::run(own, fs).await;
         })?;
         let own = broker.clone();
-        unawaited.start("supervisor", Needs::Timers, || supervise(own, services))?;
-        Ok(Self { awaited, unawaited })
+        detached_jobs.start("supervisor", Needs::Timers, || {
+            run_auxiliary_services(own, services)
+        })?;
+        Ok(Self {
+            awaited_jobs,
+            detached_jobs,
+        })
     }
 
     /// Stops the jobs. Transaction markers that have not been written yet are left to the next coordinator.
     pub(super) fn stop(self) {
-        drop(self.unawaited);
-        self.awaited.stop();
+        drop(self.detached_jobs);
+        self.awaited_jobs.stop();
     }
 }
 
-async fn keep_logs_intact(broker: Arc<Broker>) {
+async fn run_log_maintenance(broker: Arc<Broker>) {
     tokio::join!(
         repair::run(broker.clone()),
         unclean_recovery::run(broker.clone()),
@@ -76,7 +81,10 @@ async fn keep_logs_intact(broker: Arc<Broker>) {
 
 /// Watches for problems, runs the background work of share groups and the schema registry, and returns free memory to the system. Starts
 /// mirroring and tiering once they are needed.
-async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, tiering::Service)) {
+async fn run_auxiliary_services(
+    broker: Arc<Broker>,
+    (mut mirrors, mut tiering): (Mirrors, tiering::Service),
+) {
     let runner = || Runner::new(broker.problem_list());
     let run_mirrors = async {
         mirrors.needed().await;

@@ -12,7 +12,7 @@ use crate::clock;
 use crate::config::LiveConfig;
 
 /// Unless the operator has set the size of the cleaner's key map, the map is capped at the usable memory divided by this number.
-const MEMORY_DIVISOR: u64 = 8;
+const KEY_MAP_MEMORY_DIVISOR: u64 = 8;
 
 #[derive(Debug)]
 pub(super) struct Cleaner {
@@ -25,7 +25,7 @@ pub(super) struct Cleaner {
 struct State {
     running: Option<LogCleaner>,
     /// Set at shutdown, so that the cleaner is not restarted.
-    is_over: bool,
+    is_shut_down: bool,
 }
 
 impl Cleaner {
@@ -51,14 +51,16 @@ impl Cleaner {
         if let Some(running) = state.running.take() {
             running.stop();
         }
-        if state.is_over {
+        if state.is_shut_down {
             return Ok(());
         }
         let Some(mut config) = live.cleaner.clone() else {
             return Ok(());
         };
         if !live.is_cleaner_memory_given {
-            config.map_bytes = config.map_bytes.min(usable_bytes() / MEMORY_DIVISOR);
+            config.map_bytes = config
+                .map_bytes
+                .min(usable_bytes() / KEY_MAP_MEMORY_DIVISOR);
         }
         let dirs = self.broker.replicas.directories().to_vec();
         let clock = Arc::new(clock::SystemClock);
@@ -73,7 +75,7 @@ impl Cleaner {
 
     pub(super) fn stop(&self) {
         let mut state = self.state.lock();
-        state.is_over = true;
+        state.is_shut_down = true;
         if let Some(running) = state.running.take() {
             running.stop();
         }

@@ -10,7 +10,7 @@ use crate::metadata::quota::EntityName;
 use crate::net::{ConnectionQuota, ConnectionRules};
 
 /// Builds the connection rules from the settings and quotas. This may block on DNS lookups.
-pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRules {
+pub(super) fn build_rules(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRules {
     let mut rules = ConnectionRules {
         count_max: live.connections_max as usize,
         per_ip_max: live.connections_per_ip_max as usize,
@@ -20,7 +20,7 @@ pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRule
     for (host, count) in live.connections_by_host.iter().flatten() {
         rules
             .count_by_ip
-            .extend(addresses(host).map(|ip| (ip, *count as usize)));
+            .extend(resolve_host(host).map(|ip| (ip, *count as usize)));
     }
     // The connection rate is the only kind of quota that an IP address can have.
     for (entity, _, rate) in quotas.iter() {
@@ -28,14 +28,14 @@ pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRule
             Some(EntityName::Default) => rules.per_ip_rate = Some(rate.get()),
             Some(EntityName::Named(host)) => rules
                 .rate_by_ip
-                .extend(addresses(host).map(|ip| (ip, rate.get()))),
+                .extend(resolve_host(host).map(|ip| (ip, rate.get()))),
             None => {}
         }
     }
     rules
 }
 
-fn addresses(host: &str) -> impl Iterator<Item = IpAddr> {
+fn resolve_host(host: &str) -> impl Iterator<Item = IpAddr> {
     let found = (host, 0).to_socket_addrs();
     let found = found.inspect_err(|error| {
         tracing::warn!(host, %error, "an entry of max.connections.per.ip.overrides has no effect, \
@@ -47,7 +47,7 @@ fn addresses(host: &str) -> impl Iterator<Item = IpAddr> {
         .map(|address| address.ip().to_canonical())
 }
 
-pub(super) async fn follow(broker: Arc<Broker>, quota: Arc<ConnectionQuota>) {
+pub(super) async fn keep_rules_updated(broker: Arc<Broker>, quota: Arc<ConnectionQuota>) {
     let (mut settings, mut versions) = (broker.live.subscribe(), broker.metadata.versions());
     let mut applied = None;
     loop {
@@ -55,7 +55,8 @@ pub(super) async fn follow(broker: Arc<Broker>, quota: Arc<ConnectionQuota>) {
         let quotas = broker.metadata.load().quotas().clone();
         let now = (live.clone(), quotas.digest());
         if applied.replace(now.clone()) != Some(now)
-            && let Ok(rules) = tokio::task::spawn_blocking(move || resolve(&live, &quotas)).await
+            && let Ok(rules) =
+                tokio::task::spawn_blocking(move || build_rules(&live, &quotas)).await
         {
             quota.set(rules);
         }

@@ -19,7 +19,7 @@ use crate::security::principal;
 use crate::wire::api::ApiKey;
 use crate::wire::relay::RelayCall;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until the quorum's leader has accepted this node as a member, and the local metadata has reached the version that the leader
 /// reported in its answer.
@@ -107,7 +107,7 @@ impl RelayedPeers {
         let body = call.encode().ok_or("the request is too large")?;
         let answer = self
             .carriers
-            .carry(&peer, CarryClass::Relay, &body, ANSWER_WITHIN)
+            .carry(&peer, CarryClass::Relay, &body, RELAY_TIMEOUT)
             .await;
         let answer = Some(answer.map_err(|error| error.to_string())?).filter(|it| !it.is_empty());
         answer.ok_or_else(|| "it does not serve this request now".to_owned())

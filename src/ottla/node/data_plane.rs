@@ -18,7 +18,7 @@ use ottla_storage::fs::Fs;
 use tokio::sync::watch;
 
 use super::StartError;
-use super::background::Background;
+use super::background::BackgroundJobs;
 use super::cleaner::Cleaner;
 use super::connection_rules;
 use crate::broker::context::ConnectionContext;
@@ -42,18 +42,18 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 /// number also limits how many batches of one such producer can share an fsync.
 const IN_FLIGHT_COUNT_MAX: usize = 512;
 /// The default memory budget for requests in flight is the usable memory divided by this number.
-const MEMORY_DIVISOR: u64 = 8;
+const IN_FLIGHT_MEMORY_DIVISOR: u64 = 8;
 
 /// The running data plane.
 #[derive(Debug)]
 pub(super) struct DataPlane {
     broker: Arc<Broker>,
     cleaner: Arc<Cleaner>,
-    background: Background,
+    background: BackgroundJobs,
     quota: Arc<ConnectionQuota>,
     servers: Vec<Server>,
-    applying: Runner,
-    moving: JoinHandle<()>,
+    metadata_applier: Runner,
+    directory_mover: JoinHandle<()>,
 }
 
 impl DataPlane {
@@ -68,12 +68,12 @@ impl DataPlane {
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
         broker.transactions.start().map_err(StartError::Thread)?;
-        let background = Background::start(broker, fs, services).map_err(StartError::Thread)?;
+        let background = BackgroundJobs::start(broker, fs, services).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;
         let quota = Arc::new(ConnectionQuota::new(0, 0));
-        quota.set(connection_rules::resolve(
+        quota.set(connection_rules::build_rules(
             &now,
             broker.metadata.image().quotas(),
         ));
@@ -82,16 +82,16 @@ impl DataPlane {
         let follow = async move || {
             tokio::select! {
                 () = apply::run(own.clone(), changes) => {}
-                () = follow_settings((settings, now), cleaning, own.problem_list()) => {}
-                () = connection_rules::follow(own.clone(), connections) => {}
+                () = restart_cleaner_on_changes((settings, now), cleaning, own.problem_list()) => {}
+                () = connection_rules::keep_rules_updated(own.clone(), connections) => {}
             }
         };
-        let mut applying = Runner::new(broker.problem_list());
-        applying
+        let mut metadata_applier = Runner::new(broker.problem_list());
+        metadata_applier
             .start("apply", Needs::Timers, follow)
             .map_err(StartError::Thread)?;
         let asked = broker.clone();
-        let moving = broker
+        let directory_mover = broker
             .replicas
             .start_directory_moves(move || asked.has_controller());
         Ok(Self {
@@ -100,8 +100,8 @@ impl DataPlane {
             background,
             quota,
             servers: Vec::new(),
-            applying,
-            moving: moving.map_err(StartError::Thread)?,
+            metadata_applier,
+            directory_mover: directory_mover.map_err(StartError::Thread)?,
         })
     }
 
@@ -117,7 +117,7 @@ impl DataPlane {
             Server::start(
                 listener,
                 &limits,
-                &CoreServices {
+                &DispatcherFactory {
                     broker: self.broker.clone(),
                     listener: name,
                 },
@@ -142,10 +142,10 @@ impl DataPlane {
         Server::stop_all(self.servers);
         // Stop the cleaner, because a compaction in progress would interfere with closing the logs.
         self.cleaner.stop();
-        self.applying.stop();
+        self.metadata_applier.stop();
         // The thread that moves replicas between data directories may be using a log, so stop that thread before closing the logs.
         self.broker.replicas.directory_moves().stop();
-        if self.moving.join().is_err() {
+        if self.directory_mover.join().is_err() {
             tracing::error!("the thread that moves replicas to other directories panicked");
         }
         self.broker.replicas.close();
@@ -153,7 +153,7 @@ impl DataPlane {
 }
 
 /// Restarts the log cleaner whenever its dynamic settings change.
-async fn follow_settings(
+async fn restart_cleaner_on_changes(
     (mut settings, mut now): (watch::Receiver<LiveConfig>, LiveConfig),
     cleaner: Arc<Cleaner>,
     problems: &Problems,
@@ -176,12 +176,12 @@ async fn follow_settings(
 
 /// The factory with which each data core creates a `Dispatcher` for every new connection.
 #[derive(Clone, Debug)]
-struct CoreServices {
+struct DispatcherFactory {
     broker: Arc<Broker>,
     listener: Arc<str>,
 }
 
-impl CoreStart for CoreServices {
+impl CoreStart for DispatcherFactory {
     type Service = Dispatcher;
 
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Dispatcher> {
@@ -231,7 +231,7 @@ pub(super) fn core_count(network: &NetworkConfig) -> usize {
 /// need not wait for each other, the budget is at least 64 MiB, or a quarter of `usable` if that is less.
 fn in_flight_bytes(usable: u64) -> u64 {
     let least = (usable / 4).min(64 << 20);
-    (usable / MEMORY_DIVISOR).clamp(least, 1 << 30)
+    (usable / IN_FLIGHT_MEMORY_DIVISOR).clamp(least, 1 << 30)
 }
 
 #[cfg(test)]
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_in_flight_take_a_part_of_the_memory() {
+    fn the_default_in_flight_budget_scales_with_the_usable_memory() {
         for (usable, expected) in [
             (64 << 20, 16 << 20),
             (256 << 20, 64 << 20),

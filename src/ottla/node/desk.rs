@@ -32,7 +32,7 @@ pub(super) struct BrokerCallService {
 }
 
 /// The state of one connection from another broker to this node's quorum listener.
-struct Caller {
+struct ConnectionFromBroker {
     service: ControllerService,
     broker: Arc<Broker>,
     core: Rc<Core>,
@@ -66,7 +66,7 @@ impl ServeBrokers for BrokerCallService {
     }
 
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection> {
-        Box::new(Caller {
+        Box::new(ConnectionFromBroker {
             service: self.service.clone(),
             broker: self.broker.clone(),
             core: core.clone(),
@@ -88,7 +88,7 @@ impl ServeBrokers for BrokerCallService {
     }
 }
 
-impl BrokerConnection for Caller {
+impl BrokerConnection for ConnectionFromBroker {
     fn broker(&self, body: BytesMut) -> CallAnswer {
         let (service, registered) = (self.service.clone(), self.registered.clone());
         Box::pin(async move {
@@ -123,7 +123,7 @@ impl BrokerConnection for Caller {
             if let Some(refusal) = service.refusal(&call.envelope) {
                 return encode(&refusal);
             }
-            match respond(broker, core, &call).await {
+            match answer_forwarded_request(broker, core, &call).await {
                 Some(response) => service.answered(&response),
                 None => encode(&Answer::Unanswerable),
             }
@@ -131,7 +131,7 @@ impl BrokerConnection for Caller {
     }
 }
 
-impl Drop for Caller {
+impl Drop for ConnectionFromBroker {
     fn drop(&mut self) {
         if let Some((broker, epoch)) = self.registered.get() {
             tracing::debug!(%broker, "the connection of a broker has ended");
@@ -142,7 +142,11 @@ impl Drop for Caller {
 
 /// Handles a client request that another broker has forwarded, and returns the response without its size prefix. Returns `None` if there
 /// is no response, for example because the request is malformed, or because its API is not one that brokers forward to the controller.
-async fn respond(broker: Arc<Broker>, core: Rc<Core>, call: &ForwardCall<'_>) -> Option<Bytes> {
+async fn answer_forwarded_request(
+    broker: Arc<Broker>,
+    core: Rc<Core>,
+    call: &ForwardCall<'_>,
+) -> Option<Bytes> {
     let header = RequestHeader::decode(&mut Reader::new(call.frame)).ok()?;
     if !is_for_controller(header.api) || !header.is_served() {
         return None;
@@ -180,13 +184,13 @@ mod tests {
     use crate::wire::frame::encode_request;
 
     const CLUSTER: Uuid = Uuid::from_u128(7);
-    const ME: BrokerId = BrokerId::from_wire(1).unwrap();
+    const OWN_ID: BrokerId = BrokerId::from_wire(1).unwrap();
 
     /// A quorum view in which node 1 is the leader and there are no other nodes.
     #[derive(Debug)]
-    struct Alone;
+    struct SingleNodeQuorum;
 
-    impl QuorumView for Alone {
+    impl QuorumView for SingleNodeQuorum {
         fn metrics(&self) -> Metrics {
             Metrics {
                 node: NodeId(1),
@@ -212,9 +216,9 @@ mod tests {
         let metadata = Publisher::default();
         let (controller, _, _) = testing::spawn(metadata.clone(), Settings::new(&config));
         let names = (CLUSTER, "cluster".into());
-        let quorum = Arc::new(Alone);
+        let quorum = Arc::new(SingleNodeQuorum);
         let service = ControllerService::new(
-            ME,
+            OWN_ID,
             names,
             controller.clone(),
             quorum.clone(),
@@ -229,7 +233,7 @@ mod tests {
         };
         let settings = (config.storage.clone(), config.replica.lag_max);
         let map = Arc::new(ReplicaMap::default());
-        let replicas = Arc::new(Replicas::new(ME, map, Vec::new(), settings, outbound));
+        let replicas = Arc::new(Replicas::new(OWN_ID, map, Vec::new(), settings, outbound));
         let security = crate::security::Security::start(&config, &metadata).unwrap();
         let channel = ControllerChannel::new(
             service.clone(),

@@ -17,7 +17,7 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use uuid::Uuid;
 
 use super::StartError;
-use super::identity::ADDRESSES;
+use super::identity::ADDRESSES_KEY;
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::metadata::BrokerEpoch;
@@ -25,11 +25,11 @@ use crate::quorum::{ClusterIdentity, QuorumLog};
 use crate::replica::replicas::ReplicaMap;
 
 /// The `meta.properties` key that marks the directory holding the quorum's log.
-pub(crate) const QUORUM_LOG: &str = "ottla.quorum.log";
+pub(crate) const QUORUM_LOG_KEY: &str = "ottla.quorum.log";
 /// The `meta.properties` key for the UUID that identifies this node as a Raft voter. Without this key, the directory's id is used.
-pub(crate) const QUORUM_VOTER: &str = "ottla.quorum.voter";
+pub(crate) const QUORUM_VOTER_KEY: &str = "ottla.quorum.voter";
 /// The `meta.properties` key for the cluster's incarnation, an id that changes with each recovery, restore or import.
-pub(crate) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
+pub(crate) const QUORUM_INCARNATION_KEY: &str = "ottla.quorum.incarnation";
 
 /// A flag in `meta.properties` that says that an offline operation is in progress. The operation sets the flag first and clears it last. A
 /// node refuses to start on a flagged directory, so it never serves the partial result of an interrupted operation.
@@ -70,7 +70,7 @@ pub(super) struct Directories {
     /// The directory that holds the quorum's log.
     metadata: Arc<LogDir>,
     /// The configured cluster id, which is used if this node creates a new cluster.
-    wanted: Option<Uuid>,
+    configured_cluster: Option<Uuid>,
 }
 
 impl Directories {
@@ -80,7 +80,7 @@ impl Directories {
         events: &Arc<ReplicaMap>,
     ) -> Result<Self, StartError> {
         let paths = &config.storage.dirs;
-        let metadata = metadata_position(config)?;
+        let metadata = metadata_dir_index(config)?;
         survey(config, &**fs)?;
         super::mistyped::check(config, &**fs)?;
         let start = |path: &PathBuf| {
@@ -125,7 +125,7 @@ impl Directories {
         Ok(Self {
             metadata: dirs[metadata].clone(),
             dirs,
-            wanted: config.values.cluster_id().map(cluster_of),
+            configured_cluster: config.values.cluster_id().map(cluster_of),
         })
     }
 
@@ -149,7 +149,7 @@ impl Directories {
             metadata: self.metadata.clone(),
             dirs: self.dirs.clone(),
             cluster: cluster.transpose()?,
-            wanted: self.wanted,
+            configured_cluster: self.configured_cluster,
             other_addresses: String::new(),
         })
     }
@@ -157,7 +157,7 @@ impl Directories {
     /// Determines where the quorum's log is. Call this before the cluster id is written to a new directory, because a missing id is how a
     /// replaced metadata directory is recognised.
     fn quorum_log(&self) -> QuorumLog {
-        let holds = |dir: &LogDir| dir.note(QUORUM_LOG).is_some();
+        let holds = |dir: &LogDir| dir.note(QUORUM_LOG_KEY).is_some();
         let is_bound = |dir: &LogDir| dir.cluster_id().is_some();
         if holds(&self.metadata) {
             QuorumLog::Here
@@ -202,7 +202,7 @@ impl Directories {
 }
 
 /// Returns the index in `config.storage.dirs` of the directory that holds the quorum's log.
-pub(crate) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError> {
+pub(crate) fn metadata_dir_index(config: &NodeConfig) -> Result<usize, StartError> {
     let position = config
         .storage
         .dirs
@@ -276,7 +276,7 @@ pub(super) struct DiskIdentity {
     metadata: Arc<LogDir>,
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
-    wanted: Option<Uuid>,
+    configured_cluster: Option<Uuid>,
     /// The quorum's listen address and the inter-broker address, separated by a comma. `note_address` stores this text in
     /// `meta.properties`, after the advertised quorum address.
     pub(super) other_addresses: String,
@@ -288,7 +288,7 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn new_cluster(&self) -> Uuid {
-        let cluster = self.wanted.unwrap_or_else(new_cluster);
+        let cluster = self.configured_cluster.unwrap_or_else(new_cluster);
         let dir = self.metadata.path();
         tracing::info!(
             cluster = %cluster_id(cluster),
@@ -314,18 +314,18 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        Ok(self.metadata.set_note(QUORUM_LOG, "begun")?)
+        Ok(self.metadata.set_note(QUORUM_LOG_KEY, "begun")?)
     }
 
     fn voter(&self) -> Option<Uuid> {
-        let id: LogId = self.metadata.note(QUORUM_VOTER)?.parse().ok()?;
+        let id: LogId = self.metadata.note(QUORUM_VOTER_KEY)?.parse().ok()?;
         Some(id.uuid())
     }
 
     fn replace_voter(&self) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
         let voter = Uuid::new_v4();
         self.metadata
-            .set_note(QUORUM_VOTER, &LogId::new(voter).to_string())?;
+            .set_note(QUORUM_VOTER_KEY, &LogId::new(voter).to_string())?;
         Ok(voter)
     }
 
@@ -333,7 +333,7 @@ impl ClusterIdentity for DiskIdentity {
         // Look in every directory, because the metadata directory may be on a new disk that does not store the incarnation id yet.
         let mut dirs = std::iter::once(&self.metadata).chain(&self.dirs);
         let id: LogId = dirs
-            .find_map(|dir| dir.note(QUORUM_INCARNATION))?
+            .find_map(|dir| dir.note(QUORUM_INCARNATION_KEY))?
             .parse()
             .ok()?;
         Some(id.uuid())
@@ -345,16 +345,16 @@ impl ClusterIdentity for DiskIdentity {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let text = incarnation.map(cluster_id).unwrap_or_default();
         for dir in std::iter::once(&self.metadata).chain(&self.dirs) {
-            dir.set_note(QUORUM_INCARNATION, &text)?;
+            dir.set_note(QUORUM_INCARNATION_KEY, &text)?;
         }
         Ok(())
     }
 
     fn note_address(&self, address: Option<&str>) -> Result<(), Box<dyn Error + Send + Sync>> {
         let text = address.map(|it| format!("{it},{}", self.other_addresses));
-        if text.is_some() || self.metadata.note(ADDRESSES).is_some() {
+        if text.is_some() || self.metadata.note(ADDRESSES_KEY).is_some() {
             self.metadata
-                .set_note(ADDRESSES, &text.unwrap_or_default())?;
+                .set_note(ADDRESSES_KEY, &text.unwrap_or_default())?;
         }
         Ok(())
     }
@@ -404,7 +404,7 @@ mod tests {
     /// Most Compose files for Confluent's image use the cluster id `MkU3OEVBNTcwNTJENDM2Qk`. That id must work, although it is not
     /// canonical base64: its last character has surplus bits set.
     #[test]
-    fn any_text_names_a_cluster() {
+    fn any_configured_cluster_id_maps_to_a_stable_uuid() {
         let given = "vPeOCWypqUOSepEvx0cbog";
         assert_eq!(cluster_id(cluster_of(given)), given);
         for text in ["MkU3OEVBNTcwNTJENDM2Qk", "my-cluster"] {

@@ -23,7 +23,7 @@ pub(crate) struct Embedded {
 struct Shared {
     /// Set once the node serves clients.
     broker: OnceLock<Weak<Broker>>,
-    is_dismissed: AtomicBool,
+    skips_handover: AtomicBool,
 }
 
 impl Embedded {
@@ -61,7 +61,7 @@ impl Embedded {
 
     /// Starts a shutdown that transfers no leaderships. Use it when the whole cluster stops.
     pub(crate) fn stop_without_handover(&self) {
-        self.shared.is_dismissed.store(true, Ordering::Release);
+        self.shared.skips_handover.store(true, Ordering::Release);
         self.endings.end(Ending::Asked);
     }
 
@@ -88,7 +88,7 @@ fn run(
         std::mem::forget(node);
         return Err(StartError::Ended(fatal));
     }
-    if shared.is_dismissed.load(Ordering::Acquire) {
+    if shared.skips_handover.load(Ordering::Acquire) {
         if let Some(lifecycle) = &node.lifecycle {
             lifecycle.stop(Duration::ZERO);
         }

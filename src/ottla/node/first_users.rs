@@ -28,8 +28,8 @@ use crate::wire::messages::alter_user_scram_credentials::{
 };
 
 /// How often to check whether the cluster's feature level allows creating users yet.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const RETRY_AFTER: Duration = Duration::from_millis(500);
+const FEATURE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const CREATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long startup waits for the users to be created.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,7 +38,7 @@ struct PendingUsers {
     /// The principal that sends the request. It tells the controller whether the request is for the administrator or for Bitnami's users.
     principal: &'static str,
     request: AlterUserScramCredentialsRequest<'static>,
-    is_settled: Box<dyn Fn(&MetadataImage) -> bool + Send>,
+    needs_no_creation: Box<dyn Fn(&MetadataImage) -> bool + Send>,
 }
 
 /// Creates the cluster's initial users on a background thread, and waits up to `CREATION_TIMEOUT` for the result. If the feature level does
@@ -59,18 +59,18 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
             let core = Core::start();
             while let Some(broker) = weak.upgrade() {
                 let image = broker.metadata.image();
-                let Some(next) = wanted.iter().find(|one| !(one.is_settled)(&image)) else {
+                let Some(next) = wanted.iter().find(|one| !(one.needs_no_creation)(&image)) else {
                     let _ = created.send(());
                     return;
                 };
-                let mut pause = POLL_INTERVAL;
+                let mut pause = FEATURE_POLL_INTERVAL;
                 if image.supports(Feature::Security) {
                     let connection = ConnectionContext::of_node(next.principal);
                     Dispatcher::new(broker.clone(), core.clone(), connection)
                         .ask(&next.request)
                         .await;
                     let image = broker.metadata.image();
-                    if (next.is_settled)(&image) {
+                    if (next.needs_no_creation)(&image) {
                         if next.principal == principal::FIRST_USERS {
                             tracing::info!("created the users that Bitnami's variables name");
                         } else if let Some(user) = image.users().administrator() {
@@ -78,7 +78,7 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
                         }
                         continue;
                     }
-                    pause = RETRY_AFTER;
+                    pause = CREATION_RETRY_DELAY;
                 }
                 drop(broker);
                 tokio::time::sleep(pause).await;
@@ -124,19 +124,19 @@ fn pending_users(
             wanted.push(PendingUsers {
                 principal: principal::FIRST_START,
                 request,
-                is_settled: Box::new(move |image: &MetadataImage| {
+                needs_no_creation: Box::new(move |image: &MetadataImage| {
                     image.obstacle_to_administrator(&user).is_some()
                 }),
             });
         }
     }
-    let is_settled = |image: &MetadataImage| image.has_mark(HAD_FIRST_USERS);
-    if !config.first_users.is_empty() && !is_settled(image) {
+    let needs_no_creation = |image: &MetadataImage| image.has_mark(HAD_FIRST_USERS);
+    if !config.first_users.is_empty() && !needs_no_creation(image) {
         let request = scram_upsert_request(&config.first_users);
         wanted.push(PendingUsers {
             principal: principal::FIRST_USERS,
             request,
-            is_settled: Box::new(is_settled),
+            needs_no_creation: Box::new(needs_no_creation),
         });
     }
     Ok(wanted)

@@ -19,7 +19,7 @@ use crate::security::Security;
 
 /// The `meta.properties` key for three comma-separated addresses of this node: the advertised quorum address, the quorum's listen address,
 /// and the inter-broker address.
-pub(super) const ADDRESSES: &str = "ottla.quorum.addresses";
+pub(super) const ADDRESSES_KEY: &str = "ottla.quorum.addresses";
 /// The listen backlog of the quorum listener. It is large, because all brokers connect to a new leader at once.
 const BACKLOG: i32 = 1024;
 
@@ -28,7 +28,7 @@ pub(super) struct QuorumListener {
     pub(super) listener: Listener,
     /// The address that is advertised to other nodes, unless `--peers` gives a different one.
     pub(super) address: String,
-    /// The quorum's listen address and the inter-broker address, separated by a comma. They are stored under [`ADDRESSES`].
+    /// The quorum's listen address and the inter-broker address, separated by a comma. They are stored under [`ADDRESSES_KEY`].
     pub(super) other_addresses: String,
 }
 
@@ -55,7 +55,7 @@ pub(super) fn complete_config(
     }
     match stored_addresses(&config, fs).filter(|_| !config.is_clustered()) {
         Some([address, listen, client])
-            if client == client_address(&config) && is_local(host_port(&address).0) =>
+            if client == inter_broker_address(&config) && is_local(host_port(&address).0) =>
         {
             Ok(config
                 .with_quorum_listener(&listen, &address)
@@ -86,7 +86,7 @@ pub(crate) fn stored_id(config: &NodeConfig, fs: &dyn Fs) -> Option<BrokerId> {
 fn stored_addresses(config: &NodeConfig, fs: &dyn Fs) -> Option<[String; 3]> {
     let stored = LogDir::peek(fs, &config.metadata_dir)?
         .other
-        .remove(ADDRESSES)?;
+        .remove(ADDRESSES_KEY)?;
     let parts: Vec<_> = stored.split(',').map(str::to_owned).collect();
     parts.try_into().ok()
 }
@@ -98,13 +98,13 @@ fn inter_broker_endpoint(config: &NodeConfig) -> Option<Endpoint> {
     endpoints.find(|it| it.listener == config.inter_broker_listener)
 }
 
-fn client_address(config: &NodeConfig) -> String {
+fn inter_broker_address(config: &NodeConfig) -> String {
     inter_broker_endpoint(config)
-        .map(|it| address(&it.host, it.port))
+        .map(|it| format_address(&it.host, it.port))
         .unwrap_or_default()
 }
 
-fn address(host: &str, port: u16) -> String {
+fn format_address(host: &str, port: u16) -> String {
     format!("{}:{port}", Bracketed(host))
 }
 
@@ -122,7 +122,7 @@ pub(super) fn bind_quorum(
     let Some((host, port)) = config.quorum_address() else {
         return Ok(None);
     };
-    let (membership, given) = (&config.membership, address(host, port));
+    let (membership, given) = (&config.membership, format_address(host, port));
     let (name, setting) = match &config.quorum_listener {
         Some(listener) if membership.listen.is_none() => {
             (listener.name.as_str(), format!("listeners={listener}"))
@@ -147,16 +147,19 @@ pub(super) fn bind_quorum(
         // A node with the controller role must reuse its stored port. Only the quorum's leader can record a new address, and electing a
         // leader may need this node's vote.
         (0, Some(stored)) if config.roles.is_controller => bind(stored),
-        (0, _) => bind(stored.or_else(|| usual_port(config)).unwrap_or(0)).or_else(|_| bind(0)),
+        (0, _) => {
+            bind(stored.or_else(|| default_quorum_port(config)).unwrap_or(0)).or_else(|_| bind(0))
+        }
         _ => bind(port),
     };
     let listener = listener.map_err(|source| StartError::Bind { setting, source })?;
     let port = listener.local_address().port();
     let advertised = match &membership.advertised {
         Some(given) => given.address(),
-        None if !local.ip().is_unspecified() => address(host, port),
-        None => address(
-            &inter_broker_endpoint(config).map_or_else(|| own_name(config), |it| it.host),
+        None if !local.ip().is_unspecified() => format_address(host, port),
+        None => format_address(
+            &inter_broker_endpoint(config)
+                .map_or_else(|| default_advertised_host(config), |it| it.host),
             port,
         ),
     };
@@ -166,13 +169,17 @@ pub(super) fn bind_quorum(
     Ok(Some(QuorumListener {
         listener,
         address: advertised,
-        other_addresses: format!("{},{}", address(host, port), client_address(config)),
+        other_addresses: format!(
+            "{},{}",
+            format_address(host, port),
+            inter_broker_address(config)
+        ),
     }))
 }
 
 /// Returns the host to advertise for this node, which is normally the machine's host name. If the first node of `--join` or `--peers`
 /// resolves to a loopback address, returns that address instead.
-fn own_name(config: &NodeConfig) -> String {
+fn default_advertised_host(config: &NodeConfig) -> String {
     let seeds = config.membership.join.iter().chain(&config.peers);
     let mut found = seeds
         .take(1)
@@ -184,7 +191,7 @@ fn own_name(config: &NodeConfig) -> String {
 
 /// Returns the default for this node's quorum port, which is the port of the first `--join` address. There is no default if a `--join` node
 /// is on this machine, because this node could take that node's port while that node is down.
-fn usual_port(config: &NodeConfig) -> Option<u16> {
+fn default_quorum_port(config: &NodeConfig) -> Option<u16> {
     let seeds = &config.membership.join;
     let is_shared = seeds.iter().any(|seed| is_local(&seed.host));
     seeds.first().filter(|_| !is_shared).map(|seed| seed.port)

@@ -25,7 +25,7 @@ use crate::wire::reader::{DecodeError, Reader};
 const API: ApiKey = ApiKey::DescribeLogDirs;
 const MEASURE_EVERY: Duration = Duration::from_secs(30);
 /// While the node is not measuring log sizes, it checks at this interval whether it has become a controller that balances replicas.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const INACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum MeasureError {
@@ -52,7 +52,7 @@ pub(super) async fn run(
                 tracing::warn!(%error, "replicas are not balanced for now, because a broker did \
                     not report the sizes of its logs");
             };
-            measure(&image, &settings.inter_broker_listener, &*peers)
+            fetch_log_sizes(&image, &settings.inter_broker_listener, &*peers)
                 .await
                 .inspect_err(warn)
                 .ok()
@@ -64,14 +64,14 @@ pub(super) async fn run(
         task::sleep_aligned(if is_needed {
             MEASURE_EVERY
         } else {
-            CHECK_INTERVAL
+            INACTIVE_POLL_INTERVAL
         })
         .await;
     }
 }
 
 /// Returns the size of each partition's largest replica.
-async fn measure(
+async fn fetch_log_sizes(
     image: &Arc<MetadataImage>,
     listener: &str,
     peers: &dyn Peers,

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_names_are_not_odd() {
+    fn ordinary_names_have_no_suspicious_characters() {
         for name in [
             "Application Support",
             "bob's data",

@@ -22,7 +22,7 @@ const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The interval between warnings about a host name that still does not resolve.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay between DNS lookups.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const LOOKUP_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Resolves `host`, retrying until that succeeds. `setting` names the source of the host for log messages.
 ///
@@ -41,7 +41,7 @@ pub(super) fn resolve(
         let mut found = tokio::net::lookup_host((host, port)).await?;
         found.next().ok_or_else(|| io::ErrorKind::NotFound.into())
     };
-    let address = runtime.block_on(wait_for(host, setting, endings, look_up));
+    let address = runtime.block_on(retry_until_resolved(host, setting, endings, look_up));
     // Dropping the runtime would block on a DNS lookup that is still pending.
     runtime.shutdown_background();
     address
@@ -68,7 +68,7 @@ pub(super) fn run_unless_stopped<T>(
     result
 }
 
-async fn wait_for(
+async fn retry_until_resolved(
     host: &str,
     setting: &str,
     endings: &StopRequests,
@@ -80,7 +80,7 @@ async fn wait_for(
                 Ok(address) => return address,
                 Err(error) => tracing::debug!(host, %error, "a name does not resolve"),
             }
-            sleep(CHECK_INTERVAL).await;
+            sleep(LOOKUP_RETRY_DELAY).await;
         }
     });
     if let Ok(address) = timeout(WARN_AFTER, &mut found).await {
@@ -141,7 +141,7 @@ mod tests {
 
     /// Regression: in Kubernetes, the node exited repeatedly until its pod's name appeared in DNS.
     #[test]
-    fn a_name_that_is_known_late_is_waited_for() {
+    fn a_failing_dns_lookup_is_retried_until_it_succeeds() {
         let (endings, _told) = StopRequests::new();
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let tries = Cell::new(0);
@@ -152,7 +152,7 @@ mod tests {
                 _ => Err(io::ErrorKind::NotFound.into()),
             }
         };
-        let waiting = wait_for("kafka-0", "listeners", &endings, known_late);
+        let waiting = retry_until_resolved("kafka-0", "listeners", &endings, known_late);
         assert_eq!(runtime().unwrap().block_on(waiting).unwrap(), address);
     }
 
@@ -161,7 +161,7 @@ mod tests {
         let (endings, _told) = StopRequests::new();
         endings.end(Ending::Asked);
         let never = async || Err(io::ErrorKind::NotFound.into());
-        let waiting = wait_for("kafka-0", "listeners", &endings, never);
+        let waiting = retry_until_resolved("kafka-0", "listeners", &endings, never);
         let ended = runtime().unwrap().block_on(waiting);
         assert!(matches!(ended, Err(StartError::Ended(Ending::Asked))));
     }

@@ -12,7 +12,7 @@ use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, Publisher};
 use crate::quorum::{MovedMembers, node_id};
 
 /// How long the controller may take to fence a broker whose session has expired.
-const FENCE_WITHIN: Duration = Duration::from_secs(2);
+const FENCING_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The broker registrations that were on this node's disk at startup. If the disk is a copy, they may point to the original cluster.
 #[derive(Clone, Debug)]
@@ -50,6 +50,6 @@ impl OldBrokers {
             "the cluster's addresses have changed: waiting until the other brokers have registered again or are fenced"
         );
         let replaced = async { while is_any_active() && versions.changed().await.is_ok() {} };
-        let _ = tokio::time::timeout(session.saturating_add(FENCE_WITHIN), replaced).await;
+        let _ = tokio::time::timeout(session.saturating_add(FENCING_DELAY_MAX), replaced).await;
     }
 }

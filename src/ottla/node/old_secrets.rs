@@ -20,7 +20,7 @@ use crate::metadata::{MetadataImage, Publisher};
 
 /// The minimum interval between two searches of the quorum's files for obsolete credentials.
 const SEARCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
-const RETRY_AFTER: Duration = Duration::from_mins(1);
+const SEARCH_RETRY_DELAY: Duration = Duration::from_mins(1);
 
 #[derive(Clone)]
 pub(super) struct OldSecrets {
@@ -39,7 +39,7 @@ impl OldSecrets {
             sleep(SEARCH_INTERVAL_MIN).await;
             mirror_writes.mark_unchanged();
             let this = self.clone();
-            let found = tokio::task::spawn_blocking(move || this.search()).await;
+            let found = tokio::task::spawn_blocking(move || this.search_all_files()).await;
             match found.map_err(io::Error::other).flatten() {
                 Ok(false) => {}
                 Ok(true) => {
@@ -53,7 +53,7 @@ impl OldSecrets {
                 Err(error) => {
                     tracing::warn!(%error, "cannot search {} for the replaced credentials of \
                         mirrors, and will try again", self.dir.display());
-                    sleep(RETRY_AFTER).await;
+                    sleep(SEARCH_RETRY_DELAY).await;
                     mirror_writes.mark_changed();
                 }
             }
@@ -61,13 +61,13 @@ impl OldSecrets {
     }
 
     /// Searches all of the quorum's files with `search_file`. Returns whether a file that Raft still uses holds obsolete credentials.
-    fn search(&self) -> io::Result<bool> {
+    fn search_all_files(&self) -> io::Result<bool> {
         let mut is_found = false;
         for path in Raft::files(&*self.disk, &self.dir)? {
             match self.search_file(&path) {
                 Ok(has_some) => is_found |= has_some,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) if is_aside(&path) => {
+                Err(error) if has_aside_extension(&path) => {
                     tracing::warn!(%error, "{} may hold the replaced credentials of a mirror: delete it", path.display());
                 }
                 Err(error) => return Err(error),
@@ -85,7 +85,7 @@ impl OldSecrets {
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(0, &mut bytes)?;
         let places = obsolete_secret_ranges(&bytes, &self.metadata.image());
-        if places.is_empty() || !is_aside(path) {
+        if places.is_empty() || !has_aside_extension(path) {
             return Ok(!places.is_empty());
         }
         let file = self.disk.open(path)?;
@@ -96,7 +96,7 @@ impl OldSecrets {
     }
 }
 
-fn is_aside(path: &Path) -> bool {
+fn has_aside_extension(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "aside")
 }
 

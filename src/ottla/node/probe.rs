@@ -16,10 +16,10 @@ use crate::metadata::record::EndpointRecord;
 use crate::net::dial;
 
 /// The timeout for a whole probe, including all its connection attempts.
-const TIMEOUT: Duration = Duration::from_millis(200);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// A connection that stays open for this long shows that the process is alive.
-const OPEN_AFTER: Duration = Duration::from_millis(50);
+const ALIVE_IF_OPEN_FOR: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TcpProber;
@@ -34,13 +34,15 @@ impl Prober for TcpProber {
                     match try_connect(&address).await {
                         PortState::Open => return false,
                         PortState::Closing => refusals = 0,
-                        PortState::Shut if refusals == 1 => return true,
-                        PortState::Shut => refusals += 1,
+                        PortState::Refused if refusals == 1 => return true,
+                        PortState::Refused => refusals += 1,
                     }
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             };
-            tokio::time::timeout(TIMEOUT, tries).await.unwrap_or(false)
+            tokio::time::timeout(PROBE_TIMEOUT, tries)
+                .await
+                .unwrap_or(false)
         }
     }
 }
@@ -50,13 +52,15 @@ enum PortState {
     Open,
     /// The connection was accepted and closed right away.
     Closing,
-    Shut,
+    Refused,
 }
 
 async fn try_connect((host, port): &(String, u16)) -> PortState {
     let mut stream = match dial::connect((host.as_str(), *port)).await {
         Ok(stream) => stream,
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return PortState::Shut,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            return PortState::Refused;
+        }
         // The peer accepted the connection and closed it before `connect` returned.
         Err(error)
             if matches!(
@@ -73,7 +77,7 @@ async fn try_connect((host, port): &(String, u16)) -> PortState {
         Err(_) => return PortState::Open,
     };
     let closed = stream.read_u8();
-    match tokio::time::timeout(OPEN_AFTER, closed).await {
+    match tokio::time::timeout(ALIVE_IF_OPEN_FOR, closed).await {
         Ok(Err(_)) => PortState::Closing,
         Ok(Ok(_)) | Err(_) => PortState::Open,
     }

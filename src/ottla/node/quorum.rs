@@ -65,7 +65,7 @@ struct Handles {
     controller: ControllerHandle,
     quorum: QuorumHandle,
     admission: watch::Receiver<Admission>,
-    relayed: RelayedPeers,
+    relayed_peers: RelayedPeers,
     door: BrokerDoor,
     old_brokers: OldBrokers,
 }
@@ -81,7 +81,7 @@ pub(super) struct QuorumThread {
 }
 
 /// The arguments of the quorum's thread.
-struct Setup {
+struct QuorumThreadSetup {
     quorum: QuorumConfig,
     listener: Option<Listener>,
     settings: Settings,
@@ -128,7 +128,7 @@ impl QuorumThread {
                 Box::new(move || leaving_nodes(&publisher.image()))
             },
         };
-        let setup = Setup {
+        let setup = QuorumThreadSetup {
             quorum,
             listener,
             settings: Settings::new(config),
@@ -174,7 +174,11 @@ impl QuorumThread {
     }
 
     /// Creates the service that answers controller requests on this node, and the channel that sends them to the current controller.
-    pub(super) fn controller(&self, config: &NodeConfig, metadata: &Publisher) -> ControllerSide {
+    pub(super) fn controller(
+        &self,
+        config: &NodeConfig,
+        metadata: &Publisher,
+    ) -> ControllerEndpoints {
         let cluster_id: Arc<str> = cluster_id(self.handles.cluster).into();
         let view: Arc<dyn QuorumView> = Arc::new(self.handles.quorum.clone());
         let controller = self.handles.controller.clone();
@@ -188,11 +192,11 @@ impl QuorumThread {
         let channel = ControllerChannel::new(
             service.clone(),
             view.clone(),
-            Box::new(self.handles.relayed.carriers.clone()),
+            Box::new(self.handles.relayed_peers.carriers.clone()),
             self.runtime.clone(),
         );
         let admin = Admin::new(cluster_id, controller, view, channel);
-        ControllerSide { service, admin }
+        ControllerEndpoints { service, admin }
     }
 
     /// Starts the *checkups*, the periodic health checks between this node and the other nodes. A fatal finding stops this node.
@@ -232,7 +236,7 @@ impl QuorumThread {
 
     /// Returns the transport through which a controller-only node calls brokers.
     pub(super) fn relayed_peers(&self) -> RelayedPeers {
-        self.handles.relayed.clone()
+        self.handles.relayed_peers.clone()
     }
 
     /// Transfers the quorum's leadership to another voter, if this node is the leader.
@@ -289,7 +293,7 @@ impl QuorumThread {
 }
 
 /// The server side and the client side of requests to the controller.
-pub(super) struct ControllerSide {
+pub(super) struct ControllerEndpoints {
     pub(super) service: ControllerService,
     pub(super) admin: Admin,
 }
@@ -347,7 +351,7 @@ pub(super) fn registration(
 /// The main function of the quorum's thread.
 fn run(
     runtime: &Runtime,
-    setup: Setup,
+    setup: QuorumThreadSetup,
     stopped: oneshot::Receiver<()>,
     started: impl FnOnce(Result<Handles, StartError>),
 ) {
@@ -377,8 +381,8 @@ fn run(
     });
 }
 
-async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
-    let Setup {
+async fn start(setup: QuorumThreadSetup) -> Result<(Handles, QuorumMember), StartError> {
+    let QuorumThreadSetup {
         quorum,
         listener,
         settings,
@@ -413,7 +417,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     let member =
         QuorumMember::start_in_node(quorum, listener, machine, (roster, joining, Some(registry)))
             .await?;
-    let relayed = RelayedPeers {
+    let relayed_peers = RelayedPeers {
         raft: member.raft.clone(),
         metadata: publisher.clone(),
         carriers,
@@ -421,7 +425,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     };
     let brokers: Box<dyn Peers> = match to_brokers {
         Some(security) => Box::new(PeerPool::new(Handle::current(), security)),
-        None => Box::new(relayed.clone()),
+        None => Box::new(relayed_peers.clone()),
     };
     let old_brokers = OldBrokers::new(&publisher.image(), member.left_behind.clone());
     if !snapshot_interval.is_zero() {
@@ -450,7 +454,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         incarnation: member.quorum,
         quorum: member.handle.clone(),
         admission: member.admission.clone(),
-        relayed,
+        relayed_peers,
         door: member.door.clone(),
         old_brokers,
     };

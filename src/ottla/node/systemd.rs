@@ -9,12 +9,12 @@ use std::time::Duration;
 use crate::clock;
 use crate::monitor::Monitor;
 
-const SOCKET: &str = "NOTIFY_SOCKET";
+const SOCKET_ENV_VAR: &str = "NOTIFY_SOCKET";
 pub(super) const READY: &str = "READY=1";
 pub(super) const STOPPING: &str = "STOPPING=1";
 /// After this time, the node sends `READY=1` to systemd even if its startup is not complete. Otherwise a script that starts the nodes one
 /// by one would deadlock, because the first node waits for the other nodes.
-const START_WITHIN: Duration = Duration::from_secs(10);
+const REPORT_READY_AFTER: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 
 /// Keeps the status line in `systemctl status` up to date until this value is dropped.
@@ -27,11 +27,11 @@ pub(super) struct Systemd {
 impl Systemd {
     pub(super) fn start(monitor: Arc<Monitor>, owns_process: bool) -> io::Result<Self> {
         let (running, dropped) = sync_channel(0);
-        let is_service = owns_process && std::env::var_os(SOCKET).is_some();
+        let is_service = owns_process && std::env::var_os(SOCKET_ENV_VAR).is_some();
         if is_service {
             std::thread::Builder::new()
                 .name("systemd".to_owned())
-                .spawn(move || report(&monitor, &dropped))?;
+                .spawn(move || report_status_until_dropped(&monitor, &dropped))?;
         }
         Ok(Self {
             _running: running,
@@ -47,19 +47,19 @@ impl Systemd {
 }
 
 fn notify(state: &str) {
-    let Some(socket) = std::env::var_os(SOCKET) else {
+    let Some(socket) = std::env::var_os(SOCKET_ENV_VAR) else {
         return;
     };
     // The sd-notify crate is not used, because it does not support abstract socket names.
     let address = ottla_platform::socket::unix_address(&socket);
     let send = |address| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address);
     if let Err(error) = address.and_then(send) {
-        tracing::warn!(%error, "could not notify systemd at {SOCKET}");
+        tracing::warn!(%error, "could not notify systemd at {SOCKET_ENV_VAR}");
     }
 }
 
-fn report(monitor: &Monitor, dropped: &Receiver<()>) {
-    let (mut shown, mut started_by) = (String::new(), Some(clock::uptime() + START_WITHIN));
+fn report_status_until_dropped(monitor: &Monitor, dropped: &Receiver<()>) {
+    let (mut shown, mut started_by) = (String::new(), Some(clock::uptime() + REPORT_READY_AFTER));
     while dropped.recv_timeout(STATUS_EVERY) == Err(RecvTimeoutError::Timeout) {
         let status = monitor.readiness().status;
         if status != shown {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_platform::heap;
 use ottla_platform::process::cpu_time;
 
-use self::rule::{Heap, Trimming};
+use self::rule::{Heap, TrimPolicy};
 use crate::clock;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,7 +20,7 @@ const BUSY_CPU_DIVISOR: u32 = 4;
 
 /// Periodically returns the allocator's free memory to the operating system, if there is enough of it. Runs until the node stops.
 pub(super) async fn run() {
-    let mut trimming = Trimming::default();
+    let mut trimming = TrimPolicy::default();
     let mut pause = CHECK_INTERVAL;
     loop {
         let cpu_before = cpu_time();
@@ -35,7 +35,7 @@ pub(super) async fn run() {
     }
 }
 
-fn trim_if_worthwhile(trimming: &mut Trimming, is_busy: bool) {
+fn trim_if_worthwhile(trimming: &mut TrimPolicy, is_busy: bool) {
     let Some(resident) = heap::resident_bytes() else {
         return;
     };

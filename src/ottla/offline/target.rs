@@ -25,7 +25,7 @@ use super::import::judge::LOCK;
 use crate::config::NodeConfig;
 use crate::metadata::BrokerId;
 use crate::node::directories::{
-    QUORUM_INCARNATION, QUORUM_VOTER, Unfinished, cluster_id, metadata_position,
+    QUORUM_INCARNATION_KEY, QUORUM_VOTER_KEY, Unfinished, cluster_id, metadata_dir_index,
 };
 use crate::quorum::IMPORTED_METADATA;
 use judge::{Leftovers, Mark, is_content};
@@ -79,7 +79,7 @@ impl Target {
         }
         Ok(Self {
             dirs,
-            metadata: metadata_position(config)?,
+            metadata: metadata_dir_index(config)?,
             resumable: BTreeSet::new(),
             begun: Vec::new(),
         })
@@ -131,13 +131,13 @@ impl Target {
             };
             Unfinished::Import.set(&mut properties);
             let notes = &mut properties.other;
-            notes.insert(QUORUM_INCARNATION.to_owned(), cluster_id(incarnation));
+            notes.insert(QUORUM_INCARNATION_KEY.to_owned(), cluster_id(incarnation));
             if at == self.metadata {
                 // A node that is imported a second time has the same directory id, but has forgotten its votes.
-                notes.insert(QUORUM_VOTER.to_owned(), cluster_id(Uuid::new_v4()));
+                notes.insert(QUORUM_VOTER_KEY.to_owned(), cluster_id(Uuid::new_v4()));
             }
             let is_same = LogDir::peek(&StdFs, path).is_some_and(|it| {
-                it.other.get(QUORUM_INCARNATION) == notes.get(QUORUM_INCARNATION)
+                it.other.get(QUORUM_INCARNATION_KEY) == notes.get(QUORUM_INCARNATION_KEY)
             });
             let leftovers = Leftovers {
                 is_same_incarnation: is_same,

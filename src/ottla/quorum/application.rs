@@ -3,7 +3,7 @@
 
 use uuid::Uuid;
 
-use super::hello::{Addresses, bytes_of, read_addresses, write_addresses};
+use super::hello::{Addresses, finish_message, read_addresses, write_addresses};
 use crate::metadata::node::{NodeRecord, Seat};
 use crate::metadata::{BrokerId, ImageVersion};
 use crate::wire::reader::Reader;
@@ -76,7 +76,7 @@ impl Application {
                 write_record(&mut writer, &applicant.record);
             }
         }
-        bytes_of(writer)
+        finish_message(writer)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -139,7 +139,7 @@ impl ApplicationResponse {
         writer.i8(kind);
         writer.i64(number);
         writer.string(text);
-        bytes_of(writer)
+        finish_message(writer)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {

@@ -27,9 +27,9 @@ pub(super) struct PeerResponse {
 
 /// The next action of a node without a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum BootstrapStep {
     /// Wait, and then ask the peers again.
-    Wait(Waiting),
+    Wait(WaitReason),
     /// A quorum exists. Store its cluster id on disk, start Raft, and wait for the leader to contact this node.
     Join { cluster: Uuid },
     /// Create a quorum with these members.
@@ -51,7 +51,7 @@ pub(super) struct Founder {
 
 /// The reason why a starting node can neither join nor create a quorum yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Waiting {
+pub(super) enum WaitReason {
     /// Peers that have not answered yet.
     Silent(Vec<Peer>),
     /// Peers whose `--peers` list differs from this node's list.
@@ -81,7 +81,7 @@ pub(super) enum Waiting {
 }
 
 /// Returns the peer list with each missing node id filled in from that peer's response. Returns `None` while any id is still unknown.
-pub(super) fn found(asked: &[PeerResponse]) -> Option<Vec<Peer>> {
+pub(super) fn peers_with_ids(asked: &[PeerResponse]) -> Option<Vec<Peer>> {
     let named = |asked: &PeerResponse| {
         let said = || asked.hello.map(|hello| hello.node);
         let id = asked.peer.id.or_else(said)?;
@@ -94,13 +94,13 @@ pub(super) fn found(asked: &[PeerResponse]) -> Option<Vec<Peer>> {
 }
 
 /// Decides the next step of the node `me` from the peers' latest responses.
-pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> Step {
+pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> BootstrapStep {
     let answered: Vec<(&Peer, Hello)> = asked
         .iter()
         .filter_map(|asked| Some((&asked.peer, asked.hello?)))
         .collect();
     if let Some(waiting) = find_id_mismatch(&answered) {
-        return Step::Wait(waiting);
+        return BootstrapStep::Wait(waiting);
     }
     let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
     let is_me = |hello: &Hello| hello.node == me.node && hello.directory == me.directory;
@@ -110,7 +110,7 @@ pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> Step {
         match (cluster, hello.cluster) {
             (Some(ours), Some(theirs)) if ours != theirs => {
                 let peer = hello.node;
-                return Step::Wait(Waiting::OtherCluster { peer, theirs, ours });
+                return BootstrapStep::Wait(WaitReason::OtherCluster { peer, theirs, ours });
             }
             (None, theirs) => cluster = theirs,
             _ => {}
@@ -118,20 +118,20 @@ pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> Step {
     }
     let is_initialized = others().any(|(_, hello)| hello.is_initialized);
     if let Some(cluster) = cluster.filter(|_| is_initialized) {
-        return Step::Join { cluster };
+        return BootstrapStep::Join { cluster };
     }
     let strangers = others().filter(|(_, hello)| hello.incarnation != me.incarnation);
     let strangers: Vec<_> = strangers.map(|(_, hello)| hello.node).collect();
     if !strangers.is_empty() {
-        return Step::Wait(Waiting::OtherImport(strangers));
+        return BootstrapStep::Wait(WaitReason::OtherImport(strangers));
     }
     if !peers.is_empty() && !answered.iter().any(|(_, hello)| is_me(hello)) {
-        return Step::Wait(Waiting::Unnamed(peers));
+        return BootstrapStep::Wait(WaitReason::Unnamed(peers));
     }
     let silent = asked.iter().filter(|asked| asked.hello.is_none());
     let silent: Vec<_> = silent.map(|asked| asked.peer.clone()).collect();
     if !silent.is_empty() {
-        return Step::Wait(Waiting::Silent(silent));
+        return BootstrapStep::Wait(WaitReason::Silent(silent));
     }
     let differing = others().filter(|(_, hello)| hello.peers != me.peers);
     let as_given = PeersDigest::of(&peers);
@@ -139,10 +139,10 @@ pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> Step {
         differing.partition(|(_, hello)| hello.peers == as_given);
     let ids = |peers: Vec<&(&Peer, Hello)>| peers.iter().map(|(_, hello)| hello.node).collect();
     if !differing.is_empty() {
-        return Step::Wait(Waiting::OtherPeers(ids(differing)));
+        return BootstrapStep::Wait(WaitReason::OtherPeers(ids(differing)));
     }
     if !finding.is_empty() {
-        return Step::Wait(Waiting::Finding(ids(finding)));
+        return BootstrapStep::Wait(WaitReason::Finding(ids(finding)));
     }
     let founder = |(peer, hello): &(&Peer, Hello)| Founder {
         directory: hello.directory,
@@ -157,28 +157,28 @@ pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> Step {
         address: String::new(),
     });
     match members.first_key_value() {
-        Some((lowest, _)) if *lowest != me.node => Step::Wait(Waiting::Lowest(*lowest)),
-        _ => Step::Initialize { cluster, members },
+        Some((lowest, _)) if *lowest != me.node => BootstrapStep::Wait(WaitReason::Lowest(*lowest)),
+        _ => BootstrapStep::Initialize { cluster, members },
     }
 }
 
 /// Detects a peer that answers with an unexpected id, or one id that answers at two addresses.
-fn find_id_mismatch(answered: &[(&Peer, Hello)]) -> Option<Waiting> {
+fn find_id_mismatch(answered: &[(&Peer, Hello)]) -> Option<WaitReason> {
     for (at, (peer, hello)) in answered.iter().enumerate() {
         let found = hello.node;
         if let Some(wanted) = peer.id.filter(|wanted| *wanted != found) {
-            return Some(Waiting::OtherNode { wanted, found });
+            return Some(WaitReason::OtherNode { wanted, found });
         }
         let mut earlier = answered.iter().take(at);
         if let Some((twin, _)) = earlier.find(|(_, hello)| hello.node == found) {
             let peers = [(*twin).clone(), (*peer).clone()];
-            return Some(Waiting::DuplicateId { node: found, peers });
+            return Some(WaitReason::DuplicateId { node: found, peers });
         }
     }
     None
 }
 
-impl fmt::Display for Waiting {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SERVERS: &str = "controller.quorum.bootstrap.servers";
         match self {
@@ -193,13 +193,13 @@ impl fmt::Display for Waiting {
                      every node in {all} (later starts need only a majority). Start those nodes, or check their quorum \
                      ports. If the cluster already exists and this node's disk is new, start a node that still has its \
                      data",
-                    List(peers)
+                    CommaSeparated(peers)
                 )
             }
             Self::OtherPeers(peers) => write!(
                 f,
                 "{} was started with other --peers: give all nodes the same list, and restart those that you changed",
-                List(&nodes(peers))
+                CommaSeparated(&node_labels(peers))
             ),
             Self::OtherImport(peers) => write!(
                 f,
@@ -207,7 +207,7 @@ impl fmt::Display for Waiting {
                  `ottla cluster restore` for every node with the same --from, --backup, --nodes, --keep-records, --pause-mirrors, \
                  --skip-topic, --without-secrets and retention settings, \
                  or `ottla import kafka` with the same --metadata, so that all report the same id",
-                List(&nodes(peers))
+                CommaSeparated(&node_labels(peers))
             ),
             Self::OtherNode { wanted, found } => write!(
                 f,
@@ -227,14 +227,18 @@ impl fmt::Display for Waiting {
                 "none of {SERVERS} leads to this node: {}. This node will join their cluster once it is running. If this \
                  node should be one of the initial nodes, all of them must name the same addresses, including that of its \
                  quorum listener",
-                List(peers)
+                CommaSeparated(peers)
             ),
             Self::Ambiguous(peer) => write!(
                 f,
                 "{peer} is the name of several machines: give {SERVERS} an address for each node"
             ),
             Self::Finding(peers) => {
-                write!(f, "waiting for {} to find the others", List(&nodes(peers)))
+                write!(
+                    f,
+                    "waiting for {} to find the others",
+                    CommaSeparated(&node_labels(peers))
+                )
             }
             Self::Called(node, address) => write!(
                 f,
@@ -250,9 +254,9 @@ impl fmt::Display for Waiting {
 }
 
 /// Displays items as a comma-separated list.
-struct List<'a, T>(&'a [T]);
+struct CommaSeparated<'a, T>(&'a [T]);
 
-impl<T: fmt::Display> fmt::Display for List<'_, T> {
+impl<T: fmt::Display> fmt::Display for CommaSeparated<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, one) in self.0.iter().enumerate() {
             let separator = if at == 0 { "" } else { ", " };
@@ -262,7 +266,7 @@ impl<T: fmt::Display> fmt::Display for List<'_, T> {
     }
 }
 
-fn nodes(ids: &[BrokerId]) -> Vec<String> {
+fn node_labels(ids: &[BrokerId]) -> Vec<String> {
     ids.iter().map(|id| format!("node {id}")).collect()
 }
 
@@ -274,7 +278,7 @@ mod tests {
         BrokerId::from_wire(node).unwrap()
     }
 
-    fn empty(node: i32) -> Hello {
+    fn empty_node(node: i32) -> Hello {
         Hello {
             incarnation: None,
             node: id(node),
@@ -295,7 +299,7 @@ mod tests {
         Hello {
             cluster: Some(CLUSTER),
             is_initialized: true,
-            ..empty(node)
+            ..empty_node(node)
         }
     }
 
@@ -308,18 +312,21 @@ mod tests {
     }
 
     /// Builds the response of `node`. `is_named` says whether the node's entry in `--peers` includes the node id.
-    fn asked(node: i32, is_named: bool, hello: Option<Hello>) -> PeerResponse {
+    fn peer_response(node: i32, is_named: bool, hello: Option<Hello>) -> PeerResponse {
         let mut peer = peer(node);
         peer.id = peer.id.filter(|_| is_named);
         PeerResponse { peer, hello }
     }
 
-    fn step(me: Hello, answers: &[Hello]) -> Step {
+    fn decide_among_three(me: Hello, answers: &[Hello]) -> BootstrapStep {
         let of = |node| {
             let mut all = answers.iter().copied().chain([me]);
             all.find(|hello| hello.node == id(node))
         };
-        decide(&me, &[2, 1, 3].map(|node| asked(node, true, of(node))))
+        decide(
+            &me,
+            &[2, 1, 3].map(|node| peer_response(node, true, of(node))),
+        )
     }
 
     fn founders(nodes: &[i32]) -> BTreeMap<BrokerId, Founder> {
@@ -335,17 +342,23 @@ mod tests {
 
     #[test]
     fn only_the_lowest_id_creates_the_cluster_and_only_if_all_are_empty() {
-        let begin = Step::Initialize {
+        let begin = BootstrapStep::Initialize {
             cluster: None,
             members: founders(&[1, 2, 3]),
         };
-        assert_eq!(step(empty(1), &[empty(2), empty(3)]), begin);
-        let wait = Step::Wait(Waiting::Lowest(id(1)));
-        assert_eq!(step(empty(2), &[empty(1), empty(3)]), wait);
-        for answers in [vec![], vec![empty(2)], vec![empty(3)]] {
+        assert_eq!(
+            decide_among_three(empty_node(1), &[empty_node(2), empty_node(3)]),
+            begin
+        );
+        let wait = BootstrapStep::Wait(WaitReason::Lowest(id(1)));
+        assert_eq!(
+            decide_among_three(empty_node(2), &[empty_node(1), empty_node(3)]),
+            wait
+        );
+        for answers in [vec![], vec![empty_node(2)], vec![empty_node(3)]] {
             assert!(matches!(
-                step(empty(1), &answers),
-                Step::Wait(Waiting::Silent(_))
+                decide_among_three(empty_node(1), &answers),
+                BootstrapStep::Wait(WaitReason::Silent(_))
             ));
         }
     }
@@ -354,21 +367,24 @@ mod tests {
     /// entries.
     #[test]
     fn a_majority_of_empty_nodes_does_not_begin_a_second_cluster() {
-        let wait = Step::Wait(Waiting::Silent(vec![peer(3)]));
-        assert_eq!(step(empty(1), &[empty(2)]), wait);
+        let wait = BootstrapStep::Wait(WaitReason::Silent(vec![peer(3)]));
+        assert_eq!(decide_among_three(empty_node(1), &[empty_node(2)]), wait);
     }
 
     #[test]
     fn a_wiped_node_joins_the_existing_cluster() {
-        let join = Step::Join { cluster: CLUSTER };
-        assert_eq!(step(empty(1), &[member(2)]), join);
-        assert_eq!(step(empty(1), &[empty(2), member(3)]), join);
+        let join = BootstrapStep::Join { cluster: CLUSTER };
+        assert_eq!(decide_among_three(empty_node(1), &[member(2)]), join);
+        assert_eq!(
+            decide_among_three(empty_node(1), &[empty_node(2), member(3)]),
+            join
+        );
         // A different --peers does not matter here, because the stored membership takes precedence.
         let other = Hello {
             peers: PeersDigest(2),
             ..member(3)
         };
-        assert_eq!(step(empty(1), &[other]), join);
+        assert_eq!(decide_among_three(empty_node(1), &[other]), join);
     }
 
     /// The node with the lowest id crashed after it stored the cluster id but before it wrote the first entry, and now restarts.
@@ -376,17 +392,19 @@ mod tests {
     fn an_interrupted_bootstrap_keeps_its_cluster_id() {
         let named = |node| Hello {
             cluster: Some(CLUSTER),
-            ..empty(node)
+            ..empty_node(node)
         };
-        for (me, other) in [(named(1), empty(2)), (empty(1), named(2))] {
-            let Step::Initialize { cluster, .. } = step(me, &[other, empty(3)]) else {
+        for (me, other) in [(named(1), empty_node(2)), (empty_node(1), named(2))] {
+            let BootstrapStep::Initialize { cluster, .. } =
+                decide_among_three(me, &[other, empty_node(3)])
+            else {
                 panic!("must begin");
             };
             assert_eq!(cluster, Some(CLUSTER));
         }
         assert!(matches!(
-            step(named(1), &[empty(2)]),
-            Step::Wait(Waiting::Silent(_))
+            decide_among_three(named(1), &[empty_node(2)]),
+            BootstrapStep::Wait(WaitReason::Silent(_))
         ));
     }
 
@@ -394,59 +412,62 @@ mod tests {
     fn a_mismatch_makes_the_node_wait_with_a_reason() {
         let stray = Hello {
             peers: PeersDigest(9),
-            ..empty(3)
+            ..empty_node(3)
         };
-        let wait = Step::Wait(Waiting::OtherPeers(vec![id(3)]));
-        assert_eq!(step(empty(1), &[empty(2), stray]), wait);
+        let wait = BootstrapStep::Wait(WaitReason::OtherPeers(vec![id(3)]));
+        assert_eq!(
+            decide_among_three(empty_node(1), &[empty_node(2), stray]),
+            wait
+        );
         let foreign = Hello {
             cluster: Some(Uuid::from_u128(78)),
             ..member(3)
         };
         assert!(matches!(
-            step(empty(1), &[member(2), foreign]),
-            Step::Wait(Waiting::OtherCluster { .. })
+            decide_among_three(empty_node(1), &[member(2), foreign]),
+            BootstrapStep::Wait(WaitReason::OtherCluster { .. })
         ));
         let me = Hello {
             cluster: Some(CLUSTER),
-            ..empty(1)
+            ..empty_node(1)
         };
-        let Step::Wait(waiting) = step(me, &[empty(2), foreign]) else {
+        let BootstrapStep::Wait(waiting) = decide_among_three(me, &[empty_node(2), foreign]) else {
             panic!("must wait");
         };
         assert!(waiting.to_string().starts_with("node 3 belongs to cluster"));
         let answers = [
-            asked(1, true, Some(empty(1))),
-            asked(2, true, Some(empty(3))),
+            peer_response(1, true, Some(empty_node(1))),
+            peer_response(2, true, Some(empty_node(3))),
         ];
-        let wait = Step::Wait(Waiting::OtherNode {
+        let wait = BootstrapStep::Wait(WaitReason::OtherNode {
             wanted: id(2),
             found: id(3),
         });
-        assert_eq!(decide(&empty(1), &answers), wait);
+        assert_eq!(decide(&empty_node(1), &answers), wait);
     }
 
     #[test]
     fn a_standalone_node_creates_its_cluster_at_once() {
         let mut members = founders(&[1]);
         members.get_mut(&id(1)).unwrap().address.clear();
-        let begin = Step::Initialize {
+        let begin = BootstrapStep::Initialize {
             cluster: None,
             members,
         };
-        assert_eq!(decide(&empty(1), &[]), begin);
+        assert_eq!(decide(&empty_node(1), &[]), begin);
     }
 
     /// Returns the decision of node `me` if the peers are listed without ids, and every node has received the responses in `answers`.
-    fn step_without_ids(me: i32, answers: &[(i32, Option<Hello>)]) -> Step {
+    fn step_without_ids(me: i32, answers: &[(i32, Option<Hello>)]) -> BootstrapStep {
         let mut asked: Vec<PeerResponse> = answers
             .iter()
-            .map(|(node, hello)| asked(*node, false, *hello))
+            .map(|(node, hello)| peer_response(*node, false, *hello))
             .collect();
         let heard = |hello: Hello| Hello {
-            peers: found(&asked).map_or(PeersDigest(0), |peers| PeersDigest::of(&peers)),
+            peers: peers_with_ids(&asked).map_or(PeersDigest(0), |peers| PeersDigest::of(&peers)),
             ..hello
         };
-        let me = heard(empty(me));
+        let me = heard(empty_node(me));
         let heard: Vec<_> = asked.iter().map(|asked| asked.hello.map(heard)).collect();
         for (asked, hello) in asked.iter_mut().zip(heard) {
             asked.hello = hello;
@@ -457,51 +478,54 @@ mod tests {
     /// Regression: three nodes whose peers were listed without ids created three separate clusters, each of which looked healthy.
     #[test]
     fn addresses_without_ids_make_one_cluster() {
-        let all = [1, 2, 3].map(|node| (node, Some(empty(node))));
-        let begin = Step::Initialize {
+        let all = [1, 2, 3].map(|node| (node, Some(empty_node(node))));
+        let begin = BootstrapStep::Initialize {
             cluster: None,
             members: founders(&[1, 2, 3]),
         };
         assert_eq!(step_without_ids(1, &all), begin);
         assert_eq!(
             step_without_ids(3, &all),
-            Step::Wait(Waiting::Lowest(id(1)))
+            BootstrapStep::Wait(WaitReason::Lowest(id(1)))
         );
-        let Step::Wait(waiting) = step_without_ids(1, &[all[0], all[1], (3, None)]) else {
+        let BootstrapStep::Wait(waiting) = step_without_ids(1, &[all[0], all[1], (3, None)]) else {
             panic!("must wait");
         };
         assert!(waiting.to_string().starts_with("waiting for h3:9093: "));
-        let join = Step::Join { cluster: CLUSTER };
+        let join = BootstrapStep::Join { cluster: CLUSTER };
         let one_is_down = [all[0], (2, Some(member(2))), (3, None)];
         assert_eq!(step_without_ids(1, &one_is_down), join);
     }
 
     #[test]
     fn a_node_waits_while_the_ids_of_its_peers_are_ambiguous() {
-        let all = [1, 2].map(|node| (node, Some(empty(node))));
+        let all = [1, 2].map(|node| (node, Some(empty_node(node))));
         let wait = |step| match step {
-            Step::Wait(waiting) => waiting.to_string(),
+            BootstrapStep::Wait(waiting) => waiting.to_string(),
             step => panic!("{step:?}"),
         };
         assert!(wait(step_without_ids(3, &all)).starts_with("none of "));
-        let twin = (3, Some(empty(1)));
+        let twin = (3, Some(empty_node(1)));
         let said = wait(step_without_ids(2, &[all[0], all[1], twin]));
         assert!(said.contains("node 1 answers at h1:9093 and at h3:9093"));
         // Node 2 has not heard from all peers yet, or has found different nodes at the same addresses.
-        let asked = [1, 2].map(|node| asked(node, false, Some(empty(node))));
+        let asked = [1, 2].map(|node| peer_response(node, false, Some(empty_node(node))));
         let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
         for (theirs, expected) in [
-            (PeersDigest::of(&peers), Waiting::Finding(vec![id(2)])),
-            (PeersDigest(5), Waiting::OtherPeers(vec![id(2)])),
+            (PeersDigest::of(&peers), WaitReason::Finding(vec![id(2)])),
+            (PeersDigest(5), WaitReason::OtherPeers(vec![id(2)])),
         ] {
             let mut asked = asked.clone();
-            let peers = PeersDigest::of(&found(&asked).unwrap());
+            let peers = PeersDigest::of(&peers_with_ids(&asked).unwrap());
             asked[1].hello = Some(Hello {
                 peers: theirs,
-                ..empty(2)
+                ..empty_node(2)
             });
-            let me = Hello { peers, ..empty(1) };
-            assert_eq!(decide(&me, &asked), Step::Wait(expected));
+            let me = Hello {
+                peers,
+                ..empty_node(1)
+            };
+            assert_eq!(decide(&me, &asked), BootstrapStep::Wait(expected));
         }
     }
 }

@@ -10,7 +10,7 @@ use super::transport::{Peers, host_port};
 use crate::metadata::BrokerId;
 use crate::security::ClientSecurity;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of contacting one address.
 #[derive(Debug)]
@@ -38,15 +38,15 @@ pub(crate) async fn census(
     for address in addresses {
         let peers = peers.clone();
         asking.spawn(async move {
-            let presence = ask(&peers, &address).await;
+            let presence = probe_address(&peers, &address).await;
             (address, presence)
         });
     }
     asking.join_all().await
 }
 
-async fn ask(peers: &Peers, address: &str) -> Presence {
-    let connecting = tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(host_port(address)));
+async fn probe_address(peers: &Peers, address: &str) -> Presence {
+    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(host_port(address)));
     if !matches!(connecting.await, Ok(Ok(_))) {
         return Presence::Nobody;
     }

@@ -11,7 +11,7 @@ use ottla_raft::{Raft, StartError, inspect};
 use super::{PEER_POLL_INTERVAL, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
 
 /// A node can copy a lost log only if at least this many other nodes exist. Fewer nodes cannot form a majority without the damaged node.
-const OTHERS_MIN: usize = 2;
+const OTHER_NODES_MIN: usize = 2;
 
 impl QuorumStartup {
     /// Repairs a damaged or missing quorum log, or discards the log so that the node copies the metadata from other nodes. Before
@@ -34,7 +34,7 @@ impl QuorumStartup {
             );
             return Ok(());
         }
-        if self.seeds.is_empty() && self.asking.peers.len() <= OTHERS_MIN {
+        if self.seeds.is_empty() && self.asking.peers.len() <= OTHER_NODES_MIN {
             let dir = dir.clone();
             return Err(match damage {
                 Some(damage) => QuorumError::LogDamaged { dir, damage },
@@ -42,7 +42,7 @@ impl QuorumStartup {
             });
         }
         if self.seeds.is_empty() {
-            self.wait_for_others(&problem).await;
+            self.wait_for_intact_peers(&problem).await;
         } else {
             tracing::warn!(
                 "{problem}. Looking for a leader from which this node can copy the metadata"
@@ -50,7 +50,8 @@ impl QuorumStartup {
             self.await_leader_at_seeds().await;
         }
         let voter = self.config.identity.replace_voter();
-        self.doors.set_directory(voter.map_err(QuorumError::Bind)?);
+        self.listener_state
+            .set_directory(voter.map_err(QuorumError::Bind)?);
         Raft::set_aside(disk, dir).map_err(repair_failed)?;
         tracing::error!(
             "{problem}. This node keeps its partitions, copies the metadata from the other nodes, and votes again once it has \
@@ -78,21 +79,21 @@ impl QuorumStartup {
         Raft::has_log(&*self.config.disk, &dir).map_err(|source| QuorumError::Look { dir, source })
     }
 
-    async fn wait_for_others(&self, problem: &str) {
-        let (me, mut said) = (self.doors.hello(), ThrottledWarning::default());
+    async fn wait_for_intact_peers(&self, problem: &str) {
+        let (me, mut said) = (self.listener_state.hello(), ThrottledWarning::default());
         loop {
-            let asked = self.asking.ask_all().await;
+            let asked = self.asking.request_hellos().await;
             let others = asked
                 .iter()
                 .filter_map(|asked| asked.hello)
                 .filter(|other| {
                     other.node != me.node && other.quorum() == me.quorum() && other.is_initialized
                 });
-            if others.count() >= OTHERS_MIN {
+            if others.count() >= OTHER_NODES_MIN {
                 return;
             }
             said.warn(format!(
-                "{problem}. Waiting for {OTHERS_MIN} other nodes with intact metadata, from which this node copies it: start \
+                "{problem}. Waiting for {OTHER_NODES_MIN} other nodes with intact metadata, from which this node copies it: start \
                  them. If a majority of the voters has lost its metadata, see `ottla quorum recover --help`"
             ));
             tokio::time::sleep(PEER_POLL_INTERVAL).await;

@@ -19,7 +19,7 @@ pub(super) async fn run(
     let connections = &keeper.asking.connections;
     loop {
         let metrics = keeper.raft.metrics();
-        connections.roster().follow(&metrics);
+        connections.roster().update_from_membership(&metrics);
         connections.close_unneeded_links(&metrics);
         let is_alone = metrics.voters.len() == 1 && metrics.observers.is_empty();
         if metrics.voters.len() > 1 && std::mem::take(&mut would_found) {
@@ -41,7 +41,10 @@ pub(super) async fn run(
 
 /// Keeps sending `Hello` to `address`, an entry of `--join` or `--peers`, while no member of the quorum has that address. A node that
 /// starts at the address with an empty disk thus learns that the cluster exists, and does not create a second cluster.
-pub(super) async fn greet_if_absent(keeper: Arc<MembershipManager>, address: String) {
+pub(super) async fn announce_cluster_to_non_member(
+    keeper: Arc<MembershipManager>,
+    address: String,
+) {
     loop {
         let metrics = keeper.raft.metrics();
         let mut members = metrics.voters.values().chain(metrics.observers.values());
@@ -52,11 +55,11 @@ pub(super) async fn greet_if_absent(keeper: Arc<MembershipManager>, address: Str
         } else {
             let me = super::Hello {
                 is_initialized: true,
-                ..keeper.asking.doors.hello()
+                ..keeper.asking.listener_state.hello()
             };
             // The response does not matter. The call only tells the recipient that this cluster exists.
             drop(keeper.asking.connections.ask(address.clone(), &me).await);
-            tokio::time::sleep(super::LISTEN_BEFORE_FOUNDING * 2 / 5).await;
+            tokio::time::sleep(super::CLUSTER_CREATION_DELAY * 2 / 5).await;
         }
     }
 }

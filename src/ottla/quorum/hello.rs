@@ -39,7 +39,7 @@ pub(super) type Addresses = Vec<(BrokerId, String)>;
 /// The part of a `Hello` response that lists the addresses which the responding node has for the cluster's nodes. A list is `None` if the
 /// response comes from an older release that does not send it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Expected {
+pub(super) struct KnownAddresses {
     /// The responding node's `--peers`.
     pub(super) peers: Option<Vec<Peer>>,
     /// The addresses of the voters, the caller and the responding node, as far as they are known.
@@ -61,7 +61,7 @@ pub(super) fn read_addresses(reader: &mut Reader<'_>) -> Result<Addresses, Decod
 }
 
 /// Finishes a message and returns its bytes. A message that is too long becomes empty, which every decoder rejects.
-pub(super) fn bytes_of(writer: Writer) -> Vec<u8> {
+pub(super) fn finish_message(writer: Writer) -> Vec<u8> {
     let bytes = writer.finish().ok().and_then(Segments::into_bytes);
     bytes.unwrap_or_default().to_vec()
 }
@@ -101,11 +101,11 @@ pub(super) enum HelloError {
 impl Hello {
     /// Encodes this `Hello` as a request.
     pub(super) fn encode(&self) -> Vec<u8> {
-        self.encode_with(&Expected::default())
+        self.encode_response(&KnownAddresses::default())
     }
 
     /// Encodes this `Hello` as a response, followed by the address lists in `expected`.
-    pub(super) fn encode_with(&self, expected: &Expected) -> Vec<u8> {
+    pub(super) fn encode_response(&self, expected: &KnownAddresses) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
         writer.i16(VERSION);
@@ -125,7 +125,7 @@ impl Hello {
             writer.uuid(self.incarnation.unwrap_or_default());
             write_addresses(&mut writer, members);
         }
-        bytes_of(writer)
+        finish_message(writer)
     }
 
     /// The id that all members of one quorum share: the id from the last recovery, restore or import, or else the cluster id.
@@ -134,12 +134,12 @@ impl Hello {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
-        Ok(Self::decode_answer(bytes)?.0)
+        Ok(Self::decode_response(bytes)?.0)
     }
 
-    pub(super) fn decode_answer(bytes: &[u8]) -> Result<(Self, Expected), HelloError> {
+    pub(super) fn decode_response(bytes: &[u8]) -> Result<(Self, KnownAddresses), HelloError> {
         let mut reader = Reader::new(bytes);
-        let (mut hello, mut expected) = (Self::read(&mut reader)?, Expected::default());
+        let (mut hello, mut expected) = (Self::read(&mut reader)?, KnownAddresses::default());
         if reader.remaining() > 0 {
             expected.peers = Some(reader.array(|reader| {
                 Ok(Peer {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_is_read_as_it_was_written_and_may_grow() {
+    fn a_hello_round_trips_and_tolerates_trailing_fields() {
         for cluster in [None, Some(Uuid::from_u128(5))] {
             let hello = Hello {
                 node: BrokerId::from_wire(3).unwrap(),
@@ -196,7 +196,7 @@ mod tests {
                 peers: PeersDigest(u32::MAX),
                 incarnation: cluster,
             };
-            let mut bytes = hello.encode_with(&Expected {
+            let mut bytes = hello.encode_response(&KnownAddresses {
                 peers: Some(Vec::new()),
                 members: Some(Vec::new()),
             });
@@ -232,21 +232,27 @@ mod tests {
             &[1, 2, 3, 4],
         ];
         assert_eq!(hello.encode(), fields.concat());
-        let (mut bytes, mut expected) = (fields.concat(), Expected::default());
-        assert_eq!(Hello::decode_answer(&bytes), Ok((hello, expected.clone())));
+        let (mut bytes, mut expected) = (fields.concat(), KnownAddresses::default());
+        assert_eq!(
+            Hello::decode_response(&bytes),
+            Ok((hello, expected.clone()))
+        );
         expected.peers = Some(vec![peer(2, "b")]);
         bytes.extend([0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'b', 0x23, 0x85]);
-        assert_eq!(Hello::decode_answer(&bytes), Ok((hello, expected.clone())));
+        assert_eq!(
+            Hello::decode_response(&bytes),
+            Ok((hello, expected.clone()))
+        );
         expected.members = Some(vec![(hello.node, "c:1".to_owned())]);
         bytes.extend([&[0; 16][..], &[0, 0, 0, 1, 0, 0, 0, 3, 0, 3], b"c:1"].concat());
-        assert_eq!(hello.encode_with(&expected), bytes);
-        assert_eq!(Hello::decode_answer(&bytes), Ok((hello, expected)));
+        assert_eq!(hello.encode_response(&expected), bytes);
+        assert_eq!(Hello::decode_response(&bytes), Ok((hello, expected)));
         let peers = PeersDigest::of(&[peer(2, "b"), peer(1, "a")]);
         assert_eq!(peers.0, crc32fast::hash(b"1@a:9093,2@b:9093,"));
     }
 
     #[test]
-    fn the_order_of_peers_does_not_count_but_everything_else_does() {
+    fn the_peers_digest_depends_on_the_entries_but_not_their_order() {
         let digest = |peers: &[Peer]| PeersDigest::of(peers);
         let (a, b) = (peer(1, "a"), peer(2, "b"));
         assert_eq!(

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use ottla_raft::{Raft, Remains};
 
-use super::bootstrap::{Founder, Step, Waiting};
+use super::bootstrap::{BootstrapStep, Founder, WaitReason};
 use super::{PEER_POLL_INTERVAL, QuorumError, QuorumStartup, ThrottledWarning, member, node_id};
 use crate::controller::MetadataMachine;
 use crate::metadata::{Publisher, snapshot};
@@ -19,7 +19,7 @@ pub(crate) const IMPORTED_METADATA: &str = "imported-metadata";
 
 impl QuorumStartup {
     /// At the first start after an import or restore, creates the quorum or waits until another node has done so. Otherwise does nothing.
-    pub(super) async fn begin_imported(&self) -> Result<(), QuorumError> {
+    pub(super) async fn bootstrap_after_import(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
         let path = dir.with_file_name(IMPORTED_METADATA);
         let failed = |source| QuorumError::Imported {
@@ -30,7 +30,7 @@ impl QuorumStartup {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             file => file.map_err(failed)?,
         };
-        self.doors.set_newly_imported();
+        self.listener_state.set_newly_imported();
         if let Some(founder) = self.wait_for_founder().await {
             self.create_quorum(&*file, founder).map_err(failed)?;
             tracing::info!("starting the cluster with the imported or restored metadata");
@@ -49,14 +49,14 @@ impl QuorumStartup {
             self.await_leader_at_seeds().await;
             return None;
         }
-        let me = self.doors.hello();
+        let me = self.listener_state.hello();
         let mut said = ThrottledWarning::default();
         loop {
             let (asked, step) = self.next_step().await;
             let waiting = match step {
-                Step::Initialize { mut members, .. } => return members.remove(&me.node),
-                Step::Wait(waiting) => waiting,
-                Step::Join { .. } => {
+                BootstrapStep::Initialize { mut members, .. } => return members.remove(&me.node),
+                BootstrapStep::Wait(waiting) => waiting,
+                BootstrapStep::Join { .. } => {
                     let begun = asked
                         .iter()
                         .filter_map(|it| it.hello)
@@ -64,7 +64,7 @@ impl QuorumStartup {
                     if begun.clone().any(|it| it.quorum() == me.quorum()) {
                         return None;
                     }
-                    Waiting::OtherImport(begun.map(|it| it.node).collect())
+                    WaitReason::OtherImport(begun.map(|it| it.node).collect())
                 }
             };
             said.warn(waiting.to_string());

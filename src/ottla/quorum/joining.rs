@@ -29,7 +29,7 @@ use crate::security::ClientSecurity;
 use crate::task;
 
 /// The initial delay before a node repeats its request to join the quorum. The delay grows up to `CHECK_INTERVAL`.
-const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A member searches for the leader after this long without a Raft call from the leader. This is also how long requests to join must have
 /// been failing before a warning is logged.
@@ -114,7 +114,7 @@ impl Joining {
         keeper: Arc<MembershipManager>,
         admission: watch::Sender<Admission>,
     ) {
-        let (mut retry, started) = (Retry::default(), Instant::now());
+        let (mut retry, started) = (JoinBackoff::default(), Instant::now());
         let connections = &keeper.asking.connections;
         loop {
             let (metrics, sent) = (keeper.raft.metrics(), clock::mono());
@@ -128,18 +128,18 @@ impl Joining {
                     .since_leader()
                     .unwrap_or_else(|| started.elapsed())
                     < LEADER_SILENCE_MAX;
-            let is_known = is_called && is_known(&keeper, &metrics, &applicant);
+            let is_known = is_called && is_recorded_correctly(&keeper, &metrics, &applicant);
             let is_listed = !applicant.record.has_joined && applicant.record.is_broker;
             let mut failure = None;
             if !is_known || !self.record.is_broker {
-                let me = keeper.asking.doors.hello();
+                let me = keeper.asking.listener_state.hello();
                 let application = Application::Membership(applicant);
                 let ruling = if is_leader {
                     require_decision(keeper.answer_application(application).await)
                 } else {
                     apply_to_targets(
                         connections,
-                        self.targets(&keeper, &metrics),
+                        self.application_targets(&keeper, &metrics),
                         Some(&me),
                         &application,
                     )
@@ -154,7 +154,7 @@ impl Joining {
                         connections.roster().set_reported_voters(voters);
                         admission.send_replace(Admission::Granted(sent, version));
                         failure = (!is_called).then(|| {
-                            Failure::Unanswered(
+                            JoinFailure::Unanswered(
                                 "the leader has accepted it, but sends no metadata. The leader's \
                                  log gives the reason"
                                     .to_owned(),
@@ -176,7 +176,7 @@ impl Joining {
                         if own_member(&metrics).is_some() {
                             admission.send_replace(Admission::Decommissioned);
                         }
-                        failure = Some(Failure::Refused(format!(
+                        failure = Some(JoinFailure::Refused(format!(
                             "this node was decommissioned: run `ottla broker recommission {}` to let it rejoin",
                             me.node
                         )));
@@ -185,10 +185,10 @@ impl Joining {
                 }
             }
             // For a broker that is listed in --peers, log only refusals. Another task already warns about unreachable voters.
-            let failure =
-                failure.map(|it| (matches!(it, Failure::Refused(_)) || !is_listed).then_some(it));
+            let failure = failure
+                .map(|it| (matches!(it, JoinFailure::Refused(_)) || !is_listed).then_some(it));
             if is_known && failure.is_none() {
-                retry = Retry::default();
+                retry = JoinBackoff::default();
                 task::sleep_aligned(CHECK_INTERVAL).await;
             } else {
                 retry.wait(failure.flatten()).await;
@@ -199,13 +199,13 @@ impl Joining {
     /// Describes this node for a membership request. Returns `None` if the node's quorum address or cluster id is unknown.
     async fn applicant(&self, keeper: &MembershipManager, metrics: &Metrics) -> Option<Applicant> {
         let (me, roster) = (
-            keeper.asking.doors.hello(),
+            keeper.asking.listener_state.hello(),
             keeper.asking.connections.roster(),
         );
         let is_unlisted = roster.address().is_none_or(|own| !roster.is_in_peers(&own));
         if roster.address().is_none() || (is_unlisted && own_member(metrics).is_none()) {
             // Entries of --peers may lack node ids. Ask each address, to find out whether one of the entries is this node.
-            keeper.asking.ask_all().await;
+            keeper.asking.request_hellos().await;
         }
         if roster.address().is_none() {
             let stored = own_member(metrics).map(|own| own.address.clone());
@@ -234,7 +234,7 @@ impl Joining {
     }
 
     /// Lists the nodes to which this node can send its membership request, starting with the most likely leader.
-    fn targets(&self, keeper: &MembershipManager, metrics: &Metrics) -> Vec<Target> {
+    fn application_targets(&self, keeper: &MembershipManager, metrics: &Metrics) -> Vec<Target> {
         let mut voters: Vec<_> = metrics.voters.iter().collect();
         voters.sort_by_key(|(id, _)| Some(**id) != metrics.leader);
         let mut observers: Vec<_> = metrics.observers.iter().collect();
@@ -272,18 +272,22 @@ fn own_member(metrics: &Metrics) -> Option<&ottla_raft::Member> {
 }
 
 /// Whether the local Raft membership and the local metadata already match `applicant`, which is this node's description of itself.
-fn is_known(keeper: &MembershipManager, metrics: &Metrics, applicant: &Applicant) -> bool {
+fn is_recorded_correctly(
+    keeper: &MembershipManager,
+    metrics: &Metrics,
+    applicant: &Applicant,
+) -> bool {
     let wanted = member(applicant.directory, applicant.address.clone());
     // For a node that is listed in --peers, the address need not match, because the leader's --peers may use another host name for it.
     let is_member = own_member(metrics).is_some_and(|own| {
         *own == wanted || (own.directory == wanted.directory && !applicant.record.has_joined)
     });
-    is_member && keeper.has_record_of(applicant)
+    is_member && keeper.stored_record_matches(applicant)
 }
 
 /// The reason why a request to join the quorum has not succeeded.
 #[derive(Debug)]
-enum Failure {
+enum JoinFailure {
     /// No leader was reached, or the leader sends no metadata to this node. The text explains which.
     Unanswered(String),
     /// A node refused the request, or belongs to another quorum. The text explains that to the operator.
@@ -292,22 +296,25 @@ enum Failure {
 
 /// The backoff between attempts to join the quorum. It logs the cause once the attempts have been failing for `LEADER_SILENCE_MAX`.
 #[derive(Default)]
-struct Retry {
-    since: Option<Instant>,
-    said: ThrottledWarning,
+struct JoinBackoff {
+    failing_since: Option<Instant>,
+    warning: ThrottledWarning,
 }
 
-impl Retry {
-    async fn wait(&mut self, failure: Option<Failure>) {
-        let waited = self.since.get_or_insert_with(Instant::now).elapsed();
-        if let Some(Failure::Unanswered(reason) | Failure::Refused(reason)) =
+impl JoinBackoff {
+    async fn wait(&mut self, failure: Option<JoinFailure>) {
+        let waited = self
+            .failing_since
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        if let Some(JoinFailure::Unanswered(reason) | JoinFailure::Refused(reason)) =
             failure.filter(|_| waited >= LEADER_SILENCE_MAX)
         {
-            self.said.warn(format!(
+            self.warning.warn(format!(
                 "waiting for the quorum's leader to admit this node: {reason}"
             ));
         }
-        sleep((waited / 4).clamp(RETRY_MIN, CHECK_INTERVAL)).await;
+        sleep((waited / 4).clamp(RETRY_DELAY_MIN, CHECK_INTERVAL)).await;
     }
 }
 
@@ -319,7 +326,7 @@ pub(super) async fn apply_until_granted(
     me: Option<&Hello>,
     application: &Application,
 ) -> ApplicationResponse {
-    let mut retry = Retry::default();
+    let mut retry = JoinBackoff::default();
     loop {
         let targets = seeds.iter().map(|seed| Target::Address(seed.address()));
         match apply_to_targets(connections, targets.collect(), me, application).await {
@@ -335,7 +342,7 @@ async fn apply_to_targets(
     targets: Vec<Target>,
     me: Option<&Hello>,
     application: &Application,
-) -> Result<ApplicationResponse, Failure> {
+) -> Result<ApplicationResponse, JoinFailure> {
     let (bytes, mut failures) = (application.encode(), Vec::new());
     for target in targets {
         let mut ruling = send_application(connections, &target, me, &bytes).await;
@@ -363,21 +370,21 @@ async fn apply_to_targets(
     }
     let first = failures
         .into_iter()
-        .min_by_key(|it| matches!(it, Failure::Unanswered(_)));
+        .min_by_key(|it| matches!(it, JoinFailure::Unanswered(_)));
     Err(first.unwrap_or_else(no_leader))
 }
 
-fn no_leader() -> Failure {
-    Failure::Unanswered(
+fn no_leader() -> JoinFailure {
+    JoinFailure::Unanswered(
         "the quorum has no leader. Start a majority of its voters. If they run, but one of them \
          has moved, restart them with --peers that name their present addresses"
             .to_owned(),
     )
 }
 
-fn require_decision(ruling: ApplicationResponse) -> Result<ApplicationResponse, Failure> {
+fn require_decision(ruling: ApplicationResponse) -> Result<ApplicationResponse, JoinFailure> {
     match ruling.outcome {
-        Outcome::Wait(reason) => Err(Failure::Refused(reason)),
+        Outcome::Wait(reason) => Err(JoinFailure::Refused(reason)),
         Outcome::Elsewhere(_) => Err(no_leader()),
         _ => Ok(ruling),
     }
@@ -388,37 +395,37 @@ async fn send_application(
     target: &Target,
     me: Option<&Hello>,
     application: &[u8],
-) -> Result<ApplicationResponse, Failure> {
+) -> Result<ApplicationResponse, JoinFailure> {
     let address = target.address();
-    let answer = connections.apply(target, application).await.map_err(|error| {
-        Failure::Unanswered(format!(
+    let answer = connections.send_join_request(target, application).await.map_err(|error| {
+        JoinFailure::Unanswered(format!(
             "no quorum listener answers at {address} ({error}). Check that the node runs, that this is its quorum port (usually \
              9093) and not its client port, and that both nodes have the same secret and TLS settings"
         ))
     })?;
     let answer = answer.ok_or_else(|| {
-        Failure::Unanswered(format!(
+        JoinFailure::Unanswered(format!(
             "the node at {address} runs a release that cannot be joined: upgrade the cluster first"
         ))
     })?;
     let ruling = ApplicationResponse::decode(&answer).ok_or_else(|| {
-        Failure::Unanswered(format!(
+        JoinFailure::Unanswered(format!(
             "the node at {address} is not in a cluster yet: its log says what it waits for"
         ))
     })?;
     match me.filter(|me| me.quorum().is_some_and(|own| own != ruling.quorum())) {
         None => Ok(ruling),
         Some(me) if me.cluster == Some(ruling.cluster) => {
-            Err(Failure::Refused(other_incarnation(address)))
+            Err(JoinFailure::Refused(other_incarnation_message(address)))
         }
-        Some(_) => Err(Failure::Refused(format!(
+        Some(_) => Err(JoinFailure::Refused(format!(
             "the node at {address} belongs to another cluster than this node's data: check --join and --data"
         ))),
     }
 }
 
 /// Formats the error message for a node at `address` that has this cluster's id, but stems from a different recovery, restore or import.
-pub(super) fn other_incarnation(address: &str) -> String {
+pub(super) fn other_incarnation_message(address: &str) -> String {
     format!(
         "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \
          each other. Stop the node that has the old metadata, and run `ottla quorum recover --rejoin` on it; see docs/recovery.md. \

@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::bootstrap::PeerResponse;
-use super::joining::other_incarnation;
+use super::joining::other_incarnation_message;
 use super::{PeerPoller, ThrottledWarning, WhoLeaves, broker_id, member, node_id};
 use crate::controller::command::AlterNodes;
 use crate::metadata::BrokerId;
@@ -38,7 +38,7 @@ const LEADERLESS_CHECKS_BEFORE_WARNING: u32 = 6;
 /// While the quorum has no leader, the warning about missing voters is repeated once in this many checks.
 const CHECKS_PER_WARNING: u32 = 20;
 /// How long the leader remembers a node's request to join. A node that has not been admitted yet repeats its request within this time.
-const APPLICATION_COUNTS_FOR: Duration = Duration::from_secs(3);
+const APPLICATION_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The state that the membership task shares with the handlers of nodes' requests to join and operators' requests to change the voters.
 pub(super) struct MembershipManager {
@@ -52,8 +52,8 @@ pub(super) struct MembershipManager {
     wake: Notify,
     /// Serializes operators' requests. The lock is held while a change of the voters is checked and stored, and throughout a leadership
     /// transfer that an operator has requested.
-    ordering: tokio::sync::Mutex<()>,
-    noted: Mutex<AdmissionState>,
+    operator_request_lock: tokio::sync::Mutex<()>,
+    admissions: Mutex<AdmissionState>,
 }
 
 #[derive(Default)]
@@ -63,7 +63,7 @@ struct AdmissionState {
     /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
     founders: BTreeMap<BrokerId, u16>,
     /// Rate-limits the warnings about peers that belong to another cluster, or to another recovery or restore of this cluster.
-    strangers: ThrottledWarning,
+    foreign_peer_warning: ThrottledWarning,
 }
 
 /// The membership task's state for one Raft term in which this node is the leader.
@@ -89,18 +89,18 @@ impl MembershipManager {
             registry,
             runtime: Handle::current(),
             wake: Notify::new(),
-            ordering: tokio::sync::Mutex::default(),
-            noted: Mutex::default(),
+            operator_request_lock: tokio::sync::Mutex::default(),
+            admissions: Mutex::default(),
         })
     }
 
     fn admission_state(&self) -> MutexGuard<'_, AdmissionState> {
-        self.noted.lock()
+        self.admissions.lock()
     }
 
     /// The main loop of the membership task. It runs until the node stops.
     pub(super) async fn run(self: Arc<Self>) {
-        let (mut leaderless, mut reign) = (0_u32, LeaderState::default());
+        let (mut leaderless, mut leader_state) = (0_u32, LeaderState::default());
         let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
         let mut greeted = None;
         loop {
@@ -121,18 +121,18 @@ impl MembershipManager {
             }
             self.raft.set_leaving((self.leaving)().votes.contains(&me));
             if leader == Some(me) {
-                self.reconcile_membership(&mut reign).await;
+                self.reconcile_membership(&mut leader_state).await;
             }
         }
     }
 
     /// On the leader, takes the next step towards the desired membership, if one is due.
-    async fn reconcile_membership(&self, reign: &mut LeaderState) {
+    async fn reconcile_membership(&self, leader_state: &mut LeaderState) {
         let seen = self.reachable_nodes().await;
         let metrics = self.raft.metrics();
-        if reign.term != Some(metrics.term) {
+        if leader_state.term != Some(metrics.term) {
             if self.raft.barrier().await.is_ok() {
-                *reign = LeaderState {
+                *leader_state = LeaderState {
                     term: Some(metrics.term),
                     ..LeaderState::default()
                 };
@@ -142,8 +142,8 @@ impl MembershipManager {
         }
         let mut seating = self.seating();
         if let Some(registry) = &self.registry {
-            seating.dead = reign.dead_nodes(&metrics, &seen, registry);
-            if let Some(node) = registry.dismiss_absent(&metrics, &mut seating) {
+            seating.dead = leader_state.dead_nodes(&metrics, &seen, registry);
+            if let Some(node) = registry.mark_dead_nodes_as_leaving(&metrics, &mut seating) {
                 // Ignore a failure to remove the node's record, because the next check tries again.
                 drop(self.alter_nodes(AlterNodes::Forget(node)).await);
                 return;
@@ -183,8 +183,8 @@ impl MembershipManager {
             }
             Step::Promise { from, to } => {
                 // Back off while an operator's request to change the voters is being stored, because it may change the same node records.
-                let Ok(_no_order) = self.ordering.try_lock() else {
-                    tokio::time::sleep(orders::CHECK_EVERY).await;
+                let Ok(_no_order) = self.operator_request_lock.try_lock() else {
+                    tokio::time::sleep(orders::ORDER_POLL_INTERVAL).await;
                     return Ok(());
                 };
                 let seats = [(from, Seat::Automatic), (to, Seat::Promised)].into_iter();
@@ -211,8 +211,11 @@ impl MembershipManager {
     /// Returns the nodes that are known to be running, each with its current directory id and address: this node, the nodes that recently
     /// asked to join, and the nodes of `--peers` that answer and belong to this quorum.
     async fn reachable_nodes(&self) -> Vec<Seen> {
-        let (asked, me) = (self.asking.ask_all().await, self.asking.doors.hello());
-        let mut noted = self.admission_state();
+        let (asked, me) = (
+            self.asking.request_hellos().await,
+            self.asking.listener_state.hello(),
+        );
+        let mut admissions = self.admission_state();
         let is_stranger = |asked: &&PeerResponse| {
             asked
                 .hello
@@ -223,11 +226,11 @@ impl MembershipManager {
             theirs.is_some() && theirs != me.cluster
         };
         if let Some(stranger) = asked.iter().find(is_stranger) {
-            noted
-                .strangers
-                .warn(other_incarnation(&stranger.peer.address()));
+            admissions
+                .foreign_peer_warning
+                .warn(other_incarnation_message(&stranger.peer.address()));
         } else if let Some(stranger) = asked.iter().find(is_of_other_cluster) {
-            noted.strangers.warn(format!(
+            admissions.foreign_peer_warning.warn(format!(
                 "the node at {} belongs to another cluster than this one, although --peers names it. A node that starts once with \
                  an empty directory and without --peers creates a cluster of its own. If that happened, move its data directory \
                  away and start it again. Otherwise correct --peers",
@@ -247,10 +250,10 @@ impl MembershipManager {
         let mut seen: Vec<_> = listed.collect();
         let own = self.asking.connections.roster().address();
         let own = own.map(|address| (node_id(me.node), member(me.directory, address)));
-        noted
+        admissions
             .applicants
-            .retain(|_, (_, at)| at.elapsed() < APPLICATION_COUNTS_FOR);
-        let applicants = noted
+            .retain(|_, (_, at)| at.elapsed() < APPLICATION_LIFETIME);
+        let applicants = admissions
             .applicants
             .iter()
             .map(|(node, (member, _))| (*node, member.clone()));
@@ -268,7 +271,7 @@ impl MembershipManager {
         let (mut seen, metrics, me) = (
             self.reachable_nodes().await,
             self.raft.metrics(),
-            self.asking.doors.hello(),
+            self.asking.listener_state.hello(),
         );
         if metrics.voters.is_empty() && self.asking.peers.is_empty() {
             // This node is still joining, and `Joining::run` already logs why it has not been admitted.

@@ -44,7 +44,7 @@ impl MovedMembers {
             stored,
             peers: asking.peers.clone(),
             connections: asking.connections.clone(),
-            me: asking.doors.hello(),
+            me: asking.listener_state.hello(),
         }
     }
 
@@ -53,14 +53,14 @@ impl MovedMembers {
     pub(crate) async fn nodes(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {
-            if !self.is_renamed(*node, stored).await {
+            if !self.answers_at_both_addresses(*node, stored).await {
                 nodes.insert(*node);
             }
         }
         nodes
     }
 
-    async fn is_renamed(&self, node: NodeId, stored: &str) -> bool {
+    async fn answers_at_both_addresses(&self, node: NodeId, stored: &str) -> bool {
         let mut peers = self.peers.iter();
         let Some(named) = peers.find(|peer| peer.id.map(node_id) == Some(node)) else {
             return false;

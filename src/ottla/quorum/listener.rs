@@ -39,7 +39,7 @@ use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
 /// After a call from a member of an existing cluster, a node with an empty disk creates no new cluster for this long. A running member
 /// calls again well within this time.
-const CALLER_COUNTS_FOR: Duration = Duration::from_secs(5);
+const MEMBER_CALL_REMEMBERED_FOR: Duration = Duration::from_secs(5);
 
 /// A future that resolves to the body of a response. It runs on the listener's thread.
 pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
@@ -111,7 +111,7 @@ struct Inner {
     /// Set at the first start after an import or restore. The disk then has a cluster id, but has never taken part in that cluster's
     /// quorum.
     is_newly_imported: AtomicBool,
-    last_member: Mutex<Option<(BrokerId, IpAddr, Instant)>>,
+    last_member_call: Mutex<Option<(BrokerId, IpAddr, Instant)>>,
     brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
 }
 
@@ -125,7 +125,7 @@ impl ListenerState {
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
             is_newly_imported: AtomicBool::new(false),
-            last_member: Mutex::default(),
+            last_member_call: Mutex::default(),
             brokers: Mutex::new(None),
         }))
     }
@@ -135,15 +135,15 @@ impl ListenerState {
     }
 
     /// The id and address of the cluster member that called last, and the time of its call.
-    fn last_member(&self) -> MutexGuard<'_, Option<(BrokerId, IpAddr, Instant)>> {
-        self.0.last_member.lock()
+    fn last_member_call(&self) -> MutexGuard<'_, Option<(BrokerId, IpAddr, Instant)>> {
+        self.0.last_member_call.lock()
     }
 
     /// Returns the id and IP address of a member of an existing cluster that has called this node recently. Returns `None` if there was no
     /// such call, or if this node already belongs to a cluster.
     pub(super) fn calling_member(&self) -> Option<(BrokerId, IpAddr)> {
-        let (node, address, at) = (*self.last_member())?;
-        (self.hello().cluster.is_none() && at.elapsed() < CALLER_COUNTS_FOR)
+        let (node, address, at) = (*self.last_member_call())?;
+        (self.hello().cluster.is_none() && at.elapsed() < MEMBER_CALL_REMEMBERED_FOR)
             .then_some((node, address))
     }
 
@@ -175,7 +175,7 @@ impl ListenerState {
     }
 
     /// Sets the checksum of `--peers` that this node reports in its `Hello`. The checksum changes when the node learns missing peer ids.
-    pub(super) fn set_peers(&self, peers: PeersDigest) {
+    pub(super) fn set_peers_digest(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock();
         hello.peers = peers;
     }
@@ -221,19 +221,19 @@ impl ListenerState {
 
 /// The state of one incoming connection.
 pub(super) struct QuorumConnection {
-    doors: ListenerState,
+    listener_state: ListenerState,
     core: Rc<Core>,
     policy: Arc<Policy>,
     peer: SocketAddr,
     principal: Arc<str>,
-    calls: OnceCell<Box<dyn BrokerConnection>>,
+    broker_connection: OnceCell<Box<dyn BrokerConnection>>,
     client: OnceCell<Dispatcher>,
 }
 
 impl QuorumConnection {
     fn client(&self) -> Option<&Dispatcher> {
         if self.client.get().is_none() {
-            let brokers = self.doors.brokers().clone()?;
+            let brokers = self.listener_state.brokers().clone()?;
             let _ =
                 self.client
                     .set(brokers.client(&self.core, self.peer, self.principal.clone())?);
@@ -241,12 +241,12 @@ impl QuorumConnection {
         self.client.get()
     }
 
-    fn calls(&self) -> Option<&dyn BrokerConnection> {
-        if self.calls.get().is_none() {
-            let brokers = self.doors.brokers().clone()?;
-            let _ = self.calls.set(brokers.connected(&self.core));
+    fn broker_connection(&self) -> Option<&dyn BrokerConnection> {
+        if self.broker_connection.get().is_none() {
+            let brokers = self.listener_state.brokers().clone()?;
+            let _ = self.broker_connection.set(brokers.connected(&self.core));
         }
-        self.calls.get().map(AsRef::as_ref)
+        self.broker_connection.get().map(AsRef::as_ref)
     }
 }
 
@@ -286,10 +286,10 @@ impl Service for QuorumConnection {
         let start = frame.len() - request.body.len();
         match request.api {
             PrivateApi::Hello => {
-                let doors = self.doors.clone();
-                let brokers = doors.brokers().clone();
+                let listener_state = self.listener_state.clone();
+                let brokers = listener_state.brokers().clone();
                 if let Some(report) = brokers.and_then(|it| it.checkup(request.body)) {
-                    return answer(correlation_id, &report);
+                    return reply_with_body(correlation_id, &report);
                 }
                 let asker = request
                     .body
@@ -302,64 +302,73 @@ impl Service for QuorumConnection {
                 if let Some(member) =
                     asker.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))
                 {
-                    *doors.last_member() = Some((member, self.peer.ip(), Instant::now()));
+                    *listener_state.last_member_call() =
+                        Some((member, self.peer.ip(), Instant::now()));
                 } else if greeting.is_some_and(|it| it.cluster.is_none())
-                    && doors.calling_member().is_some()
+                    && listener_state.calling_member().is_some()
                 {
                     // The caller has an empty disk, but a member of an existing cluster has recently called this node. Withhold the
                     // `Hello`, so that the caller cannot create a second cluster.
-                    return answer(correlation_id, b"");
+                    return reply_with_body(correlation_id, b"");
                 }
-                let expected = doors.0.roster.expected(asker);
+                let expected = listener_state.0.roster.addresses_for_hello(asker);
                 Reply::held(async move {
-                    let hello = doors.current_hello().await;
-                    let hello = hello.map(|hello| hello.encode_with(&expected));
-                    answer(correlation_id, &hello.unwrap_or_default())
+                    let hello = listener_state.current_hello().await;
+                    let hello = hello.map(|hello| hello.encode_response(&expected));
+                    reply_with_body(correlation_id, &hello.unwrap_or_default())
                 })
             }
             api @ (PrivateApi::Broker | PrivateApi::Forward | PrivateApi::Backlog) => {
-                let Some(calls) = self.calls() else {
-                    return answer(correlation_id, b"");
+                let Some(broker_connection) = self.broker_connection() else {
+                    return reply_with_body(correlation_id, b"");
                 };
                 frame.advance(start);
                 let answered = match api {
-                    PrivateApi::Broker => calls.broker(frame),
-                    PrivateApi::Backlog => calls.backlog(frame),
-                    _ => calls.forward(frame),
+                    PrivateApi::Broker => broker_connection.broker(frame),
+                    PrivateApi::Backlog => broker_connection.backlog(frame),
+                    _ => broker_connection.forward(frame),
                 };
-                Reply::held(async move { answer(correlation_id, &answered.await) })
+                Reply::held(async move { reply_with_body(correlation_id, &answered.await) })
             }
             PrivateApi::Join => {
-                let Some(keeper) = self.doors.0.keeper.get().and_then(Weak::upgrade) else {
-                    return answer(correlation_id, b"");
+                let Some(keeper) = self.listener_state.0.keeper.get().and_then(Weak::upgrade)
+                else {
+                    return reply_with_body(correlation_id, b"");
                 };
                 frame.advance(start);
-                Reply::held(async move { answer(correlation_id, &keeper.answer(&frame).await) })
+                Reply::held(
+                    async move { reply_with_body(correlation_id, &keeper.answer(&frame).await) },
+                )
             }
             PrivateApi::Relay => {
                 frame.advance(start);
-                match self.calls().map(|calls| calls.relay(frame)) {
+                match self
+                    .broker_connection()
+                    .map(|broker_connection| broker_connection.relay(frame))
+                {
                     // Handle relayed requests concurrently, because a console command sends several at once.
                     Some(answered) => {
-                        Reply::waiting(async move { answer(correlation_id, &answered.await) })
+                        Reply::waiting(
+                            async move { reply_with_body(correlation_id, &answered.await) },
+                        )
                     }
-                    None => answer(correlation_id, b""),
+                    None => reply_with_body(correlation_id, b""),
                 }
             }
             PrivateApi::Consensus | PrivateApi::Snapshot => {
-                let Some(raft) = self.doors.0.raft.get().cloned() else {
-                    return answer(correlation_id, b"");
+                let Some(raft) = self.listener_state.0.raft.get().cloned() else {
+                    return reply_with_body(correlation_id, b"");
                 };
                 Reply::held(async move {
                     let body = frame.get(start..).unwrap_or_default();
-                    answer(correlation_id, &raft.handle(body).await)
+                    reply_with_body(correlation_id, &raft.handle(body).await)
                 })
             }
         }
     }
 }
 
-fn answer(correlation_id: i32, body: &[u8]) -> Reply {
+fn reply_with_body(correlation_id: i32, body: &[u8]) -> Reply {
     match encode_answer(correlation_id, body) {
         Ok(segments) => Reply::Ready(segments.into()),
         Err(error) => Reply::Close(CloseReason::Answer(error)),
@@ -376,13 +385,13 @@ impl CoreStart for QuorumConnectionFactory {
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> QuorumConnection> {
         let core = Core::start();
         Box::new(move |peer| QuorumConnection {
-            doors: self.0.clone(),
+            listener_state: self.0.clone(),
             policy: self.1.clone(),
             peer,
             principal: principal::ANONYMOUS.into(),
             client: OnceCell::new(),
             core: core.clone(),
-            calls: OnceCell::new(),
+            broker_connection: OnceCell::new(),
         })
     }
 }
@@ -401,13 +410,13 @@ mod tests {
             peers: PeersDigest(0),
             incarnation: None,
         };
-        let doors = ListenerState::new(hello, Roster::default());
+        let listener_state = ListenerState::new(hello, Roster::default());
         let runtime = tokio::runtime::Builder::new_current_thread().build();
-        runtime.unwrap().block_on(doors.current_hello())
+        runtime.unwrap().block_on(listener_state.current_hello())
     }
 
     #[test]
-    fn a_disk_with_a_cluster_is_silent_until_its_log_is_open() {
+    fn a_node_with_a_cluster_id_withholds_hello_until_its_log_is_open() {
         assert!(hello_before_log_opens(None).is_some_and(|hello| !hello.is_initialized));
         assert_eq!(hello_before_log_opens(Some(Uuid::from_u128(2))), None);
     }

@@ -11,29 +11,32 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECKS_PER_WARNING: u32 = 20;
 
 /// Warns while this node is the leader but cannot reach a majority of the voters. Runs until the node stops.
-pub(super) async fn watch(raft: Raft) {
-    let mut looks = 0_u32;
+pub(super) async fn warn_about_lost_majority(raft: Raft) {
+    let mut failed_checks = 0_u32;
     let mut leadership = raft.leadership();
     loop {
         leadership.mark_unchanged();
         let before = raft.metrics();
         // Only a leader can lose its majority. On other nodes, sleep until the leadership changes instead of polling.
-        if looks == 0 && before.leader != Some(before.node) && leadership.changed().await.is_err() {
+        if failed_checks == 0
+            && before.leader != Some(before.node)
+            && leadership.changed().await.is_err()
+        {
             return;
         }
         task::sleep_aligned(CHECK_INTERVAL).await;
         let metrics = raft.metrics();
         let Some(silent) = metrics.lost_majority() else {
-            if std::mem::take(&mut looks) > 1 && metrics.leader == Some(metrics.node) {
+            if std::mem::take(&mut failed_checks) > 1 && metrics.leader == Some(metrics.node) {
                 tracing::info!("a majority of the quorum's voters answers again");
             }
             continue;
         };
         // Do not warn at the first failed check, because a process that was just resumed has not had time to receive any responses.
-        if looks % CHECKS_PER_WARNING == 1 {
+        if failed_checks % CHECKS_PER_WARNING == 1 {
             let reason = majority::describe(metrics.node, &silent);
             tracing::warn!("the quorum has no leader: {reason}");
         }
-        looks = looks.saturating_add(1);
+        failed_checks = failed_checks.saturating_add(1);
     }
 }

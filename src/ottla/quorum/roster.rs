@@ -17,7 +17,7 @@ use ottla_platform::sync::Mutex;
 use ottla_raft::Metrics;
 
 use super::broker_id;
-use super::hello::{Addresses, Expected, Hello, PeersDigest};
+use super::hello::{Addresses, Hello, KnownAddresses, PeersDigest};
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 
@@ -28,11 +28,11 @@ pub(crate) struct Roster {
     /// This node's id, if it is known.
     pub(super) own: Option<BrokerId>,
     pub(super) peers: Vec<Peer>,
-    learned: Arc<Mutex<Learned>>,
+    learned: Arc<Mutex<LearnedAddresses>>,
 }
 
 #[derive(Debug, Default)]
-struct Learned {
+struct LearnedAddresses {
     /// This process's actual address, which may differ from its address in the membership.
     address: Option<String>,
     /// The addresses in this node's copy of the membership.
@@ -64,7 +64,7 @@ impl Roster {
         roster
     }
 
-    fn learned(&self) -> MutexGuard<'_, Learned> {
+    fn learned(&self) -> MutexGuard<'_, LearnedAddresses> {
         self.learned.lock()
     }
 
@@ -77,7 +77,7 @@ impl Roster {
         self.learned().address = Some(address);
     }
 
-    pub(super) fn follow(&self, metrics: &Metrics) {
+    pub(super) fn update_from_membership(&self, metrics: &Metrics) {
         let members = metrics.voters.iter().chain(&metrics.observers);
         let members = members.filter(|(_, member)| !member.address.is_empty());
         let mut learned = self.learned();
@@ -107,25 +107,30 @@ impl Roster {
     }
 
     /// Returns the address lists for this node's `Hello` response to `asker`.
-    pub(super) fn expected(&self, asker: Option<BrokerId>) -> Expected {
+    pub(super) fn addresses_for_hello(&self, asker: Option<BrokerId>) -> KnownAddresses {
         let mut members = self.members(asker);
         members.extend_from_slice(&self.learned().reported_voters);
-        Expected {
+        KnownAddresses {
             peers: Some(self.peers.clone()),
             members: Some(members),
         }
     }
 
     /// Decides whether the node that answered at `address` belongs to this cluster or to another copy of it.
-    pub(super) fn judge(&self, address: &str, hello: &Hello, expected: &Expected) -> Verdict {
-        match self.judge_by_peers(address, hello, expected.peers.as_deref()) {
-            Verdict::Foreign if self.is_expected(expected) => Verdict::Ours,
+    pub(super) fn classify_node(
+        &self,
+        address: &str,
+        hello: &Hello,
+        expected: &KnownAddresses,
+    ) -> Verdict {
+        match self.classify_by_peers(address, hello, expected.peers.as_deref()) {
+            Verdict::Foreign if self.lists_own_address(expected) => Verdict::Ours,
             verdict => verdict,
         }
     }
 
     /// Whether the other node's list of members contains this node with its actual address.
-    fn is_expected(&self, expected: &Expected) -> bool {
+    fn lists_own_address(&self, expected: &KnownAddresses) -> bool {
         let own = self.own.zip(self.address());
         own.is_some_and(|own| expected.members.iter().flatten().any(|it| *it == own))
     }
@@ -137,7 +142,7 @@ impl Roster {
 
     /// Decides whether the node at `address` belongs to this copy of the cluster, by comparing its `--peers` (`theirs`) with this node's.
     /// `theirs` is `None` if the other node runs an older release that does not send its list.
-    fn judge_by_peers(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
+    fn classify_by_peers(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
         let expected = theirs.and_then(|theirs| self.own_address_in(theirs));
         let own = self.own_address_in(&self.peers);
         let is_expected_here = match (own.zip(expected), theirs) {
@@ -200,9 +205,9 @@ mod tests {
         }
     }
 
-    fn judge(roster: &Roster, address: &str, theirs: &[&str]) -> Verdict {
+    fn classify_node(roster: &Roster, address: &str, theirs: &[&str]) -> Verdict {
         let theirs = peers(theirs);
-        roster.judge_by_peers(address, &hello(3, &theirs), Some(&theirs))
+        roster.classify_by_peers(address, &hello(3, &theirs), Some(&theirs))
     }
 
     #[test]
@@ -211,7 +216,11 @@ mod tests {
         let judge_from = |address: &str| {
             let roster = Roster::new(id, &[]);
             roster.set_address(address.to_owned());
-            roster.judge("a:1", &hello(1, &other.peers), &other.expected(id))
+            roster.classify_node(
+                "a:1",
+                &hello(1, &other.peers),
+                &other.addresses_for_hello(id),
+            )
         };
         assert_eq!(
             judge_from("d:1"),
@@ -228,8 +237,9 @@ mod tests {
         let original = ["a", "b", "c"];
         for copy in [&["x", "y", "z"][..], &["x", "y"], &["x"], &[]] {
             let copy = node_1(copy);
-            assert_eq!(judge(&copy, "c:1", &original), Verdict::Foreign);
-            let of_earlier_release = copy.judge_by_peers("c:1", &hello(3, &peers(&original)), None);
+            assert_eq!(classify_node(&copy, "c:1", &original), Verdict::Foreign);
+            let of_earlier_release =
+                copy.classify_by_peers("c:1", &hello(3, &peers(&original)), None);
             assert_eq!(of_earlier_release, Verdict::Foreign);
         }
     }
@@ -237,9 +247,12 @@ mod tests {
     #[test]
     fn a_node_with_outdated_peers_finds_moved_and_added_nodes() {
         let outdated = node_1(&["a", "b", "c"]);
-        assert_eq!(judge(&outdated, "z:1", &["a", "b", "z"]), Verdict::Ours);
         assert_eq!(
-            judge(&outdated, "d:1", &["a", "b", "c", "d"]),
+            classify_node(&outdated, "z:1", &["a", "b", "z"]),
+            Verdict::Ours
+        );
+        assert_eq!(
+            classify_node(&outdated, "d:1", &["a", "b", "c", "d"]),
             Verdict::Ours
         );
     }
@@ -248,15 +261,21 @@ mod tests {
     fn peers_without_ids_must_have_an_address_in_common() {
         let mut roster = node_1(&["a", "b", "c"]);
         roster.peers.iter_mut().for_each(|peer| peer.id = None);
-        assert_eq!(judge(&roster, "z:1", &["a", "b", "z"]), Verdict::Ours);
-        assert_eq!(judge(&roster, "z:1", &["x", "y", "z"]), Verdict::Foreign);
+        assert_eq!(
+            classify_node(&roster, "z:1", &["a", "b", "z"]),
+            Verdict::Ours
+        );
+        assert_eq!(
+            classify_node(&roster, "z:1", &["x", "y", "z"]),
+            Verdict::Foreign
+        );
     }
 
     #[test]
     fn a_node_that_has_moved_looks_for_its_twin_at_the_old_address() {
         let (old, moved) = (["a", "b", "c"], node_1(&["x", "b", "c"]));
         let unless = Verdict::OursUnlessTwinAt("a:1".to_owned());
-        assert_eq!(judge(&moved, "c:1", &old), unless);
+        assert_eq!(classify_node(&moved, "c:1", &old), unless);
         assert!(moved.is_twin(&hello(1, &peers(&old)), None));
         assert!(!moved.is_twin(&hello(2, &peers(&old)), None));
         assert!(

@@ -45,7 +45,7 @@ const FORWARD_LIMITS: PeerLimits = PeerLimits {
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for a request to join. It allows for the `Hello` calls with which the leader checks the joining node.
-const ADMIT_WITHIN: Duration = Duration::from_secs(6);
+const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The recipient of a request to join the cluster.
 #[derive(Clone, Debug)]
@@ -149,11 +149,11 @@ impl Peers {
     /// id, is closed unless its address is in `--peers`.
     pub(super) fn close_unneeded_links(&self, metrics: &Metrics) {
         let mut links = self.0.links.lock();
-        links.retain(|(whom, _), _| match whom.addressee {
+        links.retain(|(destination, _), _| match destination.addressee {
             Some(Identity { node, .. }) => {
                 metrics.voters.contains_key(&node) || metrics.observers.contains_key(&node)
             }
-            None => whom
+            None => destination
                 .addresses
                 .iter()
                 .any(|it| self.0.roster.is_in_peers(it)),
@@ -161,48 +161,55 @@ impl Peers {
     }
 
     /// Sends a request to join the cluster. Returns `None` if the recipient runs a release that does not support such requests.
-    pub(super) async fn apply(
+    pub(super) async fn send_join_request(
         &self,
         to: &Target,
         application: &[u8],
     ) -> Result<Option<Vec<u8>>, AskError> {
-        let whom = match to {
+        let destination = match to {
             Target::Member(peer) => self.member(peer),
             Target::Address(address) => Destination::at(address.clone()),
         };
         let hello = self
-            .call(whom.clone(), PrivateApi::Hello, b"", HELLO_TIMEOUT)
+            .call(destination.clone(), PrivateApi::Hello, b"", HELLO_TIMEOUT)
             .await?;
-        if Hello::decode_answer(&hello)?.1.members.is_none() {
+        if Hello::decode_response(&hello)?.1.members.is_none() {
             return Ok(None);
         }
         Ok(Some(
-            self.call(whom, PrivateApi::Join, application, ADMIT_WITHIN)
-                .await?,
+            self.call(
+                destination,
+                PrivateApi::Join,
+                application,
+                JOIN_CALL_TIMEOUT,
+            )
+            .await?,
         ))
     }
 
     /// Records that `node` answers at `address`, an entry of `--peers` that has no node id.
-    pub(super) fn found(&self, node: NodeId, address: &str) {
+    pub(super) fn record_peer_address(&self, node: NodeId, address: &str) {
         let mut named = self.0.named.lock();
         named.insert(node, address.to_owned());
     }
 
-    fn link(&self, whom: Destination, api: PrivateApi) -> Arc<Link> {
+    fn link(&self, destination: Destination, api: PrivateApi) -> Arc<Link> {
         let mut links = self.0.links.lock();
-        let link = links.entry((whom, api)).or_insert_with_key(|(whom, api)| {
-            let limits = match api {
-                PrivateApi::Forward | PrivateApi::Relay => FORWARD_LIMITS,
-                _ => LIMITS,
-            };
-            Arc::new(Link::new(
-                whom.addresses.clone(),
-                whom.addressee,
-                limits,
-                self.0.security.clone(),
-                Arc::clone(&self.0.roster),
-            ))
-        });
+        let link = links
+            .entry((destination, api))
+            .or_insert_with_key(|(destination, api)| {
+                let limits = match api {
+                    PrivateApi::Forward | PrivateApi::Relay => FORWARD_LIMITS,
+                    _ => LIMITS,
+                };
+                Arc::new(Link::new(
+                    destination.addresses.clone(),
+                    destination.addressee,
+                    limits,
+                    self.0.security.clone(),
+                    Arc::clone(&self.0.roster),
+                ))
+            });
         Arc::clone(link)
     }
 
@@ -228,12 +235,12 @@ impl Peers {
 
     async fn call(
         &self,
-        whom: Destination,
+        destination: Destination,
         api: PrivateApi,
         body: &[u8],
         within: Duration,
     ) -> Result<Vec<u8>, CallError> {
-        let connection = self.link(whom, api).connected(within).await;
+        let connection = self.link(destination, api).connected(within).await;
         let connection = connection.map_err(CallError::NotSent)?;
         Ok(link::exchange(&connection, api, body, within).await?)
     }
@@ -249,7 +256,7 @@ impl Peers {
             b"",
             HELLO_TIMEOUT,
         );
-        let (hello, expected) = Hello::decode_answer(&answer.await?)?;
+        let (hello, expected) = Hello::decode_response(&answer.await?)?;
         Ok((hello, expected.members.unwrap_or_default()))
     }
 
@@ -274,7 +281,7 @@ impl Peers {
                 question,
                 HELLO_TIMEOUT,
             );
-            Hello::decode_answer(&answer.await.ok()?).ok()
+            Hello::decode_response(&answer.await.ok()?).ok()
         };
         // Send the node id only to a recipient that has a quorum. A recipient with an empty disk would take the id as a call from an
         // existing cluster, and would postpone creating a new cluster.
@@ -416,7 +423,7 @@ mod tests {
 
     /// Starts a fake node 1 with the given directory id and `--peers`, and returns its address. The fake answers every call except `Hello`
     /// with the bytes of `directory`.
-    async fn node(directory: u128, peers: &[config::Peer]) -> String {
+    async fn start_fake_node(directory: u128, peers: &[config::Peer]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let hello = Hello {
@@ -427,7 +434,7 @@ mod tests {
             peers: PeersDigest(0),
             incarnation: None,
         };
-        let hello = hello.encode_with(&Roster::new(None, peers).expected(None));
+        let hello = hello.encode_response(&Roster::new(None, peers).addresses_for_hello(None));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 tokio::spawn(answer_all(socket, hello.clone(), directory));
@@ -458,9 +465,9 @@ mod tests {
     /// Regression: an address in `--peers` had been reassigned to another node, which refused every call. The transport never tried the
     /// address in the membership.
     #[tokio::test]
-    async fn a_node_is_found_though_another_listens_where_peers_says() {
-        let other = node(7, &[]).await;
-        let right = node(8, &named(&other)).await;
+    async fn the_stored_address_is_tried_if_peers_points_to_another_node() {
+        let other = start_fake_node(7, &[]).await;
+        let right = start_fake_node(8, &named(&other)).await;
         let peer = member(8, &right);
         let peers = Peers::new(None, &named(&other), &ClientSecurity::default());
         let call = || {

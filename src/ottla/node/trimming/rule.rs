@@ -3,7 +3,7 @@
 //! A busy node soon reuses its free memory. Its heap is therefore measured less often, and trimmed only if two consecutive measurements
 //! both find enough free memory.
 
-const SURPLUS_MIN: u64 = 8 << 20;
+const TRIMMABLE_BYTES_MIN: u64 = 8 << 20;
 /// A trim is worthwhile only if the memory that it could return is at least the resident memory divided by this number.
 const SURPLUS_DIVISOR: u64 = 8;
 /// On a busy node, only one in this many periodic checks measures the heap.
@@ -24,37 +24,37 @@ impl Heap {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Trimming {
+pub(super) struct TrimPolicy {
     /// The lowest value of `Heap::unused` since the last trim. It estimates the unused memory that a trim cannot return to the system,
     /// such as stacks and partly used pages.
-    floor: i128,
-    skipped_looks: u32,
+    unreturnable_bytes: i128,
+    checks_since_measurement: u32,
     had_surplus: bool,
 }
 
-impl Trimming {
+impl TrimPolicy {
     /// Decides whether this periodic check should measure the allocated bytes. A busy node skips most checks, and a small heap is not
     /// measured.
     pub(super) fn should_measure(&mut self, resident: u64, is_busy: bool) -> bool {
-        self.skipped_looks = self.skipped_looks.saturating_add(1);
-        let is_due = !is_busy || self.skipped_looks >= BUSY_CHECKS_PER_MEASUREMENT;
-        if !is_due || resident < SURPLUS_MIN {
+        self.checks_since_measurement = self.checks_since_measurement.saturating_add(1);
+        let is_due = !is_busy || self.checks_since_measurement >= BUSY_CHECKS_PER_MEASUREMENT;
+        if !is_due || resident < TRIMMABLE_BYTES_MIN {
             return false;
         }
-        self.skipped_looks = 0;
+        self.checks_since_measurement = 0;
         true
     }
 
     pub(super) fn should_trim(&mut self, heap: Heap, is_busy: bool) -> bool {
-        self.floor = self.floor.min(heap.unused());
-        let worthwhile = SURPLUS_MIN.max(heap.resident / SURPLUS_DIVISOR);
-        let has_surplus = heap.unused() - self.floor >= i128::from(worthwhile);
+        self.unreturnable_bytes = self.unreturnable_bytes.min(heap.unused());
+        let worthwhile = TRIMMABLE_BYTES_MIN.max(heap.resident / SURPLUS_DIVISOR);
+        let has_surplus = heap.unused() - self.unreturnable_bytes >= i128::from(worthwhile);
         let had_surplus = std::mem::replace(&mut self.had_surplus, has_surplus);
         has_surplus && (had_surplus || !is_busy)
     }
 
     pub(super) fn note_trimmed(&mut self, heap: Heap) {
-        self.floor = heap.unused();
+        self.unreturnable_bytes = heap.unused();
         self.had_surplus = false;
     }
 }
@@ -63,7 +63,7 @@ impl Trimming {
 mod tests {
     use super::*;
 
-    fn mib(resident: u64, allocated: u64) -> Heap {
+    fn heap_in_mib(resident: u64, allocated: u64) -> Heap {
         Heap {
             resident: resident << 20,
             allocated: allocated << 20,
@@ -72,24 +72,32 @@ mod tests {
 
     #[test]
     fn a_burst_is_trimmed_once_after_it_has_ended() {
-        let mut trimming = Trimming::default();
-        assert!(!trimming.should_trim(mib(400, 390), false), "it is in use");
-        assert!(trimming.should_trim(mib(400, 40), false));
-        trimming.note_trimmed(mib(70, 40));
+        let mut trimming = TrimPolicy::default();
         assert!(
-            !trimming.should_trim(mib(70, 40), false),
+            !trimming.should_trim(heap_in_mib(400, 390), false),
+            "it is in use"
+        );
+        assert!(trimming.should_trim(heap_in_mib(400, 40), false));
+        trimming.note_trimmed(heap_in_mib(70, 40));
+        assert!(
+            !trimming.should_trim(heap_in_mib(70, 40), false),
             "nothing more returns"
         );
-        assert!(trimming.should_trim(mib(70, 20), false));
+        assert!(trimming.should_trim(heap_in_mib(70, 20), false));
     }
 
     #[test]
     fn a_busy_node_is_measured_seldom_and_trimmed_for_a_lasting_surplus() {
-        let mut trimming = Trimming::default();
+        let mut trimming = TrimPolicy::default();
         let measured = (0..2 * BUSY_CHECKS_PER_MEASUREMENT)
             .filter(|_| trimming.should_measure(400 << 20, true));
         assert_eq!(measured.count(), 2);
-        let heaps = [mib(400, 40), mib(400, 390), mib(400, 40), mib(400, 40)];
+        let heaps = [
+            heap_in_mib(400, 40),
+            heap_in_mib(400, 390),
+            heap_in_mib(400, 40),
+            heap_in_mib(400, 40),
+        ];
         let trims = heaps.map(|heap| trimming.should_trim(heap, true));
         assert_eq!(trims, [false, false, false, true]);
     }

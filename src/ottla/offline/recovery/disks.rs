@@ -17,7 +17,7 @@ use super::error::RecoveryError;
 use super::judge;
 use crate::config::NodeConfig;
 use crate::node::directories::{
-    self, QUORUM_INCARNATION, QUORUM_LOG, QUORUM_VOTER, Unfinished, cluster_id,
+    self, QUORUM_INCARNATION_KEY, QUORUM_LOG_KEY, QUORUM_VOTER_KEY, Unfinished, cluster_id,
 };
 use crate::node::{Disks, quorum};
 
@@ -35,7 +35,7 @@ pub(super) struct StoppedNode {
 
 impl StoppedNode {
     pub(super) fn open(config: &NodeConfig, disks: &Disks) -> Result<Self, RecoveryError> {
-        let metadata = directories::metadata_position(config)?;
+        let metadata = directories::metadata_dir_index(config)?;
         let cluster = directories::survey(config, &*disks.storage)?;
         let cluster =
             cluster.ok_or_else(|| RecoveryError::NoCluster(config.metadata_dir.clone()))?;
@@ -50,7 +50,7 @@ impl StoppedNode {
         }
         let holder = dirs
             .iter()
-            .position(|dir| dir.properties().other.contains_key(QUORUM_LOG));
+            .position(|dir| dir.properties().other.contains_key(QUORUM_LOG_KEY));
         if let Some(other @ 1..) = holder {
             return Err(RecoveryError::LogElsewhere(paths.swap_remove(other)));
         }
@@ -82,7 +82,12 @@ impl StoppedNode {
     }
 
     pub(super) fn incarnation(&self) -> Option<Uuid> {
-        Some(self.note(QUORUM_INCARNATION)?.parse::<LogId>().ok()?.uuid())
+        Some(
+            self.note(QUORUM_INCARNATION_KEY)?
+                .parse::<LogId>()
+                .ok()?
+                .uuid(),
+        )
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
@@ -121,7 +126,7 @@ impl StoppedNode {
             properties.cluster_id = Some(cluster_id(self.cluster));
             properties
                 .other
-                .insert(QUORUM_INCARNATION.to_owned(), cluster_id(incarnation));
+                .insert(QUORUM_INCARNATION_KEY.to_owned(), cluster_id(incarnation));
             properties
         };
         for dir in &self.dirs {
@@ -131,7 +136,7 @@ impl StoppedNode {
         let mut properties = entered(first);
         properties
             .other
-            .insert(QUORUM_VOTER.to_owned(), LogId::new(voter).to_string());
+            .insert(QUORUM_VOTER_KEY.to_owned(), LogId::new(voter).to_string());
         Unfinished::Recovery.set(&mut properties);
         first.write_properties(&properties)?;
         for dir in &self.dirs[1..] {
@@ -146,9 +151,9 @@ impl StoppedNode {
         if rewrite(&dir, voter).map_err(|error| RecoveryError::Write(dir, error))? {
             properties
                 .other
-                .insert(QUORUM_LOG.to_owned(), "begun".to_owned());
+                .insert(QUORUM_LOG_KEY.to_owned(), "begun".to_owned());
         } else {
-            properties.other.remove(QUORUM_LOG);
+            properties.other.remove(QUORUM_LOG_KEY);
         }
         Unfinished::Recovery.clear(&mut properties);
         Ok(first.write_properties(&properties)?)

@@ -37,8 +37,8 @@ impl MembershipManager {
         &self,
         application: Application,
     ) -> ApplicationResponse {
-        let (Ok(outcome) | Err(outcome)) = self.decide(application).await;
-        let me = self.asking.doors.hello();
+        let (Ok(outcome) | Err(outcome)) = self.decide_application(application).await;
+        let me = self.asking.listener_state.hello();
         ApplicationResponse {
             cluster: me.cluster.unwrap_or_default(),
             incarnation: me.incarnation,
@@ -47,7 +47,7 @@ impl MembershipManager {
         }
     }
 
-    async fn decide(&self, application: Application) -> Result<Outcome, Outcome> {
+    async fn decide_application(&self, application: Application) -> Result<Outcome, Outcome> {
         if self.raft.barrier().await.is_err() {
             let mut metrics = self.raft.metrics();
             let leader = metrics.leader.filter(|leader| *leader != metrics.node);
@@ -63,7 +63,7 @@ impl MembershipManager {
                     .replicas
                     .into_keys()
                     .filter_map(broker_id);
-                let highest = members.fold(self.asking.doors.hello().node, Ord::max);
+                let highest = members.fold(self.asking.listener_state.hello().node, Ord::max);
                 let reserved = self
                     .alter_nodes(AlterNodes::Reserve(highest, record))
                     .await?;
@@ -82,7 +82,7 @@ impl MembershipManager {
 
     async fn admit(&self, applicant: Applicant) -> Result<(), Outcome> {
         let (id, node) = (applicant.node, node_id(applicant.node));
-        if Some(applicant.quorum) != self.asking.doors.hello().quorum() {
+        if Some(applicant.quorum) != self.asking.listener_state.hello().quorum() {
             return Err(Outcome::Wait("it belongs to another cluster".to_owned()));
         }
         let mut metrics = self.raft.metrics();
@@ -96,7 +96,7 @@ impl MembershipManager {
         let wanted = member(applicant.directory, applicant.address.clone());
         let is_member = known.as_ref() == Some(&wanted);
         let answered = metrics.replicas.get(&node).and_then(|it| it.since_answer);
-        if !is_member || answered.is_none_or(|since| since > super::APPLICATION_COUNTS_FOR) {
+        if !is_member || answered.is_none_or(|since| since > super::APPLICATION_LIFETIME) {
             let pending = self
                 .admission_state()
                 .applicants
@@ -119,7 +119,7 @@ impl MembershipManager {
             .connections
             .roster()
             .is_in_peers(&applicant.address);
-        if !self.has_record_of(&applicant) || !(is_member || is_listed) {
+        if !self.stored_record_matches(&applicant) || !(is_member || is_listed) {
             let described = self
                 .alter_nodes(AlterNodes::Describe(id, applicant.record.clone()))
                 .await;
@@ -156,7 +156,7 @@ impl MembershipManager {
         let (id, address, me) = (
             applicant.node,
             &applicant.address,
-            self.asking.doors.hello(),
+            self.asking.listener_state.hello(),
         );
         let ask = |address: &String| {
             self.asking

@@ -20,10 +20,10 @@ use crate::metadata::node::Seat;
 use crate::quorum::broker_id;
 
 /// The polling interval while an operator's request to change the voters or the leader is in progress.
-pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
-const ORDER_WITHIN: Duration = Duration::from_secs(15);
+pub(super) const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long an operator's request is retried if a member seems to be behind. In this time, a new leader hears from every running member.
-const HEARD_WITHIN: Duration = Duration::from_millis(600);
+const ORDER_RETRY_PERIOD: Duration = Duration::from_millis(600);
 
 /// The handle through which the rest of the node reads the quorum's status and requests changes of the voters or the leader.
 #[derive(Clone)]
@@ -46,10 +46,11 @@ impl QuorumView for QuorumHandle {
 
     fn order(&self, order: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
         let keeper = self.0.clone();
-        let done = self
-            .0
-            .runtime
-            .spawn(async move { timeout(ORDER_WITHIN, keeper.carry_out(order)).await.ok() });
+        let done = self.0.runtime.spawn(async move {
+            timeout(ORDER_TIMEOUT, keeper.execute_order(order))
+                .await
+                .ok()
+        });
         Box::pin(async {
             done.await
                 .ok()
@@ -78,8 +79,8 @@ impl QuorumHandle {
 }
 
 impl MembershipManager {
-    async fn carry_out(&self, order: Order) -> Result<(), OrderError> {
-        let only_order = self.ordering.lock().await;
+    async fn execute_order(&self, order: Order) -> Result<(), OrderError> {
+        let only_order = self.operator_request_lock.lock().await;
         let check = async || {
             self.raft
                 .barrier()
@@ -87,7 +88,7 @@ impl MembershipManager {
                 .map_err(|_| OrderError::NotLeader)?;
             order.check(&self.raft.metrics(), &self.seating())
         };
-        let heard_by = Instant::now() + HEARD_WITHIN;
+        let heard_by = Instant::now() + ORDER_RETRY_PERIOD;
         let node = loop {
             match check().await {
                 // Retry for a moment, because right after an election or another change, a healthy member can seem to be behind.
@@ -96,7 +97,7 @@ impl MembershipManager {
                     | OrderError::CostsMajority
                     | OrderError::NoSuccessor
                     | OrderError::InProgress,
-                ) if Instant::now() < heard_by => sleep(CHECK_EVERY).await,
+                ) if Instant::now() < heard_by => sleep(ORDER_POLL_INTERVAL).await,
                 checked => break checked?,
             }
         };
@@ -121,7 +122,7 @@ impl MembershipManager {
             if is_settled && metrics.voters.contains_key(&node) == (seat == Seat::Promised) {
                 return Ok(());
             }
-            sleep(CHECK_EVERY).await;
+            sleep(ORDER_POLL_INTERVAL).await;
         }
     }
 }

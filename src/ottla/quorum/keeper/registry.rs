@@ -70,7 +70,7 @@ impl Registry {
 
     /// Adds dead nodes to `seating.leaving.members`, except for registered brokers, voters, and nodes that are due to become voters.
     /// Returns one leaving node that is no longer in the quorum, if there is any, so that the caller can remove the node's record.
-    pub(super) fn dismiss_absent(
+    pub(super) fn mark_dead_nodes_as_leaving(
         &self,
         metrics: &Metrics,
         seating: &mut Seating,
@@ -102,7 +102,7 @@ impl MembershipManager {
     }
 
     /// Whether the stored record matches the applicant's own description. The `seat` field is ignored, because applicants do not send it.
-    pub(in crate::quorum) fn has_record_of(&self, applicant: &Applicant) -> bool {
+    pub(in crate::quorum) fn stored_record_matches(&self, applicant: &Applicant) -> bool {
         let seat = applicant.record.seat;
         applicant.record
             == NodeRecord {

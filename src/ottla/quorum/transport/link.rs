@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::metadata::BrokerId;
 use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
-use crate::quorum::hello::{Expected, Hello, HelloError};
+use crate::quorum::hello::{Hello, HelloError, KnownAddresses};
 use crate::quorum::node_id;
 use crate::quorum::roster::{Roster, Verdict};
 use crate::security::ClientSecurity;
@@ -27,12 +27,12 @@ use crate::task;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
 /// The timeout of the `Hello` call that identifies the node on a new connection.
-const HELLO_WITHIN: Duration = Duration::from_secs(1);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a connection attempt, which all waiting callers share.
-type Opened = Result<Arc<PeerConnection>, Arc<OpenError>>;
+type ConnectResult = Result<Arc<PeerConnection>, Arc<OpenError>>;
 /// A connection attempt. The value is `None` while the attempt is in progress.
-type ConnectAttempt = watch::Receiver<Option<Opened>>;
+type ConnectAttempt = watch::Receiver<Option<ConnectResult>>;
 
 /// A node id and its directory id. A node with a wiped disk gets a new directory id, and refuses calls that carry the old directory id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,9 +54,9 @@ pub(super) struct Link {
     /// Whether this link has already logged that it found a node of another copy of the cluster.
     has_warned: AtomicBool,
     /// The index in `addresses`, modulo its length, of the address for the next connection attempt.
-    next: AtomicUsize,
+    next_address_index: AtomicUsize,
     /// The latest connection attempt, which may still be in progress.
-    last: Mutex<Option<ConnectAttempt>>,
+    last_attempt: Mutex<Option<ConnectAttempt>>,
 }
 
 /// The reason why a connection could not be opened. The caller's request has not been sent.
@@ -112,8 +112,8 @@ impl Link {
             security,
             roster,
             has_warned: AtomicBool::new(false),
-            next: AtomicUsize::new(0),
-            last: Mutex::new(None),
+            next_address_index: AtomicUsize::new(0),
+            last_attempt: Mutex::new(None),
         }
     }
 
@@ -121,7 +121,7 @@ impl Link {
     ///
     /// # Errors
     /// See [`OpenError`]. After a failed attempt, the next call tries the next address.
-    pub(super) async fn connected(self: &Arc<Self>, within: Duration) -> Opened {
+    pub(super) async fn connected(self: &Arc<Self>, within: Duration) -> ConnectResult {
         let mut opening = self.current_attempt();
         if let Some(opened) = &*opening.borrow() {
             return opened.clone();
@@ -135,8 +135,11 @@ impl Link {
 
     /// Returns the latest connection attempt if it is still usable, and otherwise starts a new one.
     fn current_attempt(self: &Arc<Self>) -> ConnectAttempt {
-        let mut last = self.last.lock();
-        if let Some(opening) = last.as_ref().filter(|opening| is_pending_or_open(opening)) {
+        let mut last_attempt = self.last_attempt.lock();
+        if let Some(opening) = last_attempt
+            .as_ref()
+            .filter(|opening| is_pending_or_open(opening))
+        {
             return opening.clone();
         }
         let (opened, opening) = watch::channel(None);
@@ -145,12 +148,12 @@ impl Link {
             let outcome = link.open().await;
             opened.send_replace(Some(outcome.map(Arc::new).map_err(Arc::new)));
         });
-        *last = Some(opening.clone());
+        *last_attempt = Some(opening.clone());
         opening
     }
 
     async fn open(&self) -> Result<PeerConnection, OpenError> {
-        let at = self.next.load(Ordering::Relaxed);
+        let at = self.next_address_index.load(Ordering::Relaxed);
         let address = self.addresses.get(at % self.addresses.len().max(1));
         let address = address.map_or("", String::as_str);
         let reached = self.connect_and_verify(address).await;
@@ -164,7 +167,8 @@ impl Link {
             if is_of_a_copy && !self.has_warned.swap(true, Ordering::Relaxed) {
                 tracing::warn!("{error}");
             }
-            self.next.store(at.wrapping_add(1), Ordering::Relaxed);
+            self.next_address_index
+                .store(at.wrapping_add(1), Ordering::Relaxed);
         }
         reached
     }
@@ -183,9 +187,9 @@ impl Link {
         if found != addressee {
             return Err(OpenError::Other { address, found });
         }
-        match self.roster.judge(&address, &hello, &expected) {
+        match self.roster.classify_node(&address, &hello, &expected) {
             Verdict::Foreign => Err(OpenError::Foreign { address }),
-            Verdict::OursUnlessTwinAt(twin) if self.finds_twin(&twin, &hello).await => {
+            Verdict::OursUnlessTwinAt(twin) if self.is_own_id_running_at(&twin, &hello).await => {
                 Err(OpenError::Twin { address, twin })
             }
             Verdict::Ours | Verdict::OursUnlessTwinAt(_) => Ok(connection),
@@ -193,7 +197,7 @@ impl Link {
     }
 
     /// Whether another process with this node's id runs at `address`, in the cluster of `member`.
-    async fn finds_twin(&self, address: &str, member: &Hello) -> bool {
+    async fn is_own_id_running_at(&self, address: &str, member: &Hello) -> bool {
         let Ok(connection) = self.connect(address).await else {
             return false;
         };
@@ -216,14 +220,14 @@ async fn request_hello(
     connection: &PeerConnection,
     address: &str,
     asker: Option<BrokerId>,
-) -> Result<(Hello, Expected), OpenError> {
+) -> Result<(Hello, KnownAddresses), OpenError> {
     let asker = BrokerId::to_wire(asker).to_be_bytes();
-    let answer = exchange(connection, PrivateApi::Hello, &asker, HELLO_WITHIN).await;
+    let answer = exchange(connection, PrivateApi::Hello, &asker, HELLO_TIMEOUT).await;
     let answer = answer.map_err(|source| OpenError::Silent {
         address: address.to_owned(),
         source,
     })?;
-    Hello::decode_answer(&answer).map_err(|source| OpenError::Unknown {
+    Hello::decode_response(&answer).map_err(|source| OpenError::Unknown {
         address: address.to_owned(),
         source,
     })
@@ -303,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_they_are_written() {
+    fn host_port_parses_the_formatted_address_of_a_peer() {
         for (host, written) in [("a.b", "a.b:1"), ("::1", "[::1]:1")] {
             let peer = crate::config::Peer {
                 id: None,
