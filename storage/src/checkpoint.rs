@@ -69,7 +69,7 @@ pub struct LogName {
 /// Encodes `cache` as the text of a `leader-epoch-checkpoint` file.
 pub fn encode_epochs(cache: &EpochCache) -> String {
     let entries = cache.entries();
-    let mut out = header_lines(entries.len());
+    let mut out = version_and_count_lines(entries.len());
     for EpochEntry { epoch, start } in entries {
         let _ = writeln!(out, "{epoch} {start}");
     }
@@ -94,7 +94,7 @@ pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
 
 /// Encodes a checkpoint file that has one offset for each log, for example the recovery point or the high watermark.
 pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
-    let mut out = header_lines(offsets.len());
+    let mut out = version_and_count_lines(offsets.len());
     for (LogName { topic, partition }, offset) in offsets {
         let _ = writeln!(out, "{topic} {partition} {offset}");
     }
@@ -119,7 +119,7 @@ pub fn decode_offsets(bytes: &[u8]) -> Result<BTreeMap<LogName, Offset>, Checkpo
     Ok(decode_entries(bytes, entry)?.into_iter().collect())
 }
 
-fn header_lines(count: usize) -> String {
+fn version_and_count_lines(count: usize) -> String {
     format!("{VERSION}\n{count}\n")
 }
 

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_platform::sync::Mutex;
 
-use self::format::{Change, Contents, Entries, Extent};
+use self::format::{Contents, Entries, EntryChange, ValidExtent};
 use crate::directory::cheap_rolls::CheapRolls;
 use crate::directory::{Fault, replace_file};
 use crate::fs::{Fs, OpenMode, read_all, write_all_at};
@@ -33,19 +33,19 @@ const SMALL_FILE_ENTRIES_MAX: usize = 64;
 pub(crate) struct Checksums {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
-    state: Mutex<Option<State>>,
+    state: Mutex<Option<LoadedChecksums>>,
     cheap_rolls: OnceLock<Arc<CheapRolls>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LoadedChecksums {
     contents: Contents,
     /// The file names whose entries have been removed from memory but are still on disk. The next write of the `checksums` file removes
     /// these entries from the disk.
     dropped: Vec<String>,
 }
 
-impl State {
+impl LoadedChecksums {
     /// Whether the `checksums` file would still have at most two lines per live entry after `count` more lines. If not, the caller rewrites
     /// the file instead of appending. This limit keeps the amortized cost of a change constant.
     fn may_append_lines(&self, count: usize) -> bool {
@@ -69,10 +69,10 @@ impl Checksums {
         self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
     }
 
-    fn with_state<T>(&self, then: impl FnOnce(&mut State) -> T) -> io::Result<T> {
+    fn with_state<T>(&self, then: impl FnOnce(&mut LoadedChecksums) -> T) -> io::Result<T> {
         let mut state = self.state.lock();
         if state.is_none() {
-            *state = Some(State {
+            *state = Some(LoadedChecksums {
                 contents: self.load()?,
                 dropped: Vec::new(),
             });
@@ -123,7 +123,7 @@ impl Checksums {
 
     /// Records the checksums of files that the caller has already written. Each pair is a file's name and its contents.
     pub(crate) fn record_written(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
-        let changes = files.iter().map(|(name, bytes)| Change {
+        let changes = files.iter().map(|(name, bytes)| EntryChange {
             name: (*name).to_owned(),
             crc: Some(crc32fast::hash(bytes)),
         });
@@ -132,7 +132,7 @@ impl Checksums {
 
     /// Removes the entry for the file `name` from the `checksums` file.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Fault> {
-        self.persist_changes(vec![Change::removal(name)])
+        self.persist_changes(vec![EntryChange::removal(name)])
     }
 
     /// Drops the checksums of the deleted files `names` from memory. The entries stay in the `checksums` file until its next write.
@@ -158,7 +158,7 @@ impl Checksums {
 
     /// Writes `changes` to the `checksums` file, by appending to it if possible and otherwise by rewriting it. The `state` lock is not held
     /// during the write, so that readers of indexes never wait for a sync.
-    fn persist_changes(&self, mut changes: Vec<Change>) -> Result<(), Fault> {
+    fn persist_changes(&self, mut changes: Vec<EntryChange>) -> Result<(), Fault> {
         self.with_state(|state| changes.retain(|it| it.alters(&state.contents.entries)))
             .map_err(Fault::of_call)?;
         if changes.is_empty() || self.try_append_changes(&changes)? {
@@ -168,15 +168,16 @@ impl Checksums {
     }
 
     /// Appends `changes` to the `checksums` file and syncs it. Returns false, and writes nothing, if the file has to be rewritten instead.
-    fn try_append_changes(&self, changes: &[Change]) -> Result<bool, Fault> {
+    fn try_append_changes(&self, changes: &[EntryChange]) -> Result<bool, Fault> {
         let Some(cheap_rolls) = self.cheap_rolls.get() else {
             return Ok(false);
         };
         let planned = self.with_state(|state| {
-            let removals = state.dropped.iter().map(|name| Change::removal(name));
+            let removals = state.dropped.iter().map(|name| EntryChange::removal(name));
             let all: Vec<_> = removals.chain(changes.iter().cloned()).collect();
             let is_small = state.contents.entries.len() <= SMALL_FILE_ENTRIES_MAX;
-            let may_append = cheap_rolls.apply_to(is_small) && state.may_append_lines(all.len());
+            let may_append =
+                cheap_rolls.allows_shortcut(is_small) && state.may_append_lines(all.len());
             may_append.then_some((all, state.contents.extent))
         });
         let Some((all, extent)) = planned.map_err(Fault::of_call)? else {
@@ -190,7 +191,7 @@ impl Checksums {
         if file.stat().map_err(Fault::of_call)?.len != extent.bytes {
             return Ok(false);
         }
-        let text = format::encode_additions(&all);
+        let text = format::encode_appended_lines(&all);
         write_all_at(&*file, text.as_bytes(), extent.bytes).map_err(Fault::of_call)?;
         file.sync().map_err(Fault::Sync)?;
         self.with_state(|state| {
@@ -198,7 +199,7 @@ impl Checksums {
                 change.apply(&mut state.contents.entries);
             }
             state.dropped.clear();
-            state.contents.extent = Extent {
+            state.contents.extent = ValidExtent {
                 bytes: extent.bytes + text.len() as u64,
                 lines: extent.lines + all.len(),
                 has_additions: true,
@@ -208,7 +209,7 @@ impl Checksums {
         Ok(true)
     }
 
-    fn rewrite_file(&self, changes: &[Change]) -> Result<(), Fault> {
+    fn rewrite_file(&self, changes: &[EntryChange]) -> Result<(), Fault> {
         let entries = self.with_state(|state| state.contents.entries.clone());
         let mut entries: Entries = entries.map_err(Fault::of_call)?;
         for change in changes {
@@ -216,12 +217,12 @@ impl Checksums {
         }
         let text = format::encode(&entries);
         replace_file(&*self.fs, &self.dir.join(FILE), text.as_bytes())?;
-        let extent = Extent {
+        let extent = ValidExtent {
             bytes: text.len() as u64,
             lines: entries.len(),
             has_additions: false,
         };
-        *self.state.lock() = Some(State {
+        *self.state.lock() = Some(LoadedChecksums {
             contents: Contents { entries, extent },
             dropped: Vec::new(),
         });

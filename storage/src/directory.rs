@@ -280,7 +280,7 @@ impl Directory {
     /// Unregisters a log from the cleaner. Call it when the log is closed or compaction is disabled for the log.
     pub(crate) fn remove_compacted(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
-        self.holdups.forget(key, &Kind::OF_CLEANER);
+        self.holdups.forget(key, &Kind::COMPACTION_KINDS);
     }
 
     /// Returns the open logs that have compaction enabled.
@@ -292,7 +292,7 @@ impl Directory {
 
     /// The age of the oldest unfinished file system call, or zero if there is none.
     pub(crate) fn oldest_call_age(&self) -> Duration {
-        self.watch.oldest(self.now()).unwrap_or_default()
+        self.watch.oldest_call_age(self.now()).unwrap_or_default()
     }
 }
 

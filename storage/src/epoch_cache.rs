@@ -162,7 +162,7 @@ mod tests {
         }))
     }
 
-    fn end_of(cache: &EpochCache, asked: u16, log_end: u32) -> Option<(i32, i64)> {
+    fn epoch_end(cache: &EpochCache, asked: u16, log_end: u32) -> Option<(i32, i64)> {
         let end = cache.end_offset_for(epoch(asked), offset(log_end))?;
         Some((end.epoch.get(), end.end.get()))
     }
@@ -170,13 +170,13 @@ mod tests {
     /// Regression in Kafka (KAFKA-6857): a follower that asked for an unknown epoch got the log end offset, and truncated nothing.
     #[test]
     fn an_epoch_above_all_known_epochs_has_no_end_offset() {
-        assert_eq!(end_of(&EpochCache::new(), 0, 9), None);
+        assert_eq!(epoch_end(&EpochCache::new(), 0, 9), None);
         let cache = cache(&[(2, 10), (5, 20)]);
-        assert_eq!(end_of(&cache, 6, 30), None);
-        assert_eq!(end_of(&cache, 5, 30), Some((5, 30)));
-        assert_eq!(end_of(&cache, 4, 30), Some((2, 20)));
-        assert_eq!(end_of(&cache, 2, 30), Some((2, 20)));
-        assert_eq!(end_of(&cache, 1, 30), Some((1, 10)));
+        assert_eq!(epoch_end(&cache, 6, 30), None);
+        assert_eq!(epoch_end(&cache, 5, 30), Some((5, 30)));
+        assert_eq!(epoch_end(&cache, 4, 30), Some((2, 20)));
+        assert_eq!(epoch_end(&cache, 2, 30), Some((2, 20)));
+        assert_eq!(epoch_end(&cache, 1, 30), Some((1, 10)));
     }
 
     /// Regression test: elections without appends left epoch entries at the log end offset. Truncation did not remove these entries, so the
@@ -218,31 +218,31 @@ mod tests {
     }
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum LogOperation {
         Append { epochs: u16, count: u32 },
-        Cut { to: u32 },
-        Raise { to: u32 },
+        TruncateEnd { to: u32 },
+        RaiseLogStart { to: u32 },
     }
 
-    fn any_step() -> impl Strategy<Value = Step> {
+    fn any_log_operation() -> impl Strategy<Value = LogOperation> {
         prop_oneof![
-            4 => (0..3_u16, 0..6_u32).prop_map(|(epochs, count)| Step::Append { epochs, count }),
-            1 => (0..40_u32).prop_map(|to| Step::Cut { to }),
-            1 => (0..40_u32).prop_map(|to| Step::Raise { to }),
+            4 => (0..3_u16, 0..6_u32).prop_map(|(epochs, count)| LogOperation::Append { epochs, count }),
+            1 => (0..40_u32).prop_map(|to| LogOperation::TruncateEnd { to }),
+            1 => (0..40_u32).prop_map(|to| LogOperation::RaiseLogStart { to }),
         ]
     }
 
     /// A model of a log, which stores the epoch of every record and the current leader's epoch.
     #[derive(Debug, Default)]
-    struct Model {
+    struct ModelLog {
         records: Vec<u16>,
         log_start: usize,
         current: u16,
     }
 
-    impl Model {
+    impl ModelLog {
         /// Finds the end offset of the epoch `asked` by scanning all records.
-        fn end_of(&self, asked: u16) -> usize {
+        fn epoch_end(&self, asked: u16) -> usize {
             let higher = self
                 .records
                 .iter()
@@ -255,12 +255,12 @@ mod tests {
     proptest! {
         /// The cache gives the same answers as a scan of the whole log.
         #[test]
-        fn epoch_lookups_match_a_scan_of_the_log(steps in vec(any_step(), 1..60)) {
-            let mut model = Model::default();
+        fn epoch_lookups_match_a_scan_of_the_log(steps in vec(any_log_operation(), 1..60)) {
+            let mut model = ModelLog::default();
             let mut cache = EpochCache::new();
             for step in steps {
                 match step {
-                    Step::Append { epochs, count } => {
+                    LogOperation::Append { epochs, count } => {
                         model.current += epochs;
                         if epochs > 0 || cache.latest().is_none() {
                             let end = u32::try_from(model.records.len()).unwrap();
@@ -272,13 +272,13 @@ mod tests {
                             model.records.push(model.current);
                         }
                     }
-                    Step::Cut { to } => {
+                    LogOperation::TruncateEnd { to } => {
                         let to = usize::try_from(to).unwrap();
                         let to = to.clamp(model.log_start, model.records.len());
                         model.records.truncate(to);
                         cache.truncate_from_end(offset(u32::try_from(to).unwrap()));
                     }
-                    Step::Raise { to } => {
+                    LogOperation::RaiseLogStart { to } => {
                         let to = usize::try_from(to).unwrap().min(model.records.len());
                         model.log_start = model.log_start.max(to);
                         let start = u32::try_from(model.log_start).unwrap();
@@ -293,7 +293,7 @@ mod tests {
                     prop_assert_eq!(cache.epoch_for_offset(at), Some(epoch(*wrote)));
                     let end = cache.end_offset_for(epoch(*wrote), log_end).unwrap();
                     prop_assert_eq!(end.epoch, epoch(*wrote));
-                    let scanned = offset(u32::try_from(model.end_of(*wrote)).unwrap());
+                    let scanned = offset(u32::try_from(model.epoch_end(*wrote)).unwrap());
                     prop_assert_eq!(end.end, scanned);
                 }
             }

@@ -178,12 +178,12 @@ pub(crate) fn bypass_cache(file: &dyn File) -> bool {
 
 /// Like [`File::read_at`], for a file with `O_DIRECT` enabled. Reads through an aligned buffer, so `buf` and `position` may be unaligned.
 pub(crate) fn read_direct_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
-    const BLOCK: usize = 4096;
+    const ALIGNMENT: usize = 4096;
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
-    let skip = usize::try_from(position % BLOCK as u64).unwrap_or_default();
-    let len = (skip + buf.len()).next_multiple_of(BLOCK);
-    let mut room = vec![0; len + BLOCK];
-    let padding = room.as_ptr().addr().wrapping_neg() % BLOCK;
+    let skip = usize::try_from(position % ALIGNMENT as u64).unwrap_or_default();
+    let len = (skip + buf.len()).next_multiple_of(ALIGNMENT);
+    let mut room = vec![0; len + ALIGNMENT];
+    let padding = room.as_ptr().addr().wrapping_neg() % ALIGNMENT;
     let blocks = &mut room[padding..padding + len];
     let read =
         rustix::io::retry_on_intr(|| rustix::io::pread(fd, &mut *blocks, position - skip as u64))?;

@@ -93,7 +93,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const OF_CLEANER: [Self; 4] = [
+    pub(crate) const COMPACTION_KINDS: [Self; 4] = [
         Self::CompactionTimestamp,
         Self::Round,
         Self::Failures,
@@ -134,7 +134,7 @@ impl Holdups {
 
     pub(crate) fn forget_log(&self, key: LogKey) {
         self.forget(key, &[Kind::Transaction, Kind::RetentionTimestamp]);
-        self.forget(key, &Kind::OF_CLEANER);
+        self.forget(key, &Kind::COMPACTION_KINDS);
     }
 }
 
@@ -152,7 +152,7 @@ impl LogShared {
     ) {
         self.directory.holdups.update(self.key, kind, |known| {
             let is_unwatched =
-                Kind::OF_CLEANER.contains(&kind) && !self.config().compaction.is_enabled;
+                Kind::COMPACTION_KINDS.contains(&kind) && !self.config().compaction.is_enabled;
             if self.is_closed() || is_unwatched {
                 return known;
             }

@@ -189,7 +189,7 @@ macro_rules! uuid_id {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                base64url(self.0.as_u128()).try_for_each(|c| fmt::Write::write_char(f, c))
+                encode_base64url(self.0.as_u128()).try_for_each(|c| fmt::Write::write_char(f, c))
             }
         }
 
@@ -213,10 +213,11 @@ uuid_id! {
     LogId
 }
 
-const BASE64URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+const BASE64URL_ALPHABET: &[u8; 64] =
+    b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// Encodes 128 bits as 22 characters of six bits each. The last character holds two data bits and four zero bits.
-fn base64url(raw: u128) -> impl Iterator<Item = char> {
+fn encode_base64url(raw: u128) -> impl Iterator<Item = char> {
     let sextet = move |i: u32| {
         if i < 21 {
             (raw >> (122 - 6 * i)) & 0x3f
@@ -226,14 +227,16 @@ fn base64url(raw: u128) -> impl Iterator<Item = char> {
     };
     (0..22).map(move |i| {
         let index = usize::try_from(sextet(i)).unwrap_or_default();
-        BASE64URL.get(index).map_or('A', |c| char::from(*c))
+        BASE64URL_ALPHABET
+            .get(index)
+            .map_or('A', |c| char::from(*c))
     })
 }
 
 fn parse_base64url(text: &str) -> Option<u128> {
     let (head, last) = text.as_bytes().split_at_checked(21)?;
     let sextet = |c: &u8| {
-        BASE64URL
+        BASE64URL_ALPHABET
             .iter()
             .position(|known| known == c)
             .map(|i| i as u128)

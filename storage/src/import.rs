@@ -132,7 +132,7 @@ impl ReplayedState {
     }
 
     /// If the batches read so far end below `offset`, records the missing offsets as a gap and expects the next batch at `offset`.
-    fn skip_to(&mut self, offset: Offset) {
+    fn record_gap_up_to(&mut self, offset: Offset) {
         let (end, epoch) = (self.order.next_offset(), self.order.last_epoch());
         if end < offset {
             self.gaps.push((end..offset, epoch));
@@ -198,14 +198,14 @@ impl KafkaLog {
             if base.since(replay.order.next_offset()) > Some(files::OFFSET_GAP_MAX) {
                 return Err(ImportError::Damaged(path, 0));
             }
-            replay.skip_to(base);
+            replay.record_gap_up_to(base);
             let is_final =
                 next.is_some_and(|next| next <= self.high_watermark.min(self.recovery_point));
             if let Some(new) = new.as_ref().filter(|_| !is_final && base > log_start) {
                 // This segment may still be truncated. A producer snapshot at its start avoids replaying the earlier segments in that case.
                 new.write_snapshot(base, &replay.producers)?;
             }
-            let (segment, end) = read_segment(&path, (base, next), &mut replay, each)?;
+            let (segment, end) = replay_segment(&path, (base, next), &mut replay, each)?;
             if end.is_early && (self.is_clean || replay.order.next_offset() < self.recovery_point) {
                 return Err(ImportError::Damaged(path, end.position));
             }
@@ -216,7 +216,7 @@ impl KafkaLog {
                 && !end.is_early
                 && options
                     .links_on
-                    .is_some_and(|device| files::may_link(&path, device));
+                    .is_some_and(|device| files::may_hard_link(&path, device));
             if let Some(new) = &mut new {
                 is_linked = new.add_segment(&path, base, segment, is_linked)?;
             }
@@ -240,7 +240,7 @@ impl KafkaLog {
     }
 }
 
-fn read_segment(
+fn replay_segment(
     path: &Path,
     (base, next): (Offset, Option<Offset>),
     replay: &mut ReplayedState,

@@ -27,7 +27,7 @@ mod replay;
 mod tests;
 
 pub use format::{DecodeError, Entry, Records, decode_header, header};
-use format::{FileFormat, PLAIN, WITH_WRITE_AHEAD};
+use format::{FileFormat, WITH_WRITE_AHEAD, WITHOUT_WRITE_AHEAD};
 pub(crate) use replay::{Replayed, replay};
 
 /// The name of the partition journal's file in a data directory.
@@ -35,7 +35,7 @@ pub const FILE_NAME: &str = "partition-journal";
 /// A journal of up to this many bytes is not compacted, however many of its records are obsolete.
 const COMPACT_ABOVE_BYTES: u64 = 1 << 20;
 /// A journal is compacted when it is more than this many times as large as it would be with only the latest record of each log.
-const COMPACT_AT_RATIO: u64 = 4;
+const TOTAL_TO_LIVE_BYTES_RATIO_MAX: u64 = 4;
 
 /// Identifies a log within a data directory, by topic id and partition number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -122,7 +122,7 @@ impl JournalError {
 pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
-    inner: Mutex<Inner>,
+    inner: Mutex<JournalState>,
     /// Whether a sync has failed. The mutex also serialises syncs, because the kernel reports an error to only one concurrent caller.
     has_sync_failed: Mutex<bool>,
     existed_at_start: bool,
@@ -131,7 +131,7 @@ pub struct Journal {
 }
 
 #[derive(Debug)]
-struct Inner {
+struct JournalState {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
@@ -267,7 +267,7 @@ impl Journal {
             fs,
             dir,
             file,
-            PLAIN,
+            WITHOUT_WRITE_AHEAD,
             len,
             BTreeMap::new(),
             false,
@@ -285,7 +285,7 @@ impl Journal {
     ) -> Self {
         // If the previous process was killed, its last records may be only in the page cache. So treat an existing journal as unsynced.
         let inherited = u64::from(existed_at_start);
-        let inner = Inner {
+        let inner = JournalState {
             format,
             file,
             len,
@@ -312,7 +312,7 @@ impl Journal {
         self.existed_at_start && self.outdated.is_none()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, JournalState> {
         self.inner.lock()
     }
 
@@ -441,7 +441,8 @@ impl Journal {
     pub fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
         let live = inner.live_bytes;
-        inner.successor.is_some() || inner.len > COMPACT_ABOVE_BYTES.max(COMPACT_AT_RATIO * live)
+        inner.successor.is_some()
+            || inner.len > COMPACT_ABOVE_BYTES.max(TOTAL_TO_LIVE_BYTES_RATIO_MAX * live)
     }
 
     /// Replaces the journal with a new file that has only the current record of each log. Call it only on the directory's I/O thread.
@@ -459,12 +460,16 @@ impl Journal {
     /// Whether the journal's header says that the directory may have a write-ahead log. The header of an unfinished rewrite counts too.
     /// Older releases, which cannot replay a write-ahead log, refuse a journal with this header.
     pub(crate) fn announces_write_ahead(&self) -> bool {
-        !self.has_format(PLAIN)
+        !self.has_format(WITHOUT_WRITE_AHEAD)
     }
 
     /// Durably sets the journal's format version, which says whether a write-ahead log may exist. Call it only on the I/O thread.
     pub(crate) fn announce_write_ahead(&self, may_exist: bool) -> Result<(), Fault> {
-        let format = if may_exist { WITH_WRITE_AHEAD } else { PLAIN };
+        let format = if may_exist {
+            WITH_WRITE_AHEAD
+        } else {
+            WITHOUT_WRITE_AHEAD
+        };
         // Two calls may be needed. If an earlier rewrite is unfinished, `rewrite` only finishes that rewrite and ignores `format`.
         while !self.has_format(format) {
             self.rewrite(format)?;
@@ -481,7 +486,7 @@ impl Journal {
         let path = self.dir.join(FILE_NAME);
         let aside = path.with_added_extension("tmp");
         if self.lock().successor.is_none() {
-            let written = self.write_new_file(&aside, format).and_then(|()| {
+            let written = self.write_replacement_file(&aside, format).and_then(|()| {
                 let renamed = self.fs.rename(&aside, &path);
                 renamed.map_err(Fault::of_call)
             });
@@ -503,7 +508,7 @@ impl Journal {
     }
 
     /// Writes the current state of all logs to the new file `aside`, and syncs it. Later records are appended to that file too.
-    fn write_new_file(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
+    fn write_replacement_file(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
         let mut bytes = format.header().to_vec();
         {
             let mut inner = self.lock();

@@ -357,14 +357,14 @@ impl LogDir {
 
     /// Clears the mark that a log may have lost synced records. Call this when its replica is in sync again.
     pub fn end_doubt(&self, key: LogKey) {
-        if self.directory.doubts.end(key) {
+        if self.directory.doubts.clear_mark(key) {
             self.write_doubts(Doubts::save);
         }
     }
 
     /// Enables the file that lists the logs that may have lost synced records. The directory keeps updating that file after a restart.
     pub fn store_doubts(&self) {
-        self.write_doubts(Doubts::begin_to_store);
+        self.write_doubts(Doubts::start_persisting);
     }
 
     /// Sets whether logs may append to their checksum files and skip large producer snapshots. This needs feature level 21.

@@ -261,7 +261,7 @@ impl LogContext {
     /// damaged files, because a later recovery could no longer detect the loss.
     fn mark_in_doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
-            self.doubts.raise([self.key])
+            self.doubts.mark_in_doubt([self.key])
         } else {
             Ok(())
         }

@@ -6,7 +6,7 @@
 use super::compression::{CompressError, Compression, CompressionLevels};
 use super::header::{Attributes, BatchHeader, HEADER_SIZE, TimestampType};
 use super::patch::BatchMut;
-use super::varint::{size_i64, write_i32, write_i64};
+use super::varint::{varint_size, write_i32, write_i64};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
@@ -338,13 +338,13 @@ fn write_record(
     offset_delta: i32,
 ) -> Option<()> {
     let nullable_size = |bytes: Option<&[u8]>| match bytes {
-        Some(bytes) => Some(size_i64(i64::try_from(bytes.len()).ok()?) + bytes.len()),
-        None => Some(size_i64(-1)),
+        Some(bytes) => Some(varint_size(i64::try_from(bytes.len()).ok()?) + bytes.len()),
+        None => Some(varint_size(-1)),
     };
     let header_count = i32::try_from(record.headers.len()).ok()?;
-    let mut size = 1 + size_i64(timestamp_delta) + size_i64(i64::from(offset_delta));
+    let mut size = 1 + varint_size(timestamp_delta) + varint_size(i64::from(offset_delta));
     size += nullable_size(record.key)? + nullable_size(record.value)?;
-    size += size_i64(i64::from(header_count));
+    size += varint_size(i64::from(header_count));
     for (key, value) in record.headers {
         size += nullable_size(Some(key))? + nullable_size(*value)?;
     }

@@ -8,7 +8,7 @@ use super::builder::{BuildError, assemble_batch};
 use super::compression::{Compression, CompressionLevels};
 use super::header::{BatchHeader, TimestampType};
 use super::record::RawRecord;
-use super::varint::{size_i64, write_i32, write_i64};
+use super::varint::{varint_size, write_i32, write_i64};
 use crate::time::WallMillis;
 
 /// Rebuilds a batch with only the records in `kept`, which must not be empty. If `horizon` is given, it is stored in the batch as the time
@@ -68,7 +68,7 @@ fn write_with_base_timestamp(
     let (attributes, rest) = raw.split_around_timestamp()?;
     let at = raw.record.timestamp.as_millis();
     let delta = at.wrapping_sub(base.as_millis());
-    let size = 1 + size_i64(delta) + rest.len();
+    let size = 1 + varint_size(delta) + rest.len();
     write_i32(out, i32::try_from(size).ok()?);
     out.extend(attributes.to_be_bytes());
     write_i64(out, delta);

@@ -18,7 +18,7 @@ pub(super) const MAGIC: i8 = 2;
 /// The byte position in a batch at which the CRC's input begins. The input extends to the end of the batch.
 pub(crate) const CRC_START: usize = 21;
 /// All message formats have their magic byte at the same position, so the first 17 bytes identify the format.
-const MAGIC_END: usize = 17;
+const MAGIC_END_POSITION: usize = 17;
 
 /// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -34,7 +34,7 @@ pub enum TimestampType {
 pub struct Attributes(i16);
 
 impl Attributes {
-    const CODEC: i16 = 0x07;
+    const CODEC_MASK: i16 = 0x07;
     const LOG_APPEND_TIME: i16 = 0x08;
     const TRANSACTIONAL: i16 = 0x10;
     const CONTROL: i16 = 0x20;
@@ -55,7 +55,7 @@ impl Attributes {
     /// # Errors
     /// [`UnknownCompression`] if the codec id is 5, 6 or 7.
     pub const fn compression(self) -> Result<Compression, UnknownCompression> {
-        Compression::from_id(self.0 & Self::CODEC)
+        Compression::from_id(self.0 & Self::CODEC_MASK)
     }
 
     /// Who set the batch's timestamps: the producer (`CreateTime`) or the leader (`LogAppendTime`).
@@ -85,7 +85,7 @@ impl Attributes {
     /// Returns a copy with the compression codec set to `codec`.
     #[must_use]
     pub const fn with_compression(self, codec: Compression) -> Self {
-        Self((self.0 & !Self::CODEC) | codec.id())
+        Self((self.0 & !Self::CODEC_MASK) | codec.id())
     }
 
     /// Returns a copy with the timestamp type set to `kind`.
@@ -160,7 +160,7 @@ impl BatchHeader {
     fn check_length_and_magic(bytes: &[u8]) -> Result<usize, BatchError> {
         let truncated = BatchError::Truncated {
             have: bytes.len(),
-            need: MAGIC_END,
+            need: MAGIC_END_POSITION,
         };
         let mut prefix = Cursor::new(bytes);
         let frame = |c: &mut Cursor<'_>| {
@@ -253,7 +253,8 @@ impl BatchHeader {
     ///
     /// A negative last offset delta is treated as 0 here. [`LogOrder`](super::LogOrder) and validation reject a batch with such a delta.
     pub const fn last_offset(&self) -> Offset {
-        self.base_offset.saturating_add(self.offset_span())
+        self.base_offset
+            .saturating_add(self.clamped_last_offset_delta())
     }
 
     /// The offset after the batch.
@@ -262,7 +263,7 @@ impl BatchHeader {
     }
 
     /// The header's last offset delta, or 0 if that delta is negative.
-    const fn offset_span(&self) -> u64 {
+    const fn clamped_last_offset_delta(&self) -> u64 {
         if self.last_offset_delta < 0 {
             0
         } else {

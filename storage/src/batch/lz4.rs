@@ -19,13 +19,13 @@ const WINDOW_SIZE: usize = 64 << 10;
 const UNCOMPRESSED_BIT: u32 = 1 << 31;
 
 const VERSION_MASK: u8 = 0b1100_0000;
-const VERSION: u8 = 0b0100_0000;
-const INDEPENDENT_BLOCKS: u8 = 0b0010_0000;
-const BLOCK_CHECKSUMS: u8 = 0b0001_0000;
-const CONTENT_SIZE: u8 = 0b0000_1000;
-const CONTENT_CHECKSUM: u8 = 0b0000_0100;
-const RESERVED: u8 = 0b0000_0010;
-const DICTIONARY: u8 = 0b0000_0001;
+const SUPPORTED_VERSION_BITS: u8 = 0b0100_0000;
+const INDEPENDENT_BLOCKS_FLAG: u8 = 0b0010_0000;
+const BLOCK_CHECKSUMS_FLAG: u8 = 0b0001_0000;
+const CONTENT_SIZE_FLAG: u8 = 0b0000_1000;
+const CONTENT_CHECKSUM_FLAG: u8 = 0b0000_0100;
+const RESERVED_FLAG: u8 = 0b0000_0010;
+const DICTIONARY_FLAG: u8 = 0b0000_0001;
 
 /// Decompresses the LZ4 frames that hold the records of one batch.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl<'a> FrameDecoder<'a> {
 
     /// Decompresses the next block into `out`, or into `self.block` if `out` is smaller than the maximum block size. Returns the number of
     /// bytes written to `out`, which may be 0, or `None` at the end of the input.
-    fn next_block(&mut self, out: &mut [u8]) -> io::Result<Option<usize>> {
+    fn decompress_next_block(&mut self, out: &mut [u8]) -> io::Result<Option<usize>> {
         let Some(frame) = &mut self.frame else {
             if self.input.remaining() == 0 && (self.frame_count > 0 || !self.is_strict) {
                 return Ok(None);
@@ -79,7 +79,7 @@ impl<'a> FrameDecoder<'a> {
         };
         let size = u32::from_le_bytes(self.input.array().ok_or_else(unexpected_eof)?);
         if size == 0 {
-            frame.verify_end(&mut self.input)?;
+            frame.verify_content_size_and_checksum(&mut self.input)?;
             self.frame = None;
             return Ok(Some(0));
         }
@@ -88,7 +88,7 @@ impl<'a> FrameDecoder<'a> {
             return Err(invalid_data("a block is larger than its frame allows"));
         }
         let data = self.input.bytes(length).ok_or_else(unexpected_eof)?;
-        if frame.has_flag(BLOCK_CHECKSUMS) {
+        if frame.has_flag(BLOCK_CHECKSUMS_FLAG) {
             verify_checksum(XxHash32::oneshot(0, data), &mut self.input)?;
         }
         let direct = out.get_mut(..frame.block_size_max);
@@ -129,7 +129,7 @@ impl io::Read for FrameDecoder<'_> {
                 self.read += count;
                 return Ok(count);
             }
-            match self.next_block(out)? {
+            match self.decompress_next_block(out)? {
                 None => return Ok(0),
                 Some(0) => {}
                 Some(written) => return Ok(written),
@@ -145,15 +145,17 @@ impl Frame {
         }
         let descriptor = input.rest();
         let [flags, block] = input.array().ok_or_else(unexpected_eof)?;
-        if flags & (VERSION_MASK | RESERVED) != VERSION || block & 0b1000_1111 != 0 {
+        if flags & (VERSION_MASK | RESERVED_FLAG) != SUPPORTED_VERSION_BITS
+            || block & 0b1000_1111 != 0
+        {
             return Err(invalid_data("the frame has an unknown version"));
         }
-        if flags & DICTIONARY != 0 {
+        if flags & DICTIONARY_FLAG != 0 {
             return Err(invalid_data(
                 "the frame needs a dictionary, which is not supported",
             ));
         }
-        if is_strict && flags & INDEPENDENT_BLOCKS == 0 {
+        if is_strict && flags & INDEPENDENT_BLOCKS_FLAG == 0 {
             return Err(invalid_data(
                 "the frame has blocks that refer to each other, which Kafka's clients do not read",
             ));
@@ -162,7 +164,7 @@ impl Frame {
             id @ 4..=7 => 1 << (2 * id + 8),
             _ => return Err(invalid_data("the frame has an unknown block size")),
         };
-        let content_size = if flags & CONTENT_SIZE == 0 {
+        let content_size = if flags & CONTENT_SIZE_FLAG == 0 {
             None
         } else {
             Some(u64::from_le_bytes(
@@ -192,23 +194,23 @@ impl Frame {
     /// Adds a decompressed block to the frame's size, content checksum and back-reference window.
     fn record_block(&mut self, block: &[u8]) {
         self.size += block.len() as u64;
-        if self.has_flag(CONTENT_CHECKSUM) {
+        if self.has_flag(CONTENT_CHECKSUM_FLAG) {
             std::hash::Hasher::write(&mut self.hasher, block);
         }
-        if !self.has_flag(INDEPENDENT_BLOCKS) {
+        if !self.has_flag(INDEPENDENT_BLOCKS_FLAG) {
             self.window.extend_from_slice(block);
             let old = self.window.len().saturating_sub(WINDOW_SIZE);
             self.window.drain(..old);
         }
     }
 
-    fn verify_end(&self, input: &mut Cursor<'_>) -> io::Result<()> {
+    fn verify_content_size_and_checksum(&self, input: &mut Cursor<'_>) -> io::Result<()> {
         if self.content_size.is_some_and(|size| size != self.size) {
             return Err(invalid_data(
                 "the frame's content does not have the declared size",
             ));
         }
-        if self.has_flag(CONTENT_CHECKSUM) {
+        if self.has_flag(CONTENT_CHECKSUM_FLAG) {
             verify_checksum(self.hasher.finish_32(), input)?;
         }
         Ok(())

@@ -8,10 +8,10 @@ use super::view::{BatchError, BatchView, crc_of};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::time::WallMillis;
 
-const LEADER_EPOCH_AT: usize = 12;
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
-const MAX_TIMESTAMP_AT: usize = 35;
+const LEADER_EPOCH_POSITION: usize = 12;
+const CRC_POSITION: usize = 17;
+const ATTRIBUTES_POSITION: usize = 21;
+const MAX_TIMESTAMP_POSITION: usize = 35;
 
 /// A complete batch in a mutable buffer.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl<'a> BatchMut<'a> {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = leader_epoch.get();
         self.write_field(0, base_offset.get().to_be_bytes());
-        self.write_field(LEADER_EPOCH_AT, leader_epoch.get().to_be_bytes());
+        self.write_field(LEADER_EPOCH_POSITION, leader_epoch.get().to_be_bytes());
     }
 
     /// Sets the timestamp type and the maximum timestamp. Recomputes the CRC if either has changed.
@@ -65,16 +65,16 @@ impl<'a> BatchMut<'a> {
             return;
         }
         self.header.max_timestamp = max.as_millis();
-        self.write_field(MAX_TIMESTAMP_AT, max.as_millis().to_be_bytes());
+        self.write_field(MAX_TIMESTAMP_POSITION, max.as_millis().to_be_bytes());
         self.set_attributes(attributes);
     }
 
     /// Sets the attribute bits and recomputes the CRC.
     pub fn set_attributes(&mut self, attributes: Attributes) {
         self.header.attributes = attributes;
-        self.write_field(ATTRIBUTES_AT, attributes.bits().to_be_bytes());
+        self.write_field(ATTRIBUTES_POSITION, attributes.bits().to_be_bytes());
         self.header.crc = crc_of(self.bytes);
-        self.write_field(CRC_AT, self.header.crc.to_be_bytes());
+        self.write_field(CRC_POSITION, self.header.crc.to_be_bytes());
     }
 
     /// Overwrites a header field. The field is always in bounds, because `parse` has checked that the header is complete.

@@ -341,8 +341,8 @@ impl<'a> RelativeRecord<'a> {
             attributes: c.i8()?,
             timestamp_delta: read_i64(c)?,
             offset_delta: read_i32(c)?,
-            key: read_nullable(c)?,
-            value: read_nullable(c)?,
+            key: read_nullable_bytes(c)?,
+            value: read_nullable_bytes(c)?,
             headers: read_headers(c)?,
         })
     }
@@ -353,7 +353,7 @@ impl<'a> RelativeRecord<'a> {
     clippy::option_option,
     reason = "null is a value of the format, the end is not"
 )]
-fn read_nullable<'a>(c: &mut Cursor<'a>) -> Option<Option<&'a [u8]>> {
+fn read_nullable_bytes<'a>(c: &mut Cursor<'a>) -> Option<Option<&'a [u8]>> {
     match read_i32(c)? {
         -1 => Some(None),
         length => Some(Some(c.bytes(usize::try_from(length).ok()?)?)),
@@ -372,7 +372,7 @@ fn read_headers<'a>(c: &mut Cursor<'a>) -> Option<Headers<'a>> {
 }
 
 fn read_header<'a>(c: &mut Cursor<'a>) -> Option<Header<'a>> {
-    let key = read_nullable(c)??;
-    let value = read_nullable(c)?;
+    let key = read_nullable_bytes(c)??;
+    let value = read_nullable_bytes(c)?;
     Some(Header { key, value })
 }

@@ -12,7 +12,7 @@ use crate::cursor::Cursor;
 
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 /// The format version and the minimum compatible version, which are both 1.
-const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
+const HEADER_VERSION_FIELDS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 const CHUNK_INPUT_SIZE: usize = 32 * 1024;
 /// An upper bound on the compression ratio of a valid block. A snappy element of three bytes copies at most 64 bytes.
 const COMPRESSION_RATIO_MAX: usize = 64;
@@ -32,7 +32,7 @@ pub(crate) struct Writer {
 impl Writer {
     pub(super) fn new(mut out: Vec<u8>) -> Self {
         out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&VERSIONS);
+        out.extend_from_slice(&HEADER_VERSION_FIELDS);
         let input = Vec::new();
         Self { out, input }
     }
@@ -85,7 +85,7 @@ impl Write for Writer {
 pub(super) struct BlockDecoder<'a> {
     input: Cursor<'a>,
     is_framed: bool,
-    long: Option<LongBlock<'a>>,
+    long: Option<IncrementalDecoder<'a>>,
 }
 
 impl<'a> BlockDecoder<'a> {
@@ -103,7 +103,7 @@ impl<'a> BlockDecoder<'a> {
             return Ok(block.filter(|block| !block.is_empty()));
         }
         while self.input.rest().starts_with(&MAGIC) {
-            let header = self.input.bytes(MAGIC.len() + VERSIONS.len());
+            let header = self.input.bytes(MAGIC.len() + HEADER_VERSION_FIELDS.len());
             header.ok_or(io::ErrorKind::UnexpectedEof)?;
         }
         if self.input.remaining() == 0 {
@@ -141,7 +141,7 @@ impl Read for BlockDecoder<'_> {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             let Some(room) = out.get_mut(..size) else {
-                self.long = Some(LongBlock::new(block, size));
+                self.long = Some(IncrementalDecoder::new(block, size));
                 continue;
             };
             // Decode the block even if its declared size is 0. Such a block can still be invalid, and would then make consumers fail.
@@ -155,7 +155,7 @@ impl Read for BlockDecoder<'_> {
 
 /// An incremental decoder for a block that does not fit the caller's buffer.
 #[derive(Debug)]
-struct LongBlock<'a> {
+struct IncrementalDecoder<'a> {
     input: Cursor<'a>,
     /// The number of output bytes that remain to be decoded.
     left: usize,
@@ -166,7 +166,7 @@ struct LongBlock<'a> {
     read: usize,
 }
 
-impl<'a> LongBlock<'a> {
+impl<'a> IncrementalDecoder<'a> {
     /// Creates a decoder for `block`. The block begins with its decompressed size, which the caller has decoded and passes as `size`.
     fn new(block: &'a [u8], size: usize) -> Self {
         let preamble = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_declares_no_content_must_have_none() {
+    fn a_block_that_declares_size_zero_but_has_content_is_refused() {
         let between = |chunk: &[u8]| [compress(b"a"), chunk.to_vec(), compress(b"b")].concat();
         assert_eq!(decompress(&between(&[0, 0, 0, 1, 0])).unwrap(), b"ab");
         assert!(decompress(&between(&[0, 0, 0, 3, 0, 0, 7])).is_err());

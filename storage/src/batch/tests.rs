@@ -42,7 +42,7 @@ fn any_codec() -> impl Strategy<Value = Compression> {
     proptest::sample::select(Compression::ALL.to_vec())
 }
 
-fn append(builder: &mut BatchBuilder, delta: i32, record: &OwnedRecord) {
+fn append_owned_record(builder: &mut BatchBuilder, delta: i32, record: &OwnedRecord) {
     let headers: Vec<_> = record
         .headers
         .iter()
@@ -279,7 +279,7 @@ proptest! {
         let mut delta = -1;
         for (gap, record) in &records {
             delta += gap;
-            append(&mut builder, delta, record);
+            append_owned_record(&mut builder, delta, record);
             deltas.push(delta);
         }
         let built = builder.build().unwrap();
@@ -316,7 +316,7 @@ proptest! {
 
     /// The batches have a valid length and magic, but any later byte may be corrupt.
     #[test]
-    fn a_hostile_header_never_panics(
+    fn decoding_a_corrupt_batch_never_panics(
         count in 1..4_u32,
         damage in vec((17..160_usize, any::<u8>()), 1..12),
     ) {
@@ -358,7 +358,7 @@ fn assert_walk_matches_decoder(batch: &BatchView<'_>) {
 
 /// `walk` agrees with the full decoder even if keys, values and headers are larger than the decompression buffer.
 #[test]
-fn long_records_are_walked_in_pieces() {
+fn walk_handles_records_larger_than_the_buffer() {
     let noise: Vec<u8> = (0..900_000_u32)
         .map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()[3])
         .collect();

@@ -14,7 +14,7 @@ use super::compression::Compression;
 use super::{lz4, snappy};
 
 /// A zstd context that uses more than this many bytes is freed after use. A smaller context is kept for the thread's next batch.
-const CONTEXT_SIZE_MAX: usize = 12 << 20;
+const REUSED_ZSTD_CONTEXT_SIZE_MAX: usize = 12 << 20;
 
 /// A reader that returns the decompressed bytes of one batch's records.
 pub(super) enum Decompressor<'a> {
@@ -22,7 +22,7 @@ pub(super) enum Decompressor<'a> {
     Gzip(Box<MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::BlockDecoder<'a>),
     Lz4(Box<lz4::FrameDecoder<'a>>),
-    Zstd(ZstdFrames<'a>),
+    Zstd(ZstdDecoder<'a>),
 }
 
 impl<'a> Decompressor<'a> {
@@ -33,7 +33,7 @@ impl<'a> Decompressor<'a> {
             Compression::Gzip => Self::Gzip(Box::new(MultiGzDecoder::new(body))),
             Compression::Snappy => Self::Snappy(snappy::BlockDecoder::new(body)),
             Compression::Lz4 => Self::Lz4(Box::new(lz4::FrameDecoder::new(body, is_strict))),
-            Compression::Zstd => Self::Zstd(ZstdFrames::new(body)),
+            Compression::Zstd => Self::Zstd(ZstdDecoder::new(body)),
         }
     }
 }
@@ -51,7 +51,7 @@ impl Read for Decompressor<'_> {
 }
 
 /// Decompresses the zstd frames that hold the records of one batch.
-pub(super) struct ZstdFrames<'a> {
+pub(super) struct ZstdDecoder<'a> {
     /// The zstd decompression context. It is `None` if the allocation failed, and reads then fail with `OutOfMemory`.
     context: Option<DCtx<'static>>,
     input: &'a [u8],
@@ -59,20 +59,20 @@ pub(super) struct ZstdFrames<'a> {
 }
 
 thread_local! {
-    static SPARE_CONTEXT: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) };
+    static SPARE_ZSTD_CONTEXT: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) };
 }
 
-impl<'a> ZstdFrames<'a> {
+impl<'a> ZstdDecoder<'a> {
     fn new(input: &'a [u8]) -> Self {
         Self {
-            context: SPARE_CONTEXT.take().or_else(DCtx::try_create),
+            context: SPARE_ZSTD_CONTEXT.take().or_else(DCtx::try_create),
             input,
             is_within_frame: false,
         }
     }
 }
 
-impl Read for ZstdFrames<'_> {
+impl Read for ZstdDecoder<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let context = self.context.as_mut().ok_or(io::ErrorKind::OutOfMemory)?;
         while !out.is_empty() && (self.is_within_frame || !self.input.is_empty()) {
@@ -95,15 +95,15 @@ impl Read for ZstdFrames<'_> {
     }
 }
 
-impl Drop for ZstdFrames<'_> {
+impl Drop for ZstdDecoder<'_> {
     fn drop(&mut self) {
         let Some(mut context) = self.context.take() else {
             return;
         };
-        let is_small = context.sizeof() <= CONTEXT_SIZE_MAX;
+        let is_small = context.sizeof() <= REUSED_ZSTD_CONTEXT_SIZE_MAX;
         if is_small && context.reset(ResetDirective::SessionOnly).is_ok() {
             // Keep the context for reuse. `try_with` fails only while the thread is exiting, so the error can be ignored.
-            let _ = SPARE_CONTEXT.try_with(|spare| spare.replace(Some(context)));
+            let _ = SPARE_ZSTD_CONTEXT.try_with(|spare| spare.replace(Some(context)));
         }
     }
 }

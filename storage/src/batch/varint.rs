@@ -32,7 +32,7 @@ pub(super) fn write_i64(out: &mut Vec<u8>, value: i64) {
 }
 
 /// The encoded size of `value` in bytes.
-pub(super) const fn size_i64(value: i64) -> usize {
+pub(super) const fn varint_size(value: i64) -> usize {
     let raw = ((value << 1) ^ (value >> 63)).cast_unsigned() | 1;
     (70 - raw.leading_zeros() as usize) / 7
 }
@@ -85,7 +85,7 @@ mod tests {
         fn varints_round_trip(value in any::<i64>(), short in any::<i32>()) {
             let mut out = Vec::new();
             write_i64(&mut out, value);
-            prop_assert_eq!(out.len(), size_i64(value));
+            prop_assert_eq!(out.len(), varint_size(value));
             prop_assert_eq!(read_i64(&mut Cursor::new(&out)), Some(value));
             out.clear();
             write_i32(&mut out, short);

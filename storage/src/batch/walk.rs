@@ -18,7 +18,7 @@ use crate::cursor::Cursor;
 use crate::time::WallMillis;
 
 /// The size of the decompression buffer.
-const BUFFER_SIZE: usize = 256 << 10;
+const DECOMPRESSION_BUFFER_SIZE: usize = 256 << 10;
 /// The maximum encoded size of a varint.
 const VARINT_SIZE_MAX: usize = 10;
 
@@ -77,28 +77,28 @@ pub(crate) fn walk(
         if let Some(copy) = &mut copy {
             copy.write_all(batch.body()).map_err(WalkError::Copy)?;
         }
-        walk_section(header, &mut batch.body(), usize::MAX, visit)?;
+        visit_records(header, &mut batch.body(), usize::MAX, visit)?;
         return Ok(batch.body().len());
     }
     let mut section = CompressedSection {
         codec,
         source: Decompressor::new(codec, batch.body(), limits.is_strict),
-        buffer: BUFFER.take(),
+        buffer: DECOMPRESSION_BUFFER.take(),
         start: 0,
         end: 0,
         size: 0,
         size_max: limits.section_size_max,
         copy,
     };
-    section.buffer.resize(BUFFER_SIZE, 0);
-    let walked = walk_section(header, &mut section, limits.record_size_max, visit);
-    BUFFER.set(section.buffer);
+    section.buffer.resize(DECOMPRESSION_BUFFER_SIZE, 0);
+    let walked = visit_records(header, &mut section, limits.record_size_max, visit);
+    DECOMPRESSION_BUFFER.set(section.buffer);
     let size = section.size;
     walked.map(|()| size)
 }
 
 thread_local! {
-    static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static DECOMPRESSION_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A stream of the uncompressed bytes of a batch's records.
@@ -184,7 +184,7 @@ impl SectionReader for CompressedSection<'_, '_> {
     }
 }
 
-fn walk_section<S: SectionReader>(
+fn visit_records<S: SectionReader>(
     header: &BatchHeader,
     section: &mut S,
     record_size_max: usize,
@@ -232,7 +232,7 @@ fn walk_section<S: SectionReader>(
             }
             fields.ok_or(malformed)?
         };
-        if visit(fields.outline(header, index)?).is_break() {
+        if visit(fields.to_outline(header, index)?).is_break() {
             return Ok(());
         }
     }
@@ -349,7 +349,7 @@ impl OutlineFields {
     }
 
     #[inline]
-    fn outline(&self, header: &BatchHeader, index: u32) -> Result<Outline, RecordError> {
+    fn to_outline(&self, header: &BatchHeader, index: u32) -> Result<Outline, RecordError> {
         let delta = self.offset_delta;
         let is_within = u64::try_from(delta)
             .is_ok_and(|delta| header.base_offset().checked_add(delta).is_some());

@@ -8,19 +8,19 @@ use std::fmt::Write as _;
 
 const VERSION_LINE: &str = "1\n";
 /// An appended line has this text in place of a file's CRC if the line removes that file's entry.
-const REMOVED: &str = "-";
+const REMOVAL_MARK: &str = "-";
 
 pub(super) type Entries = BTreeMap<String, u32>;
 
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     pub(super) entries: Entries,
-    pub(super) extent: Extent,
+    pub(super) extent: ValidExtent,
 }
 
 /// The size of the valid part of a `checksums` file.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Extent {
+pub(super) struct ValidExtent {
     pub(super) bytes: u64,
     /// The number of lines that set or remove an entry.
     pub(super) lines: usize,
@@ -30,12 +30,12 @@ pub(super) struct Extent {
 
 /// A change to the recorded checksum of the file `name`. If `crc` is `None`, the change removes the file's entry.
 #[derive(Clone, Debug)]
-pub(super) struct Change {
+pub(super) struct EntryChange {
     pub(super) name: String,
     pub(super) crc: Option<u32>,
 }
 
-impl Change {
+impl EntryChange {
     pub(super) fn removal(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -65,12 +65,12 @@ pub(super) fn encode(entries: &Entries) -> String {
     text
 }
 
-pub(super) fn encode_additions(changes: &[Change]) -> String {
+pub(super) fn encode_appended_lines(changes: &[EntryChange]) -> String {
     let mut text = String::new();
-    for Change { name, crc } in changes {
+    for EntryChange { name, crc } in changes {
         let line = match crc {
             Some(crc) => format!("{crc:08x} {name}"),
-            None => format!("{REMOVED} {name}"),
+            None => format!("{REMOVAL_MARK} {name}"),
         };
         let _ = writeln!(text, "{line} {:08x}", crc32fast::hash(line.as_bytes()));
     }
@@ -85,17 +85,17 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Contents> {
     let mut lines = entries.len();
     let mut additions = lines_of(rest);
     for line in additions.by_ref() {
-        let Some(change) = decode_addition(line) else {
+        let Some(change) = decode_appended_line(line) else {
             break;
         };
         change.apply(&mut entries);
         size += line.len();
         lines += 1;
     }
-    if additions.any(|line| decode_addition(line).is_some()) {
+    if additions.any(|line| decode_appended_line(line).is_some()) {
         return None;
     }
-    let extent = Extent {
+    let extent = ValidExtent {
         bytes: size as u64,
         lines,
         has_additions: !rest.is_empty(),
@@ -119,14 +119,14 @@ fn decode_table(bytes: &[u8]) -> Option<(Entries, usize)> {
     None
 }
 
-fn decode_addition(line: &[u8]) -> Option<Change> {
+fn decode_appended_line(line: &[u8]) -> Option<EntryChange> {
     let (body, own) = line_text(line)?.rsplit_once(' ')?;
     if parse_hex(own)? != crc32fast::hash(body.as_bytes()) {
         return None;
     }
     match body.split_once(' ')? {
-        (REMOVED, name) => Some(Change::removal(name)),
-        (crc, name) => Some(Change {
+        (REMOVAL_MARK, name) => Some(EntryChange::removal(name)),
+        (crc, name) => Some(EntryChange {
             name: name.to_owned(),
             crc: Some(parse_hex(crc)?),
         }),
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     const TABLE: &str = "1\n00000001 a\n3518b067\n";
-    const ADDITIONS: &str = "00000002 b cc418e11\n- a 60e579cd\n";
+    const APPENDED_LINES: &str = "00000002 b cc418e11\n- a 60e579cd\n";
 
     fn decoded_names(bytes: &[u8]) -> Option<String> {
         Some(decode(bytes)?.entries.into_keys().collect())
@@ -159,17 +159,20 @@ mod tests {
     #[test]
     fn the_encoding_is_stable() {
         assert_eq!(encode(&[("a".to_owned(), 1)].into()), TABLE);
-        let added = Change {
+        let added = EntryChange {
             name: "b".to_owned(),
             crc: Some(2),
         };
-        assert_eq!(encode_additions(&[added, Change::removal("a")]), ADDITIONS);
+        assert_eq!(
+            encode_appended_lines(&[added, EntryChange::removal("a")]),
+            APPENDED_LINES
+        );
     }
 
     #[test]
     fn an_interrupted_append_loses_only_its_own_lines() {
-        let file = [TABLE, ADDITIONS].concat().into_bytes();
-        let first_end = TABLE.len() + ADDITIONS.find('\n').unwrap() + 1;
+        let file = [TABLE, APPENDED_LINES].concat().into_bytes();
+        let first_end = TABLE.len() + APPENDED_LINES.find('\n').unwrap() + 1;
         for cut in 0..file.len() {
             let expected = if cut < first_end { "a" } else { "ab" };
             let expected = (cut >= TABLE.len()).then_some(expected);
@@ -180,9 +183,9 @@ mod tests {
 
     #[test]
     fn damage_before_a_valid_line_discards_the_file() {
-        let first_newline = TABLE.len() + ADDITIONS.find('\n').unwrap();
+        let first_newline = TABLE.len() + APPENDED_LINES.find('\n').unwrap();
         for at in 0..first_newline {
-            let mut file = [TABLE, ADDITIONS].concat().into_bytes();
+            let mut file = [TABLE, APPENDED_LINES].concat().into_bytes();
             file[at] ^= 1;
             assert_eq!(decoded_names(&file), None, "{at}");
         }

@@ -103,13 +103,13 @@ impl CleanedOffsets {
     /// Writes the `cleaner-offset-checkpoint` file if it is out of date. Blocks until the file is durable.
     pub(crate) fn write(&self, directory: &Directory) -> Result<(), Fault> {
         let _one = self.writing.lock();
-        let Some(offsets) = self.take_unwritten() else {
+        let Some(offsets) = self.take_offsets_to_write() else {
             return Ok(());
         };
         write_checkpoint(directory, offsets).inspect_err(|_| self.lock().is_unwritten = true)
     }
 
-    fn take_unwritten(&self) -> Option<BTreeMap<LogKey, Offset>> {
+    fn take_offsets_to_write(&self) -> Option<BTreeMap<LogKey, Offset>> {
         let mut known = self.lock();
         let is_unwritten = std::mem::take(&mut known.is_unwritten);
         is_unwritten.then(|| known.offsets.clone())

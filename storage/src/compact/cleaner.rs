@@ -48,22 +48,22 @@ pub struct CleanerConfig {
 /// A handle to the node's compaction threads. Dropping the handle stops the threads.
 #[derive(Debug)]
 pub struct LogCleaner {
-    shared: Arc<Shared>,
+    shared: Arc<CleanerContext>,
     threads: Vec<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct CleanerContext {
     dirs: Vec<Arc<LogDir>>,
     clock: Arc<dyn Clock>,
     config: CleanerConfig,
     counters: Arc<CleanerCounters>,
-    state: Mutex<State>,
+    state: Mutex<SchedulingState>,
     stopped: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct SchedulingState {
     is_stopping: bool,
     /// The logs that are being cleaned. The key includes the directory, because two directories may hold the same partition.
     busy: BTreeSet<(DirectoryId, LogKey)>,
@@ -80,7 +80,7 @@ struct CandidateLog {
 impl CandidateLog {
     /// The log's priority. The log with the highest value is cleaned first. Logs whose last compaction failed come last, with the most
     /// recent failure at the very end. Among the other logs, overdue logs come first, and then logs with a higher dirty ratio.
-    fn rank(&self) -> (Reverse<MonoMillis>, bool, u32) {
+    fn cleaning_priority(&self) -> (Reverse<MonoMillis>, bool, u32) {
         let Dirtiness { is_overdue, .. } = self.dirtiness;
         let ratio = self.dirtiness.ratio_ppm();
         (Reverse(self.log.failed_at()), is_overdue, ratio)
@@ -99,7 +99,7 @@ impl LogCleaner {
         counters: Arc<CleanerCounters>,
     ) -> io::Result<Self> {
         let threads = config.threads;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(CleanerContext {
             dirs,
             clock,
             config,
@@ -143,8 +143,8 @@ impl Drop for LogCleaner {
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl CleanerContext {
+    fn lock(&self) -> MutexGuard<'_, SchedulingState> {
         self.state.lock()
     }
 
@@ -198,13 +198,14 @@ impl Shared {
                 max_dirty_ppm = max_dirty_ppm.max(dirtiness.ratio_ppm());
                 let is_candidate = !dir.is_disk_full()
                     && log.is_due(&dirtiness)
-                    && !self.is_busy(dir.id(), log.key());
+                    && !self.is_being_cleaned(dir.id(), log.key());
                 let chosen = CandidateLog {
                     dir: dir.id(),
                     log,
                     dirtiness,
                 };
-                let is_better = |best: &CandidateLog| chosen.rank() > best.rank();
+                let is_better =
+                    |best: &CandidateLog| chosen.cleaning_priority() > best.cleaning_priority();
                 if is_candidate && best.as_ref().is_none_or(is_better) {
                     best = Some(chosen);
                 }
@@ -215,7 +216,7 @@ impl Shared {
         best.filter(|best| self.lock().busy.insert((best.dir, best.log.key())))
     }
 
-    fn is_busy(&self, dir: DirectoryId, key: LogKey) -> bool {
+    fn is_being_cleaned(&self, dir: DirectoryId, key: LogKey) -> bool {
         self.lock().busy.contains(&(dir, key))
     }
 
@@ -247,7 +248,7 @@ impl Shared {
     }
 }
 
-impl Waiting for &Shared {
+impl Waiting for &CleanerContext {
     fn pass(&mut self, time: Duration) -> bool {
         self.sleep_unless_stopped(time)
     }

@@ -80,13 +80,13 @@ impl CompactedLog {
         let config = self.0.config();
         let range = self.cleaning_range(&view, &config.compaction);
         let range = range.map_err(|error| self.handle_error(error.into()))?;
-        self.update_holdups(&range, &config.compaction);
+        self.update_delay_reasons(&range, &config.compaction);
         Ok(range.dirtiness)
     }
 
     /// Records or clears the reasons why compaction of this log is delayed: a record timestamp far in the future, or expired
     /// tombstones that another replica may still need. Also clears the recorded failures if the log no longer needs compaction.
-    fn update_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
+    fn update_delay_reasons(&self, range: &CleaningRange, config: &CompactionConfig) {
         let log = &*self.0;
         let now = log.directory.clock.expiry();
         let next = range.next.and_then(|next| {
@@ -180,7 +180,7 @@ impl CompactedLog {
                 size: view.size_of(at),
                 latest,
                 first: if is_asked {
-                    first_timestamp_of(view, at)?
+                    first_timestamp_of_segment(view, at)?
                 } else {
                     None
                 },
@@ -217,11 +217,11 @@ impl CompactedLog {
             tools.counters.count_failed_round();
             self.handle_error(error)
         });
-        self.update_failure_holdup(result.as_ref().err());
+        self.record_or_clear_failure(result.as_ref().err());
         result
     }
 
-    fn update_failure_holdup(&self, error: Option<&CleanError>) {
+    fn record_or_clear_failure(&self, error: Option<&CleanError>) {
         // Do not record the failure if the log is uncleanable or has lost records. Both problems are reported to the operator separately.
         let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
         let Some(error) = error.filter(|_| !is_reported) else {
@@ -288,7 +288,7 @@ impl CompactedLog {
     }
 }
 
-fn first_timestamp_of(view: &LogView, at: usize) -> Result<Option<WallMillis>, ReadError> {
+fn first_timestamp_of_segment(view: &LogView, at: usize) -> Result<Option<WallMillis>, ReadError> {
     let Some(visible) = view.visible_segment(at).filter(|visible| visible.size > 0) else {
         return Ok(None);
     };

@@ -10,7 +10,7 @@ use crate::time::WallMillis;
 
 /// `delete.retention.ms` divided by this number is the minimum pause before a cleaner pass that only removes tombstones or transaction
 /// markers. The pause saves work on a busy log, where ordinary compaction is likely to remove them in the meantime.
-const PAUSE_DIVISOR: u32 = 10;
+const RETENTION_TO_PAUSE_RATIO: u32 = 10;
 
 /// A batch that needs another cleaner pass at the time `horizon`, to remove its tombstones or the marker of its transaction. The batch
 /// with the earliest `horizon` sorts first.
@@ -42,7 +42,7 @@ impl Deletes {
         now: WallMillis,
         delete_retention: Duration,
     ) -> Self {
-        let not_before = now.saturating_add(delete_retention / PAUSE_DIVISOR);
+        let not_before = now.saturating_add(delete_retention / RETENTION_TO_PAUSE_RATIO);
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
@@ -78,7 +78,7 @@ mod tests {
 
     /// Invariant R10: an expired tombstone triggers a cleaner pass only after every replica has been compacted beyond the tombstone.
     #[test]
-    fn a_round_is_due_only_when_it_can_remove_something() {
+    fn expired_tombstones_make_a_round_due_only_once_removable() {
         let at = WallMillis::from_millis;
         let left_at = |round| {
             let first = ExpiringBatch {

@@ -111,7 +111,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_full_map_refuses_new_keys_and_keeps_the_old_ones_current() {
+    fn a_full_map_refuses_new_keys_but_updates_existing_keys() {
         let mut map = OffsetMap::new(24 * 10, 90, u64::MAX, [7; 16]);
         for key in 0..9_u8 {
             assert!(map.put(&[key], Offset::from(u32::from(key))));

@@ -134,7 +134,8 @@ pub(crate) fn choose_range(
         let found = &mut range.dirtiness;
         if is_dirty {
             found.dirty_bytes += segment.size;
-            found.is_overdue |= segment.end <= log.idle_end || is_overdue(&segment, log);
+            found.is_overdue |=
+                segment.end <= log.idle_end || exceeds_max_compaction_lag(&segment, log);
         } else {
             found.clean_bytes += segment.size;
             range.clean_end = segment.end;
@@ -152,7 +153,7 @@ fn is_cleanable(segment: &SegmentFacts, log: &LogFacts) -> bool {
     segment.end <= log.stable_end && is_old
 }
 
-fn is_overdue(segment: &SegmentFacts, log: &LogFacts) -> bool {
+fn exceeds_max_compaction_lag(segment: &SegmentFacts, log: &LogFacts) -> bool {
     match (log.lag_max, segment.first) {
         // If the timestamp is far in the future, the record's real age is unknown. Treat such a segment as overdue too.
         (Some(lag_max), Some(first)) => {
@@ -170,7 +171,7 @@ mod tests {
         Offset::from(raw)
     }
 
-    fn at(millis: i64) -> WallMillis {
+    fn wall_time(millis: i64) -> WallMillis {
         WallMillis::from_millis(millis)
     }
 
@@ -179,8 +180,8 @@ mod tests {
         (1..=count).map(|number| SegmentFacts {
             end: offset(number * 10),
             size: 100,
-            latest: Some(at(i64::from(number) * 1000)),
-            first: Some(at(i64::from(number) * 1000 - 500)),
+            latest: Some(wall_time(i64::from(number) * 1000)),
+            first: Some(wall_time(i64::from(number) * 1000 - 500)),
         })
     }
 
@@ -191,7 +192,7 @@ mod tests {
             checkpoint: Some(offset(20)),
             stable_end: offset(50),
             idle_end: offset(0),
-            now: at(10_000),
+            now: wall_time(10_000),
             lag_min: Duration::ZERO,
             lag_max: None,
         }
@@ -281,7 +282,7 @@ mod tests {
         );
         assert!(!range.dirtiness.is_overdue);
         let postdated = segments(5).map(|segment| SegmentFacts {
-            first: Some(at(17_501)),
+            first: Some(wall_time(17_501)),
             ..segment
         });
         let range = choose_range(

@@ -30,10 +30,10 @@ use crate::segment::Segment;
 use crate::view::LogView;
 
 /// How often the cleaner checks whether the log's writer has answered its request.
-const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const WRITER_ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the cleaner waits for the log's writer to answer a request. The limit prevents one log from blocking the compaction of other
 /// logs. Giving up is safe: a writer that has begun to install a compacted segment finishes without the cleaner.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const WRITER_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of one completed compaction pass over a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -273,9 +273,9 @@ impl Round<'_> {
             if let Some(answer) = shared.mailbox.take_answer() {
                 return Ok(answer);
             }
-            let is_late = directory.now().since(since) > ANSWER_TIMEOUT;
+            let is_late = directory.now().since(since) > WRITER_ANSWER_TIMEOUT;
             let is_over = shared.is_closed() || directory.is_offline();
-            if is_late || is_over || !waiting.pass(ANSWER_POLL_INTERVAL) {
+            if is_late || is_over || !waiting.pass(WRITER_ANSWER_POLL_INTERVAL) {
                 if let Some(cleaned) = shared.mailbox.withdraw_request() {
                     cleaned.discard(shared);
                 }
@@ -315,7 +315,7 @@ struct SegmentsToCopy {
 impl SegmentsToCopy {
     /// Selects the segments of `range` that begin below `end`.
     fn new(view: &LogView, range: &CleaningRange, end: Offset) -> Self {
-        let members = members_below(view, range, end);
+        let members = describe_segments_below(view, range, end);
         let originals = view.segments.iter().take(members.len());
         Self {
             originals: originals.cloned().collect(),
@@ -326,7 +326,7 @@ impl SegmentsToCopy {
 }
 
 /// Returns the offsets and size of each segment in `range` that begins below `end`.
-fn members_below(view: &LogView, range: &CleaningRange, end: Offset) -> Vec<GroupMember> {
+fn describe_segments_below(view: &LogView, range: &CleaningRange, end: Offset) -> Vec<GroupMember> {
     let members = (0..range.segment_count).filter_map(|at| {
         let base = view.segments.get(at)?.base();
         Some(GroupMember {

@@ -28,7 +28,7 @@ use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::time::WallMillis;
 
 /// The size limit for decoding a control batch. A valid control batch holds one small record.
-const CONTROL_BYTES_MAX: usize = 1 << 20;
+const CONTROL_BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Why a batch cannot be compacted.
 #[derive(Debug, thiserror::Error)]
@@ -112,7 +112,7 @@ pub(crate) struct BatchOutcome {
 
 /// Decodes the transaction marker in a control batch. Returns `None` if the batch is empty or holds another kind of control record.
 pub(crate) fn marker_of(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, RuleError> {
-    let records = batch.records(CONTROL_BYTES_MAX)?;
+    let records = batch.records(CONTROL_BATCH_BYTES_MAX)?;
     let first = records.iter().next().transpose()?;
     Ok(first.and_then(|record| EndTxnMarker::decode(record.key, record.value)))
 }
@@ -128,8 +128,9 @@ impl Rules<'_> {
     ) -> Result<BatchOutcome, RuleError> {
         let header = batch.header();
         let is_mapped = header.base_offset() < self.end;
-        let is_needed =
-            is_needed || self.is_last_of_producer(header) || self.is_last_expired(header);
+        let is_needed = is_needed
+            || self.is_last_batch_of_producer(header)
+            || self.is_last_expired_batch(header);
         if header.attributes().is_control() {
             let is_unneeded = tracker.observe_control_batch(header, marker_of(batch)?);
             if is_mapped {
@@ -156,13 +157,13 @@ impl Rules<'_> {
         let header = batch.header();
         let horizon = header.delete_horizon();
         if header.record_count() == 0
-            || (is_unneeded && !is_needed && self.may_drop_deletes(header))
+            || (is_unneeded && !is_needed && self.may_drop_tombstones_or_marker(header))
         {
             return self.drop_all_records(header, is_needed);
         }
         let mut kept = Kept::Whole;
         if is_unneeded && horizon.is_none() {
-            let records = batch.records(CONTROL_BYTES_MAX)?;
+            let records = batch.records(CONTROL_BATCH_BYTES_MAX)?;
             let records = records.iter_raw().collect::<Result<Vec<_>, _>>()?;
             kept = Kept::Changed(rebuild_with_records(
                 header,
@@ -173,7 +174,8 @@ impl Rules<'_> {
         Ok(BatchOutcome {
             kept,
             records_dropped: 0,
-            expires: (is_unneeded && !is_needed).then(|| self.delete_horizon_or_new(header)),
+            expires: (is_unneeded && !is_needed)
+                .then(|| self.existing_or_new_delete_horizon(header)),
         })
     }
 
@@ -193,7 +195,7 @@ impl Rules<'_> {
             let is_tombstone = raw.record.value.is_none();
             // The offset map may end in the middle of the batch. Keep the records from `self.end` on, for the next pass to examine.
             let is_judged = raw.record.offset < self.end;
-            let is_over = is_tombstone && self.may_drop_deletes(header);
+            let is_over = is_tombstone && self.may_drop_tombstones_or_marker(header);
             if !is_judged || (self.is_latest_for_key(&raw) && !is_over) {
                 has_tombstone |= is_tombstone && is_judged;
                 kept.push(raw);
@@ -213,7 +215,7 @@ impl Rules<'_> {
         Ok(BatchOutcome {
             kept,
             records_dropped,
-            expires: has_tombstone.then(|| self.delete_horizon_or_new(header)),
+            expires: has_tombstone.then(|| self.existing_or_new_delete_horizon(header)),
         })
     }
 
@@ -223,7 +225,7 @@ impl Rules<'_> {
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
-    fn may_drop_deletes(&self, header: &BatchHeader) -> bool {
+    fn may_drop_tombstones_or_marker(&self, header: &BatchHeader) -> bool {
         header.last_offset() < self.deletable_end
             && Some(header.last_offset()) <= self.last_expired
             && header
@@ -233,7 +235,7 @@ impl Rules<'_> {
 
     /// Whether this is the last batch whose delete horizon (the expiry time of its tombstones) has passed. Also true for any later batch
     /// that is empty and has a delete horizon. Such a batch may have expired on another node, whose clock is ahead of this node's clock.
-    fn is_last_expired(&self, header: &BatchHeader) -> bool {
+    fn is_last_expired_batch(&self, header: &BatchHeader) -> bool {
         let offset = Some(header.last_offset());
         let is_emptied = header.record_count() == 0 && header.delete_horizon().is_some();
         offset == self.last_expired || (is_emptied && offset > self.last_expired)
@@ -244,7 +246,7 @@ impl Rules<'_> {
     }
 
     /// Whether this is the last batch of an active producer. If it were removed, the producer's next batch would look out of sequence.
-    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
+    fn is_last_batch_of_producer(&self, header: &BatchHeader) -> bool {
         let last = header.producer_id().and_then(|id| self.producers.get(&id));
         let is_control = header.attributes().is_control();
         last.is_some_and(|last| {
@@ -253,7 +255,7 @@ impl Rules<'_> {
         })
     }
 
-    fn delete_horizon_or_new(&self, header: &BatchHeader) -> WallMillis {
+    fn existing_or_new_delete_horizon(&self, header: &BatchHeader) -> WallMillis {
         header
             .delete_horizon()
             .unwrap_or_else(|| self.new_delete_horizon())

@@ -152,7 +152,7 @@ pub(super) fn fill_offset_map(
                 } else if !transactions.observe_data_batch(&header) {
                     let full_at = add_batch_keys(&batch, range, map, control.records_bytes_max);
                     if let Some(end) = full_at.map_err(batch_error)? {
-                        return require_progress(range, end);
+                        return fail_if_no_key_fit(range, end);
                     }
                 }
             }
@@ -163,7 +163,7 @@ pub(super) fn fill_offset_map(
 }
 
 /// Returns `end`, the offset at which the offset map became full. Fails with `MapTooSmall` if not even the first uncompacted record fit.
-fn require_progress(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
+fn fail_if_no_key_fit(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
     if end > range.first_dirty {
         Ok(end)
     } else {

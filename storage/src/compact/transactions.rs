@@ -91,7 +91,7 @@ impl TxnTracker {
 
     /// Advances past a data batch. Returns true if the batch belongs to an aborted transaction.
     pub(crate) fn observe_data_batch(&mut self, header: &BatchHeader) -> bool {
-        self.open_aborted_up_to(header.last_offset());
+        self.begin_aborted_txns_up_to(header.last_offset());
         let Some(producer) = header
             .producer_id()
             .filter(|_| header.attributes().is_transactional())
@@ -113,7 +113,7 @@ impl TxnTracker {
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
     ) -> bool {
-        self.open_aborted_up_to(header.last_offset());
+        self.begin_aborted_txns_up_to(header.last_offset());
         let Some(producer) = header.producer_id() else {
             return false;
         };
@@ -125,7 +125,7 @@ impl TxnTracker {
         }
     }
 
-    fn open_aborted_up_to(&mut self, offset: Offset) {
+    fn begin_aborted_txns_up_to(&mut self, offset: Offset) {
         while let Some(next) = self.coming.front().filter(|txn| txn.first_offset <= offset) {
             self.aborted.entry(next.producer).or_insert(false);
             self.coming.pop_front();

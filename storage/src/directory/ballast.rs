@@ -15,8 +15,8 @@ const FILE_NAME: &str = ".ballast";
 /// A full disk must regain at least this much free space before appends are accepted again, even if the reserve file is tiny.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 /// How often a full disk is checked for free space.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const CHUNK_BYTES: usize = 1 << 20;
+const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const ZERO_FILL_CHUNK_BYTES: usize = 1 << 20;
 
 /// Creates the file that reserves `bytes` of disk space, at startup. Returns false, and creates nothing, if the disk is too full and the
 /// directory has been used before (`is_used`). The node can then still start, so that an operator can read or delete data.
@@ -30,13 +30,15 @@ pub(crate) fn create_at_start(
         .open(&dir.join(FILE_NAME), OpenMode::Read)
         .and_then(|file| file.stat())
         .map_or(0, |stat| stat.len);
-    if is_used && size < bytes && !has_room(fs, dir, bytes) {
+    if is_used && size < bytes && !has_room_to_accept_writes(fs, dir, bytes) {
         return Ok(false);
     }
-    create(fs, dir, bytes).map(|()| true).inspect_err(|_| {
-        // Remove the partly written file, so that a failed startup does not leave the disk full.
-        let _ = fs.remove(&dir.join(FILE_NAME));
-    })
+    create_ballast_file(fs, dir, bytes)
+        .map(|()| true)
+        .inspect_err(|_| {
+            // Remove the partly written file, so that a failed startup does not leave the disk full.
+            let _ = fs.remove(&dir.join(FILE_NAME));
+        })
 }
 
 /// How many bytes must be free before a directory on a full disk accepts writes again. `bytes` is the size of the directory's reserve file.
@@ -44,13 +46,13 @@ pub(crate) fn room_needed(bytes: u64) -> u64 {
     bytes.saturating_mul(2).max(FREE_BYTES_MIN)
 }
 
-fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
+fn has_room_to_accept_writes(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
     let room = room_needed(bytes);
     fs.space(dir).is_ok_and(|space| space.available >= room)
 }
 
 /// Creates the reserve file with a size of `bytes`, or extends an existing file. Writes zeros if preallocating the space fails.
-fn create(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
+fn create_ballast_file(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     if bytes == 0 {
         return Ok(());
     }
@@ -63,12 +65,12 @@ fn create(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
         file.set_len(bytes)?;
         return file.sync();
     }
-    let chunk = vec![0; CHUNK_BYTES];
+    let chunk = vec![0; ZERO_FILL_CHUNK_BYTES];
     let mut at = len;
     while at < bytes {
         let take = usize::try_from(bytes - at)
-            .unwrap_or(CHUNK_BYTES)
-            .min(CHUNK_BYTES);
+            .unwrap_or(ZERO_FILL_CHUNK_BYTES)
+            .min(ZERO_FILL_CHUNK_BYTES);
         write_all_at(&*file, chunk.get(..take).unwrap_or(&chunk), at)?;
         at += take as u64;
     }
@@ -82,11 +84,13 @@ pub(super) fn poll_for_space(directory: &Arc<Directory>) {
     }
     delete(directory);
     let (fs, bytes) = (&*directory.fs, directory.ballast_bytes);
-    if has_room(fs, &directory.path, bytes) && create(fs, &directory.path, bytes).is_ok() {
+    if has_room_to_accept_writes(fs, &directory.path, bytes)
+        && create_ballast_file(fs, &directory.path, bytes).is_ok()
+    {
         directory.clear_full();
         return;
     }
-    directory.after(POLL_INTERVAL, poll_for_space);
+    directory.after(FREE_SPACE_POLL_INTERVAL, poll_for_space);
 }
 
 pub(crate) fn delete(directory: &Directory) {

@@ -65,7 +65,10 @@ impl Doubts {
 
     /// Records that the logs in `keys` may have lost synced records. If the `logs-in-doubt` file is in use, also writes and syncs
     /// that file.
-    pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
+    pub(crate) fn mark_in_doubt(
+        &self,
+        keys: impl IntoIterator<Item = LogKey>,
+    ) -> Result<(), Fault> {
         for key in keys {
             self.keys.lock().insert(key);
             self.unreported.lock().insert(key);
@@ -84,12 +87,12 @@ impl Doubts {
 
     /// Takes the log off the list of logs that may have lost synced records, and returns whether the log was listed. The next
     /// [`Self::save`] writes the change to disk.
-    pub(crate) fn end(&self, key: LogKey) -> bool {
+    pub(crate) fn clear_mark(&self, key: LogKey) -> bool {
         self.keys.lock().remove(&key)
     }
 
     /// Starts storing on disk which logs may have lost synced records. Creates the `logs-in-doubt` file if it does not exist.
-    pub(crate) fn begin_to_store(&self) -> Result<(), Fault> {
+    pub(crate) fn start_persisting(&self) -> Result<(), Fault> {
         self.stored.lock().get_or_insert_default();
         self.save()
     }
@@ -132,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_keeps_its_bytes_and_any_flipped_bit_is_noticed() {
+    fn the_encoding_is_stable_and_any_flipped_bit_is_detected() {
         let golden = b"1\nAQEBAQEBAQEBAQEBAQEBAQ 7\n38ea3b19\n";
         let key = LogKey {
             log: crate::LogId::new(uuid::Uuid::from_bytes([1; 16])),

@@ -35,7 +35,8 @@ pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threa
         .peekable();
     while logs.peek().is_some() {
         let mut load = GroupSize::default();
-        let group = std::iter::from_fn(|| logs.next_if(|log| load.admit(log.unsynced_bytes())));
+        let group =
+            std::iter::from_fn(|| logs.next_if(|log| load.try_add_log(log.unsynced_bytes())));
         flush_group(directory, group.collect(), false, threads);
     }
 }
@@ -58,16 +59,22 @@ fn flush_via_write_ahead(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Ve
             others.push(log);
         }
         if bytes >= WRITE_BYTES_MAX {
-            others.extend(flush_extensions(directory, std::mem::take(&mut group)));
+            others.extend(append_to_write_ahead_and_report(
+                directory,
+                std::mem::take(&mut group),
+            ));
             bytes = 0;
         }
     }
-    others.extend(flush_extensions(directory, group));
+    others.extend(append_to_write_ahead_and_report(directory, group));
     others
 }
 
 /// Flushes the logs with one sync of the write-ahead log. Returns the logs that must sync their own files instead.
-fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogShared>> {
+fn append_to_write_ahead_and_report(
+    directory: &Directory,
+    group: Vec<Waiting>,
+) -> Vec<Arc<LogShared>> {
     let (taken, refused) = write_ahead::append(directory, group);
     sync_dirty_marks(directory, taken.iter().map(|(log, _)| &**log));
     for (log, extension) in taken {
@@ -83,7 +90,7 @@ pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads
     let due = std::iter::from_fn(|| directory.queue.take_settle(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
-        if !load.admit(log.unsynced_bytes()) {
+        if !load.try_add_log(log.unsynced_bytes()) {
             // The group is full. Requeue this log's timer as due immediately, so that the log is flushed with a later group.
             directory
                 .queue
@@ -96,7 +103,7 @@ pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads
 }
 
 /// Asks the kernel to start writing each log's active segment to disk, and does not wait. The later syncs then finish sooner.
-fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
+fn start_write_back(directory: &Directory, logs: &[Arc<LogShared>]) {
     for log in logs.iter().take_while(|_| !directory.is_offline()) {
         if let Err(source) = log.start_sync() {
             directory.handle(Fault::Sync(source));
@@ -105,18 +112,18 @@ fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
 }
 
 /// Syncs a log's files, and returns the snapshot of the log that is now durable. The error says whether a retry may succeed.
-fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFailure> {
+fn sync_log(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFailure> {
     let view = log.view.load_full();
     if directory.is_offline() {
-        return Err(SyncFailure::Finally);
+        return Err(SyncFailure::Permanent);
     }
     let Err(fault) = log.sync(&view) else {
         return Ok(view);
     };
     let failed = if fault.is_passing() {
-        SyncFailure::ForNow
+        SyncFailure::Temporary
     } else {
-        SyncFailure::Finally
+        SyncFailure::Permanent
     };
     // Report the fault to the directory at once, so that no thread goes on to another log after a failed sync (invariant S7).
     directory.handle(fault);
@@ -124,8 +131,8 @@ fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFail
 }
 
 enum SyncFailure {
-    ForNow,
-    Finally,
+    Temporary,
+    Permanent,
 }
 
 fn flush_group(
@@ -136,22 +143,24 @@ fn flush_group(
 ) {
     logs.retain(|log| !log.is_closed());
     if logs.len() > 1 {
-        start_syncs(directory, &logs);
+        start_write_back(directory, &logs);
     }
     let mut synced: Vec<(Arc<LogShared>, Arc<LogView>)> = Vec::with_capacity(logs.len());
-    let work = |log: Arc<LogShared>| (sync(directory, &log), log);
+    let work = |log: Arc<LogShared>| (sync_log(directory, &log), log);
     for (result, log) in threads.map(logs, LOGS_PER_THREAD, work) {
         match result {
             Ok(view) => synced.push((log, view)),
             // A temporary failure loses no data, so the flush is retried.
-            Err(SyncFailure::ForNow) if is_settling => {
+            Err(SyncFailure::Temporary) if is_settling => {
                 let due = directory.now().saturating_add(RETRY_AFTER);
                 directory
                     .queue
                     .at(due, TimerAction::Settle(Arc::downgrade(&log)));
             }
-            Err(SyncFailure::ForNow) => log.request_flush_later(),
-            Err(SyncFailure::Finally) => directory.events.partition(log.key, LogEvent::FlushFailed),
+            Err(SyncFailure::Temporary) => log.request_flush_later(),
+            Err(SyncFailure::Permanent) => {
+                directory.events.partition(log.key, LogEvent::FlushFailed)
+            }
         }
     }
     sync_dirty_marks(directory, synced.iter().map(|(log, _)| &**log));

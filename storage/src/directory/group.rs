@@ -33,7 +33,7 @@ pub(crate) struct GroupSize {
 
 impl GroupSize {
     /// Adds a log to the group, or returns false if the log would exceed the group's limits. The first log always fits.
-    pub(crate) fn admit(&mut self, unsynced_bytes: u64) -> bool {
+    pub(crate) fn try_add_log(&mut self, unsynced_bytes: u64) -> bool {
         let bytes = self.bytes.saturating_add(unsynced_bytes);
         let fits = self.logs == 0 || (self.logs < GROUP_LOGS_MAX && bytes <= GROUP_BYTES_MAX);
         if fits {
@@ -111,7 +111,7 @@ pub(crate) struct LogJob {
 impl LogJob {
     /// Whether both jobs concern the same log or subdirectory, and so must not run in parallel. Topic names are compared ignoring case,
     /// because the file system may be case-insensitive.
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
         self.key.partition == other.key.partition
             && (self.key.log == other.key.log || self.topic.eq_ignore_ascii_case(&other.topic))
     }
@@ -147,7 +147,10 @@ mod tests {
     fn a_group_is_limited_in_logs_and_in_bytes() {
         let admitted = |sizes: &[u64]| {
             let mut load = GroupSize::default();
-            sizes.iter().take_while(|size| load.admit(**size)).count()
+            sizes
+                .iter()
+                .take_while(|size| load.try_add_log(**size))
+                .count()
         };
         assert_eq!(admitted(&[1; 1000]), GROUP_LOGS_MAX);
         assert_eq!(admitted(&[GROUP_BYTES_MAX / 2; 3]), 2);

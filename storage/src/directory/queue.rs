@@ -59,13 +59,13 @@ pub(crate) enum TimerAction {
 pub struct QueueFull;
 
 pub(crate) struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     wake: Condvar,
     capacity: usize,
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     flushes: Vec<Arc<LogShared>>,
     unhurried: VecDeque<Arc<LogShared>>,
     jobs: VecDeque<QueuedJob>,
@@ -102,12 +102,12 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock()
     }
 
     /// Wakes the I/O thread if it would sleep past `due`. Otherwise skips the notification, which would cost a system call.
-    fn wake_by(&self, mut state: MutexGuard<'_, State>, due: MonoMillis) {
+    fn wake_if_sleeping_past(&self, mut state: MutexGuard<'_, QueueState>, due: MonoMillis) {
         if state.sleeps_until.take_if(|until| due < *until).is_some() {
             // Unlock first, because the woken thread needs the lock at once.
             drop(state);
@@ -122,7 +122,7 @@ impl Queue {
             return Err(QueueFull);
         }
         state.jobs.push_back(job);
-        self.wake_by(state, MonoMillis::ZERO);
+        self.wake_if_sleeping_past(state, MonoMillis::ZERO);
         Ok(())
     }
 
@@ -135,21 +135,21 @@ impl Queue {
     pub(crate) fn push(&self, job: QueuedJob) {
         let mut state = self.lock();
         state.jobs.push_back(job);
-        self.wake_by(state, MonoMillis::ZERO);
+        self.wake_if_sleeping_past(state, MonoMillis::ZERO);
     }
 
     /// Queues a flush of the log. The caller must ensure that the log is not in the queue already.
     pub(crate) fn flush(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.flushes.push(log);
-        self.wake_by(state, MonoMillis::ZERO);
+        self.wake_if_sleeping_past(state, MonoMillis::ZERO);
     }
 
     /// Queues a low-priority flush of the log. Use it instead of [`Queue::flush`] if no client is waiting for the flush.
     pub(crate) fn flush_unhurried(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.unhurried.push_back(log);
-        self.wake_by(state, MonoMillis::ZERO);
+        self.wake_if_sleeping_past(state, MonoMillis::ZERO);
     }
 
     pub(crate) fn at(&self, due: MonoMillis, later: TimerAction) {
@@ -157,7 +157,7 @@ impl Queue {
         state.timers_set += 1;
         let number = state.timers_set;
         state.timers.insert((due, number), later);
-        self.wake_by(state, due);
+        self.wake_if_sleeping_past(state, due);
     }
 
     /// If the earliest timer is a log's flush timer (`Settle`) and is due, removes the timer and returns the log.
@@ -214,7 +214,7 @@ impl Queue {
     }
 }
 
-impl State {
+impl QueueState {
     fn take(&mut self, now: MonoMillis) -> Option<Work> {
         let flush_began = self.flush_began.take();
         if let Some(began) = flush_began {
@@ -259,8 +259,8 @@ impl State {
             match posted {
                 QueuedJob::Alone(job) if group.is_empty() => return Some(Work::Job(job)),
                 QueuedJob::OfLog(job)
-                    if !group.iter().any(|other| other.overlaps(&job))
-                        && load.admit(job.unsynced_bytes) =>
+                    if !group.iter().any(|other| other.conflicts_with(&job))
+                        && load.try_add_log(job.unsynced_bytes) =>
                 {
                     group.push(job);
                 }
@@ -292,7 +292,7 @@ mod tests {
     use crate::journal::LogKey;
 
     #[test]
-    fn a_group_ends_before_a_job_that_must_wait_for_it() {
+    fn conflicting_or_oversized_jobs_start_a_new_group() {
         let queue = Queue::new(8);
         let post = |id, topic: &str, partition, unsynced_bytes| {
             let log = LogId::new(Uuid::from_u128(id));

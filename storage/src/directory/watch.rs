@@ -28,7 +28,7 @@ impl Watch {
 
     /// Runs `call`, and lists it as in progress until it returns. The call's age is measured from `due`. Pass a future time to give a slow
     /// call a grace period.
-    pub(crate) fn during<T>(&self, due: MonoMillis, call: impl FnOnce() -> T) -> T {
+    pub(crate) fn track_call<T>(&self, due: MonoMillis, call: impl FnOnce() -> T) -> T {
         let number = {
             let mut calls = self.lock();
             calls.started += 1;
@@ -42,7 +42,7 @@ impl Watch {
     }
 
     /// The age of the oldest file system call in progress, or `None` if no call is in progress.
-    pub(crate) fn oldest(&self, now: MonoMillis) -> Option<Duration> {
+    pub(crate) fn oldest_call_age(&self, now: MonoMillis) -> Option<Duration> {
         let oldest = self.lock().under_way.values().copied().min()?;
         Some(now.since(oldest))
     }

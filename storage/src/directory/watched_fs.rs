@@ -22,7 +22,7 @@ use crate::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space};
 use crate::time::WallMillis;
 
 /// The minimum throughput that is expected of a healthy disk: 32 MB/s.
-const BYTES_PER_MILLISECOND: u64 = 32_000;
+const SLOW_DISK_BYTES_PER_MS: u64 = 32_000;
 /// The longest grace period before a call's duration counts towards the hung-disk timeout. The grace period of a sync grows with the
 /// number of unsynced bytes. Without this cap, a disk that hangs during a large sync would go unnoticed for too long.
 const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10);
@@ -52,23 +52,23 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn during<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        self.with_grace_period(0, call)
+    fn time_call<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.time_call_with_grace(0, call)
     }
 
     /// Runs `call` and times it to detect a hung disk. The time that a slow disk needs to transfer `bytes` bytes is not counted, up to
     /// `GRACE_PERIOD_MAX`.
-    fn with_grace_period<T>(
+    fn time_call_with_grace<T>(
         &self,
         bytes: u64,
         call: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
-        let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(GRACE_PERIOD_MAX);
+        let allowance = Duration::from_millis(bytes / SLOW_DISK_BYTES_PER_MS).min(GRACE_PERIOD_MAX);
         let due = self.clock.mono().saturating_add(allowance);
-        self.check_disk_error(self.watch.during(due, call))
+        self.go_offline_on_disk_error(self.watch.track_call(due, call))
     }
 
-    fn check_disk_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
+    fn go_offline_on_disk_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.inspect_err(|error| self.health.fail_if_disk_error(error))
     }
 }
@@ -108,42 +108,43 @@ impl File for WatchedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         if ARE_READS_WATCHED.get() {
             let read = || self.inner.read_at(buf, position);
-            return self.watcher.with_grace_period(BYTES_AHEAD_OF_READ, read);
+            return self.watcher.time_call_with_grace(BYTES_AHEAD_OF_READ, read);
         }
         self.watcher
-            .check_disk_error(self.inner.read_at(buf, position))
+            .go_offline_on_disk_error(self.inner.read_at(buf, position))
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let written = self
             .watcher
-            .check_disk_error(self.inner.write_at(bufs, position))?;
+            .go_offline_on_disk_error(self.inner.write_at(bufs, position))?;
         self.unsynced.fetch_add(written as u64, Ordering::Relaxed);
         Ok(written)
     }
 
     fn sync(&self) -> io::Result<()> {
         let bytes = self.unsynced.swap(0, Ordering::Relaxed);
-        self.watcher.with_grace_period(bytes, || self.inner.sync())
+        self.watcher
+            .time_call_with_grace(bytes, || self.inner.sync())
     }
 
     fn start_sync(&self) -> io::Result<()> {
         // `start_sync` blocks while the disk's queue is full, so it gets the same grace period as `sync`.
         let bytes = self.unsynced.load(Ordering::Relaxed);
         self.watcher
-            .with_grace_period(bytes, || self.inner.start_sync())
+            .time_call_with_grace(bytes, || self.inner.start_sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.watcher.during(|| self.inner.set_len(len))
+        self.watcher.time_call(|| self.inner.set_len(len))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.watcher.during(|| self.inner.allocate(len))
+        self.watcher.time_call(|| self.inner.allocate(len))
     }
 
     fn stat(&self) -> io::Result<FileStat> {
-        self.watcher.check_disk_error(self.inner.stat())
+        self.watcher.go_offline_on_disk_error(self.inner.stat())
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
@@ -157,38 +158,38 @@ impl File for WatchedFile {
 
 impl Fs for WatchedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(self.wrap_file(self.watcher.during(|| self.inner.open(path, mode))?))
+        Ok(self.wrap_file(self.watcher.time_call(|| self.inner.open(path, mode))?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.watcher.during(|| self.inner.list(dir))
+        self.watcher.time_call(|| self.inner.list(dir))
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.watcher.during(|| self.inner.create_dir(dir))
+        self.watcher.time_call(|| self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.watcher.during(|| self.inner.rename(from, to))
+        self.watcher.time_call(|| self.inner.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.watcher.during(|| self.inner.remove(path))
+        self.watcher.time_call(|| self.inner.remove(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.watcher.during(|| self.inner.sync_dir(dir))
+        self.watcher.time_call(|| self.inner.sync_dir(dir))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(self.wrap_file(self.watcher.during(|| self.inner.lock(path))?))
+        Ok(self.wrap_file(self.watcher.time_call(|| self.inner.lock(path))?))
     }
 
     fn space(&self, dir: &Path) -> io::Result<Space> {
-        self.watcher.during(|| self.inner.space(dir))
+        self.watcher.time_call(|| self.inner.space(dir))
     }
 
     fn reserved(&self, dir: &Path) -> io::Result<u64> {
-        self.watcher.during(|| self.inner.reserved(dir))
+        self.watcher.time_call(|| self.inner.reserved(dir))
     }
 }

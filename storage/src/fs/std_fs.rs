@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_the_last_change_can_be_set() {
+    fn the_modification_time_can_be_set() {
         let dir = tempfile::tempdir().unwrap();
         let file = StdFs.open(&dir.path().join("a"), OpenMode::New).unwrap();
         let then = WallMillis::from_millis(1_234_567);

@@ -25,7 +25,7 @@ pub(super) const OFFSET_GAP_MAX: u64 = OFFSET_SPAN_MAX << 12;
 
 /// Whether `path` may be hard-linked: it must be a regular file on `device` that the current user owns and can read and write. The link's
 /// owner and mode cannot be corrected afterwards, because the link shares both with Kafka's file.
-pub(super) fn may_link(path: &Path, device: u64) -> bool {
+pub(super) fn may_hard_link(path: &Path, device: u64) -> bool {
     let user = rustix::process::geteuid().as_raw();
     path.symlink_metadata().is_ok_and(|it| {
         it.is_file() && it.dev() == device && it.uid() == user && it.mode() & 0o600 == 0o600
@@ -52,11 +52,11 @@ impl NewLog {
         };
         let text = partition_metadata::encode(id);
         replace_file(&StdFs, &dir.join(partition_metadata::FILE), text.as_bytes())
-            .map_err(|fault| new.write_error(fault))?;
+            .map_err(|fault| new.to_import_error(fault))?;
         Ok(new)
     }
 
-    fn write_error(&self, fault: Fault) -> ImportError {
+    fn to_import_error(&self, fault: Fault) -> ImportError {
         ImportError::Write(self.home.dir.clone(), fault.into_source())
     }
 
@@ -71,7 +71,7 @@ impl NewLog {
             FileKind::ProducerSnapshot,
             &producers.encode(),
         )
-        .map_err(|fault| self.write_error(fault))
+        .map_err(|fault| self.to_import_error(fault))
     }
 
     /// Adds the segment file `from` to the new log, and returns whether it was hard-linked. The file is copied if `tries_link` is false or
@@ -92,7 +92,7 @@ impl NewLog {
         };
         file.map_err(Fault::Call)
             .and_then(|file| self.seal_segment(&file, base, segment))
-            .map_err(|fault| self.write_error(fault))?;
+            .map_err(|fault| self.to_import_error(fault))?;
         Ok(is_linked)
     }
 
@@ -162,7 +162,7 @@ impl NewLog {
         replay: ReplayedState,
     ) -> Result<LogState, ImportError> {
         self.write_remaining_files(topic, high_watermark, replay)
-            .map_err(|fault| self.write_error(fault))
+            .map_err(|fault| self.to_import_error(fault))
     }
 
     fn write_remaining_files(

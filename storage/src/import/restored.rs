@@ -23,7 +23,7 @@ use crate::log::{ActiveSegmentState, SegmentConfig, add_batch_to_index};
 use crate::producer_state::ProducerEntry;
 use crate::time::WallMillis;
 
-const BUFFER_BYTES: usize = 256 << 10;
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Describes a log to restore from a backup, including the settings of its topic.
 #[derive(Clone, Debug)]
@@ -154,7 +154,7 @@ impl RestoredLog {
         };
         let file = File::options().append(true).open(path)?;
         file.set_len(segment.size)?;
-        let file = Some(BufWriter::with_capacity(BUFFER_BYTES, file));
+        let file = Some(BufWriter::with_capacity(WRITE_BUFFER_BYTES, file));
         if let Some(full) = self.active.replace(ActiveSegment {
             base,
             first_timestamp,
@@ -224,7 +224,7 @@ impl RestoredLog {
     fn append_batch(&mut self, batch: &BatchView<'_>) -> io::Result<()> {
         let header = batch.header();
         let mut active = match self.active.take() {
-            Some(active) if self.fits_segment(&active, header) => active,
+            Some(active) if self.batch_fits_segment(&active, header) => active,
             Some(full) => {
                 self.expire_producers_and_seal(full)?;
                 self.begin_segment(header)?
@@ -245,7 +245,7 @@ impl RestoredLog {
         file.map_or(Ok(()), |file| file.write_all(batch.bytes()))
     }
 
-    fn fits_segment(&self, active: &ActiveSegment, header: &BatchHeader) -> bool {
+    fn batch_fits_segment(&self, active: &ActiveSegment, header: &BatchHeader) -> bool {
         active.segment.size + header.size() as u64 <= u64::from(self.options.segment_bytes)
             && header.last_offset() <= active.base.saturating_add(OFFSET_SPAN_MAX)
             && header.max_timestamp()
@@ -259,7 +259,9 @@ impl RestoredLog {
     fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<ActiveSegment> {
         match header.last_offset().since(self.replay.order.next_offset()) {
             Some(span) if span <= OFFSET_SPAN_MAX => {}
-            Some(span) if span <= OFFSET_GAP_MAX => self.replay.skip_to(header.base_offset()),
+            Some(span) if span <= OFFSET_GAP_MAX => {
+                self.replay.record_gap_up_to(header.base_offset())
+            }
             _ => return Err(self.invalid_batch_error()),
         }
         let base = self.replay.order.next_offset();
@@ -271,7 +273,7 @@ impl RestoredLog {
         Ok(ActiveSegment {
             base,
             first_timestamp: header.max_timestamp(),
-            file: file.map(|file| BufWriter::with_capacity(BUFFER_BYTES, file)),
+            file: file.map(|file| BufWriter::with_capacity(WRITE_BUFFER_BYTES, file)),
             segment: ActiveSegmentState::new(base, &SegmentConfig::default()),
         })
     }

@@ -81,7 +81,7 @@ impl AbortedIndex {
     /// deletes a segment.
     pub(crate) fn remove(&mut self, from: Offset, to: Offset) {
         let all = self.snapshot();
-        let removed = all.first_index_from(from)..all.first_index_from(to);
+        let removed = all.first_index_ending_from(from)..all.first_index_ending_from(to);
         if removed.is_empty() {
             return;
         }
@@ -124,7 +124,7 @@ impl AbortedSnapshot {
     }
 
     /// The list index of the first transaction whose abort marker is at or above the offset `from`.
-    fn first_index_from(&self, from: Offset) -> usize {
+    fn first_index_ending_from(&self, from: Offset) -> usize {
         let mut low = self.first;
         let mut high = self.end_index();
         while low < high {
@@ -140,7 +140,7 @@ impl AbortedSnapshot {
 
     /// The transactions whose abort markers are at or above the offset `from`.
     pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
-        (self.first_index_from(from)..).map_while(|at| self.get(at))
+        (self.first_index_ending_from(from)..).map_while(|at| self.get(at))
     }
 
     /// The transactions whose abort markers have offsets in `from..to`.

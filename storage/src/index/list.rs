@@ -12,11 +12,11 @@ const CHUNK_COUNT: usize = 12;
 
 /// The storage that a list shares with its snapshots. Only `ActiveList` writes to the storage, and `ActiveList` also keeps the length.
 #[derive(Debug)]
-struct Cells<E> {
+struct ChunkedStorage<E> {
     chunks: [OnceLock<Box<[OnceLock<E>]>>; CHUNK_COUNT],
 }
 
-impl<E: Copy> Cells<E> {
+impl<E: Copy> ChunkedStorage<E> {
     fn new() -> Self {
         Self {
             chunks: [const { OnceLock::new() }; CHUNK_COUNT],
@@ -58,14 +58,14 @@ fn locate_entry(index: usize) -> Option<(usize, usize, usize)> {
 /// An append-only list. Its owner adds entries, and other threads read them through snapshots.
 #[derive(Debug)]
 pub(super) struct ActiveList<E> {
-    cells: Arc<Cells<E>>,
+    cells: Arc<ChunkedStorage<E>>,
     len: usize,
 }
 
 impl<E: Copy> ActiveList<E> {
     pub(super) fn new() -> Self {
         Self {
-            cells: Arc::new(Cells::new()),
+            cells: Arc::new(ChunkedStorage::new()),
             len: 0,
         }
     }
@@ -116,7 +116,7 @@ impl<E: Copy> ActiveList<E> {
 /// An immutable snapshot of a list. It shares the writer's storage, so it is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ListSnapshot<E> {
-    cells: Arc<Cells<E>>,
+    cells: Arc<ChunkedStorage<E>>,
     len: usize,
 }
 

@@ -145,7 +145,7 @@ impl SegmentIndex {
             }
             self.bytes_since_entry = 0;
         }
-        self.advance_past(batch);
+        self.advance_past_batch(batch);
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl SegmentIndex {
     /// it for each batch from the position of the last offset index entry on, or for all batches if the offset index is empty.
     pub fn observe_tail(&mut self, batch: &BatchHeader) {
         self.update_max_timestamp(batch);
-        self.advance_past(batch);
+        self.advance_past_batch(batch);
     }
 
     /// Adds the segment's highest timestamp to the time index, if it is not there yet. Call it when the segment is rolled or closed.
@@ -213,7 +213,7 @@ impl SegmentIndex {
         }
     }
 
-    fn advance_past(&mut self, batch: &BatchHeader) {
+    fn advance_past_batch(&mut self, batch: &BatchHeader) {
         self.next_offset = Some(batch.next_offset());
         let size = u64::try_from(batch.size()).unwrap_or(u64::MAX);
         self.bytes_since_entry = self.bytes_since_entry.saturating_add(size);

@@ -7,7 +7,7 @@ use super::*;
 use crate::batch::{BatchBuilder, BatchView, NewRecord};
 use crate::time::WallMillis;
 
-const BASE: u32 = 1000;
+const BASE_OFFSET: u32 = 1000;
 
 fn offset(raw: u32) -> Offset {
     Offset::from(raw)
@@ -15,7 +15,7 @@ fn offset(raw: u32) -> Offset {
 
 /// Builds consecutive batches from (last offset delta, value size, timestamp) tuples. Returns each batch's header and byte position.
 fn lay_out_segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
-    let (mut next, mut position) = (offset(BASE), 0);
+    let (mut next, mut position) = (offset(BASE_OFFSET), 0);
     let mut out = Vec::new();
     for (delta, size, timestamp) in batches {
         let value = vec![0; *size];
@@ -37,7 +37,7 @@ fn lay_out_segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHea
 }
 
 fn build_index(batches: &[(crate::batch::BatchHeader, u32)], limits: IndexLimits) -> SegmentIndex {
-    let mut index = SegmentIndex::new(offset(BASE), limits);
+    let mut index = SegmentIndex::new(offset(BASE_OFFSET), limits);
     for (header, position) in batches {
         index.observe(header, *position).unwrap();
     }
@@ -46,7 +46,7 @@ fn build_index(batches: &[(crate::batch::BatchHeader, u32)], limits: IndexLimits
 
 #[test]
 fn the_entry_encoding_matches_kafka() {
-    let mut offsets = ActiveOffsetIndex::new(offset(BASE), 16);
+    let mut offsets = ActiveOffsetIndex::new(offset(BASE_OFFSET), 16);
     offsets
         .append(OffsetEntry {
             offset: offset(1258),
@@ -54,7 +54,7 @@ fn the_entry_encoding_matches_kafka() {
         })
         .unwrap();
     assert_eq!(offsets.encode_from(0), [0, 0, 1, 2, 0, 0, 0x10, 0x68]);
-    let mut times = ActiveTimeIndex::new(offset(BASE), 36);
+    let mut times = ActiveTimeIndex::new(offset(BASE_OFFSET), 36);
     let timestamp = WallMillis::from_millis(0x0102_0304_0506_0708);
     times
         .append(TimeEntry {
@@ -66,8 +66,8 @@ fn the_entry_encoding_matches_kafka() {
 }
 
 #[test]
-fn entries_out_of_order_range_or_capacity_are_refused() {
-    let mut offsets = ActiveOffsetIndex::new(offset(BASE), 24);
+fn append_refuses_unordered_out_of_range_and_excess_entries() {
+    let mut offsets = ActiveOffsetIndex::new(offset(BASE_OFFSET), 24);
     let entry = |at, position| OffsetEntry {
         offset: offset(at),
         position,
@@ -80,7 +80,7 @@ fn entries_out_of_order_range_or_capacity_are_refused() {
         ));
     }
     let far = OffsetEntry {
-        offset: offset(BASE).saturating_add(1 << 31),
+        offset: offset(BASE_OFFSET).saturating_add(1 << 31),
         position: 9,
     };
     assert!(matches!(
@@ -101,7 +101,7 @@ fn entries_out_of_order_range_or_capacity_are_refused() {
 
 #[test]
 fn the_last_time_index_slot_is_reserved_for_the_final_entry() {
-    let mut times = ActiveTimeIndex::new(offset(BASE), 24);
+    let mut times = ActiveTimeIndex::new(offset(BASE_OFFSET), 24);
     let entry = |at, millis| TimeEntry {
         timestamp: WallMillis::from_millis(millis),
         offset: offset(at),
@@ -129,7 +129,7 @@ proptest! {
     ) {
         let batches = lay_out_segment(&batches);
         let index = build_index(&batches, IndexLimits { size_max: 4096, interval });
-        let target = offset(BASE + target);
+        let target = offset(BASE_OFFSET + target);
         let snapshot = index.offsets().snapshot();
         let start = snapshot.floor(target).map_or(0, |entry| entry.position);
         let holds = |(header, _): &&(crate::batch::BatchHeader, u32)| header.last_offset() >= target;
@@ -139,7 +139,7 @@ proptest! {
 
         let time = WallMillis::from_millis(time);
         let start = index.times().snapshot().last_before(time);
-        let start = start.map_or_else(|| offset(BASE), |entry| entry.offset);
+        let start = start.map_or_else(|| offset(BASE_OFFSET), |entry| entry.offset);
         let is_late = |(header, _): &&(crate::batch::BatchHeader, u32)| header.max_timestamp() >= time;
         let scanned = batches.iter().find(is_late).map(|b| b.1);
         let found = batches.iter().filter(|b| b.0.last_offset() >= start).find(is_late);
@@ -158,8 +158,8 @@ proptest! {
         index.close().unwrap();
         let (offsets, times) = (index.offsets().encode_from(0), index.times().encode_from(0));
         let (offset_file, time_file) = (
-            OffsetIndexBytes::new(offset(BASE), &offsets),
-            TimeIndexBytes::new(offset(BASE), &times),
+            OffsetIndexBytes::new(offset(BASE_OFFSET), &offsets),
+            TimeIndexBytes::new(offset(BASE_OFFSET), &times),
         );
         prop_assert_eq!(offset_file.verify(), Ok(()));
         prop_assert_eq!(time_file.verify(), Ok(()));
@@ -170,11 +170,11 @@ proptest! {
         prop_assert_eq!(time_file.len(), live.len());
         prop_assert!((0..live.len()).all(|i| time_file.get(i) == live.get(i)));
 
-        let cut = offset(BASE + cut);
-        let mut taken = ActiveOffsetIndex::from_bytes(offset(BASE), &offsets, 4096).unwrap();
+        let cut = offset(BASE_OFFSET + cut);
+        let mut taken = ActiveOffsetIndex::from_bytes(offset(BASE_OFFSET), &offsets, 4096).unwrap();
         taken.truncate_to(cut);
         prop_assert_eq!(taken.encode_from(0), &offsets[..offset_file.size_below(cut)]);
-        let mut taken = ActiveTimeIndex::from_bytes(offset(BASE), &times, 4096).unwrap();
+        let mut taken = ActiveTimeIndex::from_bytes(offset(BASE_OFFSET), &times, 4096).unwrap();
         taken.truncate_to(cut);
         prop_assert_eq!(taken.encode_from(0), &times[..time_file.size_below(cut)]);
     }
@@ -204,7 +204,7 @@ proptest! {
         closed.close().unwrap();
         let (offsets, times) = (closed.offsets().encode_from(0), closed.times().encode_from(0));
         let mut reopened =
-            SegmentIndex::from_bytes(offset(BASE), limits, &offsets, &times).unwrap();
+            SegmentIndex::from_bytes(offset(BASE_OFFSET), limits, &offsets, &times).unwrap();
         for (header, _) in first.iter().filter(|b| last.is_none_or(|l| b.1 >= l.position)) {
             reopened.observe_tail(header);
         }
@@ -223,7 +223,7 @@ proptest! {
 
     #[test]
     fn lookups_in_random_bytes_never_panic(bytes in vec(any::<u8>(), 0..200), target in any::<i64>()) {
-        let base = offset(BASE);
+        let base = offset(BASE_OFFSET);
         let offsets = OffsetIndexBytes::new(base, &bytes);
         let at = Offset::from_wire(target).unwrap_or(base);
         let entry = offsets.floor(at);

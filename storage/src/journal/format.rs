@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{LogKey, LogState};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 
-pub(super) const PLAIN: FileFormat = FileFormat {
+pub(super) const WITHOUT_WRITE_AHEAD: FileFormat = FileFormat {
     magic: *b"ottlaPJ\n",
     version: 1,
 };
@@ -20,13 +20,13 @@ pub(super) const PLAIN: FileFormat = FileFormat {
 /// its write-ahead log.
 pub(super) const WITH_WRITE_AHEAD: FileFormat = FileFormat {
     version: 2,
-    ..PLAIN
+    ..WITHOUT_WRITE_AHEAD
 };
 pub(crate) const HEADER_BYTES: usize = 16;
-const PREFIX_BYTES: usize = 8;
+const RECORD_PREFIX_BYTES: usize = 8;
 /// The size limit of a record's payload. Valid payloads are far smaller: their only variable part is a topic name of at most 249 bytes.
 const PAYLOAD_BYTES_MAX: usize = 4096;
-pub(super) const RECORD_BYTES_MAX: usize = PREFIX_BYTES + PAYLOAD_BYTES_MAX;
+pub(super) const RECORD_BYTES_MAX: usize = RECORD_PREFIX_BYTES + PAYLOAD_BYTES_MAX;
 
 /// A record of the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ struct StoredLog {
 
 /// Encodes the file header of a new journal, with format version 1.
 pub fn header() -> [u8; HEADER_BYTES] {
-    PLAIN.header()
+    WITHOUT_WRITE_AHEAD.header()
 }
 
 /// Checks the journal header at the start of `bytes`, and returns the bytes after the header.
@@ -126,7 +126,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 
 /// The approximate size in bytes of the journal record that stores `state`.
 pub(super) fn record_size(state: &LogState) -> u64 {
-    (PREFIX_BYTES + size_of::<ArchivedStored>() + state.topic.len()) as u64
+    (RECORD_PREFIX_BYTES + size_of::<ArchivedStored>() + state.topic.len()) as u64
 }
 
 impl Entry {
@@ -159,7 +159,7 @@ impl Entry {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let length = u32::try_from(payload.len()).map_err(io::Error::other)?;
-        let mut record = Vec::with_capacity(PREFIX_BYTES + payload.len());
+        let mut record = Vec::with_capacity(RECORD_PREFIX_BYTES + payload.len());
         record.extend_from_slice(&length.to_le_bytes());
         record.extend_from_slice(&record_crc(length, &payload).to_le_bytes());
         record.extend_from_slice(&payload);
@@ -228,7 +228,7 @@ impl Iterator for Records<'_> {
     type Item = Entry;
 
     fn next(&mut self) -> Option<Entry> {
-        let (prefix, rest) = self.rest.split_at_checked(PREFIX_BYTES)?;
+        let (prefix, rest) = self.rest.split_at_checked(RECORD_PREFIX_BYTES)?;
         let (length, crc) = (u32_at(prefix, 0)?, u32_at(prefix, 4)?);
         let size = usize::try_from(length)
             .ok()
@@ -239,7 +239,7 @@ impl Iterator for Records<'_> {
         }
         let entry = Entry::decode(payload)?;
         self.rest = rest;
-        self.position += (PREFIX_BYTES + size) as u64;
+        self.position += (RECORD_PREFIX_BYTES + size) as u64;
         Some(entry)
     }
 }

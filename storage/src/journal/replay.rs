@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::format::{FileFormat, HEADER_BYTES, PLAIN, RECORD_BYTES_MAX, WITH_WRITE_AHEAD};
+use super::format::{
+    FileFormat, HEADER_BYTES, RECORD_BYTES_MAX, WITH_WRITE_AHEAD, WITHOUT_WRITE_AHEAD,
+};
 use super::{DecodeError, Entry, JournalError, LogKey, LogState, Records, decode_header};
 use crate::clean_shutdown::CleanStop;
 use crate::fs::File;
 
 /// How many bytes of the journal are read with one call.
-const CHUNK_BYTES: usize = 1 << 20;
+const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// The result of reading a journal.
 #[derive(Debug)]
@@ -35,24 +37,24 @@ pub(crate) fn replay(
         source,
     };
     let mut replayed = Replayed {
-        format: PLAIN,
+        format: WITHOUT_WRITE_AHEAD,
         logs: BTreeMap::new(),
         end: HEADER_BYTES as u64,
         outdated: None,
     };
-    let mut bytes = vec![0; CHUNK_BYTES];
+    let mut bytes = vec![0; READ_CHUNK_BYTES];
     let count = file.read_at(&mut bytes[..HEADER_BYTES], 0).map_err(io)?;
     match decode_header(&bytes[..count]) {
-        Ok(_) if bytes.starts_with(&PLAIN.header()) => {}
+        Ok(_) if bytes.starts_with(&WITHOUT_WRITE_AHEAD.header()) => {}
         Ok(_) => replayed.format = WITH_WRITE_AHEAD,
-        Err(DecodeError::NotAJournal) => replayed.note_damage(),
+        Err(DecodeError::NotAJournal) => replayed.mark_known_logs_outdated(),
         Err(error) => return Err(JournalError::of_header(path.to_owned(), error)),
     }
     let mut position = replayed.end;
     loop {
         let count = file.read_at(&mut bytes, position).map_err(io)?;
         // A record that starts in the last `RECORD_BYTES_MAX` bytes of a full chunk may be cut off. Leave such records to the next read.
-        let limit = if count < CHUNK_BYTES {
+        let limit = if count < READ_CHUNK_BYTES {
             count
         } else {
             count - RECORD_BYTES_MAX
@@ -62,29 +64,29 @@ pub(crate) fn replay(
             let mut records = Records::new(&bytes[at..count]);
             if let Some(entry) = records.next() {
                 let start = position + at as u64;
-                replayed.add(entry, start, start + records.position());
+                replayed.apply_record(entry, start, start + records.position());
             }
             at += usize::try_from(records.position()).unwrap_or(limit).max(1);
         }
         position += at as u64;
-        if count < CHUNK_BYTES {
+        if count < READ_CHUNK_BYTES {
             break;
         }
     }
     if stop.is_some_and(|stop| stop.journal_bytes.unwrap_or(position) != replayed.end) {
-        replayed.note_damage();
+        replayed.mark_known_logs_outdated();
     }
     Ok(replayed)
 }
 
 impl Replayed {
-    fn note_damage(&mut self) {
+    fn mark_known_logs_outdated(&mut self) {
         self.outdated = Some(self.logs.keys().copied().collect());
     }
 
-    fn add(&mut self, entry: Entry, start: u64, end: u64) {
+    fn apply_record(&mut self, entry: Entry, start: u64, end: u64) {
         if start != self.end {
-            self.note_damage();
+            self.mark_known_logs_outdated();
         }
         self.end = end;
         let (Entry::Put(key, _) | Entry::Removed(key)) = entry;

@@ -18,7 +18,7 @@ fn key(partition: u32) -> LogKey {
     }
 }
 
-fn state(log_end: u32, is_dirty: bool) -> LogState {
+fn log_state(log_end: u32, is_dirty: bool) -> LogState {
     LogState {
         topic: Arc::from("orders"),
         recovery_point: Offset::from(log_end / 2),
@@ -34,20 +34,20 @@ fn state(log_end: u32, is_dirty: bool) -> LogState {
 
 fn golden_entries() -> Vec<Entry> {
     vec![
-        Entry::Put(key(0), state(100, true)),
+        Entry::Put(key(0), log_state(100, true)),
         // This entry covers rkyv's second string layout: a topic name of more than eight bytes is stored before the record's fields.
         Entry::Put(
             key(1),
             LogState {
                 topic: Arc::from("a-longer-name"),
-                ..state(9, false)
+                ..log_state(9, false)
             },
         ),
         Entry::Removed(key(0)),
     ]
 }
 
-fn encoded(entries: &[Entry]) -> Vec<u8> {
+fn encode_journal(entries: &[Entry]) -> Vec<u8> {
     let mut bytes = header().to_vec();
     for entry in entries {
         bytes.extend(entry.encode().unwrap());
@@ -55,14 +55,14 @@ fn encoded(entries: &[Entry]) -> Vec<u8> {
     bytes
 }
 
-fn open(dir: &Path) -> Journal {
+fn open_journal(dir: &Path) -> Journal {
     let fs: Arc<dyn Fs> = Arc::new(StdFs);
     Journal::open(&fs, dir).unwrap()
 }
 
 #[test]
 fn format_1_matches_the_golden_file() {
-    assert_eq!(encoded(&golden_entries()), GOLDEN);
+    assert_eq!(encode_journal(&golden_entries()), GOLDEN);
     let body = decode_header(GOLDEN).unwrap();
     assert_eq!(Records::new(body).collect::<Vec<_>>(), golden_entries());
 }
@@ -70,29 +70,31 @@ fn format_1_matches_the_golden_file() {
 #[test]
 fn the_last_record_of_a_log_is_its_state_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let journal = open(dir.path());
+    let journal = open_journal(dir.path());
     for end in 0..50 {
-        journal.put(key(end % 5), state(end, end % 2 == 0)).unwrap();
+        journal
+            .put(key(end % 5), log_state(end, end % 2 == 0))
+            .unwrap();
     }
     journal.remove(key(2)).unwrap();
     let before = journal.logs();
     drop(journal);
-    let journal = open(dir.path());
+    let journal = open_journal(dir.path());
     assert_eq!(journal.logs(), before);
     assert_eq!(
         (journal.len(), journal.state(key(4))),
-        (4, Some(state(49, false)))
+        (4, Some(log_state(49, false)))
     );
 }
 
 #[test]
 fn a_record_counts_as_synced_only_after_a_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let journal = open(dir.path());
-    let first = journal.put(key(0), state(1, true)).unwrap();
+    let journal = open_journal(dir.path());
+    let first = journal.put(key(0), log_state(1, true)).unwrap();
     assert!(!journal.is_synced(first));
     journal.sync().unwrap();
-    let second = journal.put(key(0), state(2, true)).unwrap();
+    let second = journal.put(key(0), log_state(2, true)).unwrap();
     assert!(journal.is_synced(first) && !journal.is_synced(second));
 }
 
@@ -101,11 +103,11 @@ fn a_record_counts_as_synced_only_after_a_sync() {
 #[test]
 fn records_of_a_killed_process_count_as_unsynced() {
     let dir = tempfile::tempdir().unwrap();
-    let journal = open(dir.path());
-    journal.put(key(0), state(20, false)).unwrap();
+    let journal = open_journal(dir.path());
+    journal.put(key(0), log_state(20, false)).unwrap();
     journal.remove(key(0)).unwrap();
     drop(journal);
-    let journal = open(dir.path());
+    let journal = open_journal(dir.path());
     let removal = journal.lock().last_removal;
     assert!(!journal.is_synced(removal));
     journal.sync_removals().unwrap();
@@ -115,60 +117,60 @@ fn records_of_a_killed_process_count_as_unsynced() {
 #[test]
 fn live_bytes_accounts_for_new_renamed_and_removed_logs() {
     let dir = tempfile::tempdir().unwrap();
-    let journal = open(dir.path());
+    let journal = open_journal(dir.path());
     for partition in 0..3 {
-        journal.put(key(partition), state(1, false)).unwrap();
+        journal.put(key(partition), log_state(1, false)).unwrap();
     }
     let renamed = LogState {
         topic: Arc::from("a-longer-name"),
-        ..state(2, false)
+        ..log_state(2, false)
     };
     journal.put(key(1), renamed).unwrap();
     for partition in [2, 2, 9] {
         journal.remove(key(partition)).unwrap();
     }
     let counted = journal.lock().live_bytes;
-    assert_eq!(counted, open(dir.path()).lock().live_bytes);
+    assert_eq!(counted, open_journal(dir.path()).lock().live_bytes);
 }
 
 #[test]
 fn a_rewrite_shrinks_the_journal_and_keeps_its_state() {
     let dir = tempfile::tempdir().unwrap();
-    let journal = open(dir.path());
+    let journal = open_journal(dir.path());
     let size = || {
         read_all(&StdFs, &dir.path().join(FILE_NAME), 1 << 30)
             .unwrap()
             .len()
     };
     for end in 0..20_000 {
-        journal.put(key(end % 7), state(end, false)).unwrap();
+        journal.put(key(end % 7), log_state(end, false)).unwrap();
     }
     assert!(journal.is_compaction_due());
     let large = size();
     journal.compact().unwrap();
     assert!(!journal.is_compaction_due() && size() < large / 100);
-    let number = journal.put(key(100), state(1, true)).unwrap();
+    let number = journal.put(key(100), log_state(1, true)).unwrap();
     journal.sync().unwrap();
     assert!(journal.is_synced(number));
     let before = journal.logs();
     drop(journal);
-    assert_eq!(open(dir.path()).logs(), before);
+    assert_eq!(open_journal(dir.path()).logs(), before);
 }
 
 /// Records that another thread appends during a rewrite must reach the new file.
 #[test]
 fn nothing_put_during_a_rewrite_is_lost() {
     let dir = tempfile::tempdir().unwrap();
-    let journal = Arc::new(open(dir.path()));
+    let journal = Arc::new(open_journal(dir.path()));
     for end in 0..3000 {
-        journal.put(key(end % 500), state(end, false)).unwrap();
+        journal.put(key(end % 500), log_state(end, false)).unwrap();
     }
     let putter = {
         let journal = Arc::clone(&journal);
         std::thread::spawn(move || {
             for end in 0..2000 {
                 journal
-                    .put(key(1000 + end % 300), state(end, true))
+                    .put(key(1000 + end % 300), log_state(end, true))
                     .unwrap();
             }
         })
@@ -180,7 +182,7 @@ fn nothing_put_during_a_rewrite_is_lost() {
     let before = journal.logs();
     assert_eq!(before.len(), 800);
     drop(journal);
-    assert_eq!(open(dir.path()).logs(), before);
+    assert_eq!(open_journal(dir.path()).logs(), before);
 }
 
 #[test]
@@ -201,12 +203,12 @@ fn a_foreign_file_or_newer_format_is_refused() {
     assert!(matches!(error, JournalError::Newer { found: 9, .. }));
 }
 
-fn entry() -> impl Strategy<Value = Entry> {
+fn any_entry() -> impl Strategy<Value = Entry> {
     (any::<u32>(), 0..u32::MAX, any::<bool>(), 0..4_u8).prop_map(|(partition, end, dirty, kind)| {
         if kind == 0 {
             Entry::Removed(key(partition))
         } else {
-            Entry::Put(key(partition), state(end, dirty))
+            Entry::Put(key(partition), log_state(end, dirty))
         }
     })
 }
@@ -214,8 +216,8 @@ fn entry() -> impl Strategy<Value = Entry> {
 proptest! {
     /// Invariant S6: if the journal is truncated or a byte is corrupted, decoding returns a prefix of the original records.
     #[test]
-    fn damage_leaves_a_prefix(entries in prop::collection::vec(entry(), 1..12), at in any::<prop::sample::Index>(), flip in 0..=255_u8) {
-        let bytes = encoded(&entries);
+    fn a_damaged_journal_decodes_to_a_prefix_of_its_records(entries in prop::collection::vec(any_entry(), 1..12), at in any::<prop::sample::Index>(), flip in 0..=255_u8) {
+        let bytes = encode_journal(&entries);
         let at = format::HEADER_BYTES + at.index(bytes.len() - format::HEADER_BYTES);
         let mut damaged = bytes.clone();
         if flip == 0 { damaged.truncate(at) } else { damaged[at] ^= flip }

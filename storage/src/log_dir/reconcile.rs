@@ -70,7 +70,10 @@ pub(super) fn reconcile(
     let all = || journal.logs().into_iter().map(|(key, _)| key);
     directory.doubts.load(|| all().collect())?;
     if outdated.is_some() {
-        directory.doubts.raise(all()).map_err(Fault::into_source)?;
+        directory
+            .doubts
+            .mark_in_doubt(all())
+            .map_err(Fault::into_source)?;
         journal.compact().map_err(Fault::into_source)?;
     }
     journal.sync()

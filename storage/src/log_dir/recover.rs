@@ -38,7 +38,8 @@ type PendingScans = Mutex<VecDeque<LogKey>>;
 /// Takes the next logs to scan: one large log, or several small ones. Small scans mostly wait for syncs, so they run in parallel.
 fn next_scan_group(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKey>> {
     let (mut pending, mut load) = (pending.lock(), GroupSize::default());
-    let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
+    let next =
+        || pending.pop_front_if(|key| load.try_add_log(active_size(directory, *key).unwrap_or(0)));
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
 }
 

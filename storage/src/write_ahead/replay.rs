@@ -95,7 +95,9 @@ fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Resul
         power failure interrupted its last write, no acknowledged record is lost. If the disk has \
         damaged it, these topics may lack their last records here, so their replicas are in doubt \
         until they are in sync again");
-    directory.doubts.raise(dirty.iter().map(|(key, _)| *key))
+    directory
+        .doubts
+        .mark_in_doubt(dirty.iter().map(|(key, _)| *key))
 }
 
 /// Whether `entry` belongs to the active segment that the partition journal records in `state`. Returns false if that segment is recorded
