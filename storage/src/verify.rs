@@ -117,7 +117,7 @@ pub fn directory(
     {
         return Err(VerifyError::InUse(path.to_owned()));
     }
-    let mut checker = Checker {
+    let mut checker = DirectoryChecker {
         fs,
         each: &mut each,
         summary: Summary::default(),
@@ -134,10 +134,10 @@ pub fn directory(
     let identity = MetaFiles::read(&**fs, path).map_err(read_error(path))?;
     if let Some(name) = identity.damaged_name() {
         let problem = "is damaged or missing; the node restores it at its next start";
-        checker.report(path.join(name), None, problem);
+        checker.report_finding(path.join(name), None, problem);
     }
     if !is_journal_intact {
-        checker.report(
+        checker.report_finding(
             data.join(journal::FILE_NAME),
             None,
             "is damaged or missing; the node rebuilds it from the logs",
@@ -152,7 +152,7 @@ pub fn directory(
     }
     for (name, (_, state)) in states {
         let lost = Some(state.log_start..state.recovery_point).filter(|lost| !lost.is_empty());
-        checker.report(path.join(name), lost, "is missing");
+        checker.report_finding(path.join(name), lost, "is missing");
     }
     Ok(checker.summary)
 }
@@ -185,14 +185,14 @@ fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(JournalStates, bool), Verif
     Ok((named.collect(), outdated.is_none()))
 }
 
-struct Checker<'a> {
+struct DirectoryChecker<'a> {
     fs: &'a Arc<dyn Fs>,
     each: &'a mut dyn FnMut(Finding),
     summary: Summary,
 }
 
-impl Checker<'_> {
-    fn report(&mut self, path: PathBuf, lost: Option<Range<Offset>>, problem: &str) {
+impl DirectoryChecker<'_> {
+    fn report_finding(&mut self, path: PathBuf, lost: Option<Range<Offset>>, problem: &str) {
         (self.each)(Finding {
             path,
             lost,
@@ -206,7 +206,7 @@ impl Checker<'_> {
         states: &JournalStates,
     ) -> Result<(), VerifyError> {
         let entries = self.fs.list(data).map_err(read_error(data))?;
-        let leftovers = WriteAheadFiles::among(&**self.fs, data, &entries);
+        let leftovers = WriteAheadFiles::from_listing(&**self.fs, data, &entries);
         let comparison = leftovers.compare(&states.values().cloned().collect())?;
         if comparison.needs_replay {
             return Err(VerifyError::NeedsReplay(data.to_owned()));
@@ -214,7 +214,7 @@ impl Checker<'_> {
         for path in comparison.damaged {
             let problem =
                 "is incomplete or missing; after a power failure, logs may lack their last records";
-            self.report(path, None, problem);
+            self.report_finding(path, None, problem);
         }
         Ok(())
     }
@@ -237,9 +237,9 @@ impl Checker<'_> {
         match checksums.read(name, INDEX_BYTES_MAX) {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.report(path, None, "is missing; the node rebuilds it");
+                self.report_finding(path, None, "is missing; the node rebuilds it");
             }
-            Err(error) if checksums::is_damage(&error) => self.report(
+            Err(error) if checksums::is_damage(&error) => self.report_finding(
                 path,
                 None,
                 "does not match its checksum; the node rebuilds it",
@@ -258,13 +258,13 @@ impl Checker<'_> {
         let home = Arc::new(SegmentDir::new(Arc::clone(self.fs), dir.to_owned()));
         let found: Option<LogId> = read_topic_id(&**self.fs, dir).ok().flatten();
         if found.is_none() || known.is_some_and(|(key, _)| Some(key.log) != found) {
-            self.report(
+            self.report_finding(
                 dir.join(partition_metadata::FILE),
                 None,
                 "is damaged or missing",
             );
         }
-        let files = segment_files(&home).map_err(read_error(dir))?;
+        let files = list_segment_files(&home).map_err(read_error(dir))?;
         let bases: Vec<Offset> = files
             .iter()
             .filter(|(_, kind)| *kind == FileKind::Log)
@@ -296,7 +296,7 @@ impl Checker<'_> {
         if ProducerStates::decode(&bytes, offset, WallMillis::ZERO, std::time::Duration::ZERO)
             .is_err()
         {
-            self.report(path, None, "is damaged; the node rebuilds it");
+            self.report_finding(path, None, "is damaged; the node rebuilds it");
         }
         Ok(())
     }
@@ -355,7 +355,7 @@ impl Checker<'_> {
                 .iter()
                 .filter(|(hole, _)| hole.end > log_start)
             {
-                self.report(
+                self.report_finding(
                     path.clone(),
                     Some(hole.start.max(log_start)..hole.end),
                     problem,
@@ -365,14 +365,14 @@ impl Checker<'_> {
                 && intact_bytes < size
                 && state.is_none_or(|state| !state.is_dirty)
             {
-                self.report(path, None, "ends with bytes that are not an intact batch");
+                self.report_finding(path, None, "ends with bytes that are not an intact batch");
             }
         }
         Ok(())
     }
 }
 
-fn segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> {
+fn list_segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> {
     let entries = home.fs.list(&home.dir)?;
     Ok(entries
         .iter()
@@ -389,7 +389,7 @@ pub(crate) fn view_of_closed_log(
 ) -> Option<LogView> {
     let home = Arc::new(SegmentDir::new(Arc::clone(fs), dir));
     let mut segments = Vec::new();
-    for (base, _) in segment_files(&home)
+    for (base, _) in list_segment_files(&home)
         .ok()?
         .into_iter()
         .filter(|(base, kind)| *kind == FileKind::Log && *base < state.log_end)

@@ -330,8 +330,8 @@ impl LogView {
         else {
             return Ok(Vec::new());
         };
-        let at = self.segment_at(base);
-        let mut end = self.end_of(at);
+        let at = self.segment_number_for(base);
+        let mut end = self.segment_end_offset(at);
         if let Some(segment) = self.visible_segment(at) {
             let next = segment
                 .headers(range.position + range.len)
@@ -347,15 +347,18 @@ impl LogView {
     /// # Errors
     /// The range's segment is damaged or cannot be read.
     pub fn offset_after(&self, range: &FileRange) -> Result<Option<Offset>, ReadError> {
-        let at = range.segment.as_ref().map(|it| self.segment_at(it.base()));
+        let at = range
+            .segment
+            .as_ref()
+            .map(|it| self.segment_number_for(it.base()));
         let Some((at, segment)) = at.and_then(|at| Some((at, self.visible_segment(at)?))) else {
             return Ok(None);
         };
         let end = range.position + range.len;
         if end == segment.size {
-            return Ok(Some(self.end_of(at)));
+            return Ok(Some(self.segment_end_offset(at)));
         }
-        let after = segment.end_before(end);
+        let after = segment.end_offset_at_position(end);
         after.map(Some).map_err(|source| segment.read_error(source))
     }
 
@@ -371,7 +374,7 @@ impl LogView {
         let segment = range
             .segment
             .as_ref()
-            .and_then(|it| self.visible_segment(self.segment_at(it.base())));
+            .and_then(|it| self.visible_segment(self.segment_number_for(it.base())));
         if let Some((segment, file)) = segment.zip(range.file()) {
             let mut scan = HeaderScan::new(file, range.position, range.position + range.len);
             while scan
@@ -393,14 +396,16 @@ impl LogView {
         self.epochs.entries()
     }
 
-    pub(crate) fn begins_a_segment(&self, offset: Offset) -> bool {
+    pub(crate) fn is_segment_base_offset(&self, offset: Offset) -> bool {
         let found = self.segments.binary_search_by_key(&offset, |it| it.base());
         found.is_ok()
     }
 
     /// The total size of all segments in bytes.
     pub fn size_bytes(&self) -> u64 {
-        (0..self.segments.len()).map(|at| self.size_of(at)).sum()
+        (0..self.segments.len())
+            .map(|at| self.segment_size(at))
+            .sum()
     }
 
     /// The number of bytes from the batch that holds `offset` to the end of the log. This method reads the disk only if `offset` is in the
@@ -408,11 +413,12 @@ impl LogView {
     pub fn size_from(&self, offset: Offset) -> u64 {
         let sizes = self.segments.iter().enumerate().map(|(at, segment)| {
             if segment.base() >= offset {
-                self.size_of(at)
-            } else if self.end_of(at) <= offset {
+                self.segment_size(at)
+            } else if self.segment_end_offset(at) <= offset {
                 0
             } else {
-                self.bytes_since(offset).unwrap_or_else(|| self.size_of(at))
+                self.bytes_since(offset)
+                    .unwrap_or_else(|| self.segment_size(at))
             }
         });
         sizes.sum()
@@ -427,7 +433,7 @@ impl LogView {
     /// The number of bytes from the batch that holds `offset` to the end of that batch's segment. Returns `None` if the segment has no
     /// batch at or after `offset`, or cannot be read.
     pub fn bytes_since(&self, offset: Offset) -> Option<u64> {
-        let segment = self.visible_segment(self.segment_at(offset))?;
+        let segment = self.visible_segment(self.segment_number_for(offset))?;
         let (position, _) = segment.first_batch_reaching(offset).ok()??;
         Some(segment.size - position)
     }
@@ -442,7 +448,7 @@ impl LogView {
         let index = is_last.then_some(&*self.active.index);
         Some(VisibleSegment {
             segment,
-            size: self.size_of(at),
+            size: self.segment_size(at),
             index,
         })
     }
@@ -458,7 +464,7 @@ impl LogView {
         }
     }
 
-    pub(crate) fn size_of(&self, at: usize) -> u64 {
+    pub(crate) fn segment_size(&self, at: usize) -> u64 {
         if at + 1 == self.segments.len() {
             self.active.size
         } else {
@@ -470,13 +476,13 @@ impl LogView {
     }
 
     /// The position in `segments` of the last segment whose base offset is at most `offset`. Returns 0 if there is no such segment.
-    pub(crate) fn segment_at(&self, offset: Offset) -> usize {
+    pub(crate) fn segment_number_for(&self, offset: Offset) -> usize {
         self.segments
             .partition_point(|segment| segment.base() <= offset)
             .saturating_sub(1)
     }
 
-    pub(crate) fn end_of(&self, at: usize) -> Offset {
+    pub(crate) fn segment_end_offset(&self, at: usize) -> Offset {
         self.segments
             .get(at + 1)
             .map_or(self.log_end, |next| next.base())
@@ -502,7 +508,7 @@ impl LogView {
     /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or `ReadError::Segment` if the segment is damaged or cannot be read. A damaged
     /// segment is also marked for repair.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
-        self.find_range(offset, limits, true)
+        self.find_file_range(offset, limits, true)
     }
 
     /// Like [`LogView::read`], but reads only batch headers and verifies no CRCs. If [`FileRange::is_checked`] is false for the result, the
@@ -511,10 +517,10 @@ impl LogView {
     /// # Errors
     /// As [`LogView::read`].
     pub fn locate(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
-        self.find_range(offset, limits, false)
+        self.find_file_range(offset, limits, false)
     }
 
-    fn find_range(
+    fn find_file_range(
         &self,
         offset: Offset,
         limits: ReadLimits,
@@ -529,14 +535,14 @@ impl LogView {
             });
         }
         let upper_bound = limits.upper_bound.min(self.log_end);
-        let at = self.segment_at(offset);
+        let at = self.segment_number_for(offset);
         let Some(segment) = self.visible_segment(at).filter(|_| offset < upper_bound) else {
             return Ok(FileRange::empty());
         };
         self.fail_if_hole(at)?;
-        let found = self.find_start(segment, offset).and_then(|start| {
-            let here = (upper_bound < self.end_of(at)).then_some(upper_bound);
-            let mut range = range_from(segment, start.position, here, limits)?;
+        let found = self.find_read_start(segment, offset).and_then(|start| {
+            let here = (upper_bound < self.segment_end_offset(at)).then_some(upper_bound);
+            let mut range = file_range_from_position(segment, start.position, here, limits)?;
             range.is_at_tail = start.is_at_tail;
             range.is_checked = self.check_range(
                 self.expected_contents(at, segment),
@@ -552,7 +558,7 @@ impl LogView {
         Ok(range)
     }
 
-    fn find_start(
+    fn find_read_start(
         &self,
         segment: VisibleSegment<'_>,
         offset: Offset,
@@ -588,7 +594,7 @@ impl LogView {
     ) -> Expected<'a> {
         Expected {
             segment,
-            end: self.end_of(at),
+            end: self.segment_end_offset(at),
             epochs: &self.epochs,
         }
     }
@@ -605,10 +611,10 @@ impl LogView {
         timestamp: WallMillis,
         work_max: usize,
     ) -> Result<Option<TimestampHit>, ReadError> {
-        for at in self.segment_at(self.log_start)..self.segments.len() {
+        for at in self.segment_number_for(self.log_start)..self.segments.len() {
             self.fail_if_hole(at)?;
             let Some(max) = self
-                .max_timestamp_of(at)?
+                .segment_max_timestamp(at)?
                 .filter(|max| max.timestamp >= timestamp)
             else {
                 continue;
@@ -631,7 +637,8 @@ impl LogView {
     /// A segment is damaged or cannot be read.
     pub fn timestamp_near(&self, offset: Offset) -> Result<Option<WallMillis>, ReadError> {
         let mut offset = offset.max(self.log_start);
-        for segment in (self.segment_at(offset)..).map_while(|at| self.visible_segment(at)) {
+        for segment in (self.segment_number_for(offset)..).map_while(|at| self.visible_segment(at))
+        {
             let fault = |source| segment.read_error(source);
             while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
                 // Skip the empty batches that compaction leaves.
@@ -655,7 +662,8 @@ impl LogView {
     ) -> Result<Option<Offset>, ReadError> {
         let mut offset = range.start.max(self.log_start);
         let mut batches_left = 1000;
-        for segment in (self.segment_at(offset)..).map_while(|at| self.visible_segment(at)) {
+        for segment in (self.segment_number_for(offset)..).map_while(|at| self.visible_segment(at))
+        {
             let fault = |source| segment.read_error(source);
             while let Some((_, header)) = segment.first_batch_reaching(offset).map_err(fault)? {
                 offset = offset.max(header.base_offset());
@@ -690,10 +698,10 @@ impl LogView {
         let mut best: Option<(usize, WallMillis)> = None;
         // Go from the newest segment to the oldest. The oldest segment may contain records below the log start offset, and may then need a
         // full scan. Visiting it last avoids that scan if a newer segment has a higher timestamp.
-        for at in (self.segment_at(self.log_start)..self.segments.len()).rev() {
+        for at in (self.segment_number_for(self.log_start)..self.segments.len()).rev() {
             self.fail_if_hole(at)?;
             let beats_best = |timestamp| best.is_none_or(|(_, best)| best <= timestamp);
-            let stored = self.max_timestamp_of(at)?;
+            let stored = self.segment_max_timestamp(at)?;
             if stored.is_some_and(|max| beats_best(max.timestamp))
                 && let Some(max) = self.max_readable_timestamp(at, work_max)?
                 && beats_best(max)
@@ -713,7 +721,10 @@ impl LogView {
         at: usize,
         work_max: usize,
     ) -> Result<Option<WallMillis>, ReadError> {
-        let Some((segment, max)) = self.visible_segment(at).zip(self.max_timestamp_of(at)?) else {
+        let Some((segment, max)) = self
+            .visible_segment(at)
+            .zip(self.segment_max_timestamp(at)?)
+        else {
             return Ok(None);
         };
         let is_whole = segment.base() >= self.log_start;
@@ -749,7 +760,10 @@ impl LogView {
         Ok(highest.filter(|highest| *highest >= WallMillis::ZERO))
     }
 
-    pub(crate) fn max_timestamp_of(&self, at: usize) -> Result<Option<MaxTimestamp>, ReadError> {
+    pub(crate) fn segment_max_timestamp(
+        &self,
+        at: usize,
+    ) -> Result<Option<MaxTimestamp>, ReadError> {
         match self.visible_segment(at) {
             None => Ok(None),
             Some(segment) if segment.index.is_some() => Ok(self.active.max_timestamp),
@@ -773,7 +787,7 @@ impl LogView {
         let mut reader = CheckedReader::new(
             self.expected_contents(at, segment),
             file,
-            segment.anchor_before(timestamp),
+            segment.anchor_before_timestamp(timestamp),
             16 << 10,
         );
         while let Some(batch) = reader.next().map_err(fault)? {
@@ -852,7 +866,7 @@ fn interpolate_timestamp(header: &BatchHeader, offset: Offset) -> Option<WallMil
 
 /// Returns the range of whole batches that begins at the byte position `start` and fits `limits`. `upper_bound` is the offset at which the
 /// read must stop, or `None` if the read may continue to the end of this segment.
-fn range_from(
+fn file_range_from_position(
     visible: VisibleSegment<'_>,
     start: u64,
     upper_bound: Option<Offset>,
@@ -894,7 +908,7 @@ fn size_of_fitting_batches(
     limits: ReadLimits,
 ) -> Result<u64, ScanError> {
     let limit = start.saturating_add(limits.bytes_max);
-    let indexed = visible.indexed_boundary(limit);
+    let indexed = visible.indexed_position_at_or_before(limit);
     let from = indexed
         .filter(|at| (start..end).contains(at))
         .unwrap_or(start);

@@ -29,7 +29,7 @@ mod format;
 pub(crate) mod replay;
 pub(crate) mod upkeep;
 
-use coverage::Coverage;
+use coverage::CoveredSegments;
 use file::Writer;
 pub(crate) use format::FILE_BYTES_MAX;
 
@@ -56,11 +56,11 @@ pub(crate) struct WriteAhead {
 
 #[derive(Debug, Default)]
 struct Files {
-    current: Option<Current>,
+    current: Option<CurrentFile>,
     /// Earlier write-ahead files, which get no more entries. Each file is removed once its segments have been synced.
-    old: Vec<Coverage>,
+    old: Vec<CoveredSegments>,
     /// Whether `upkeep` should create a write-ahead file. A flush sets this if there is no current file or the current file is nearly full.
-    is_new_wanted: bool,
+    needs_new_file: bool,
     /// Whether a warning about a lack of disk space or descriptors was logged since the last write-ahead file was created. This flag
     /// prevents repeated warnings.
     has_warned: bool,
@@ -69,9 +69,9 @@ struct Files {
 
 /// The write-ahead file to which new entries are appended.
 #[derive(Debug)]
-struct Current {
+struct CurrentFile {
     writer: Writer,
-    coverage: Coverage,
+    coverage: CoveredSegments,
     first_entry_at: Option<MonoMillis>,
 }
 
@@ -95,7 +95,7 @@ impl WriteAhead {
 }
 
 impl Files {
-    fn all(&self) -> impl Iterator<Item = &Coverage> {
+    fn all(&self) -> impl Iterator<Item = &CoveredSegments> {
         let current = self.current.iter().map(|current| &current.coverage);
         self.old.iter().chain(current)
     }
@@ -110,7 +110,7 @@ impl Files {
         let Some(old) = self.old.last_mut() else {
             return Ok(());
         };
-        old.sync_some(directory);
+        old.sync_next_segments(directory);
         // Keep the write-ahead file if a failure has taken the data directory offline. After a failed sync, a segment may look synced
         // although its bytes are lost (invariant S7).
         if let Some(failure) = directory.failure() {
@@ -126,12 +126,12 @@ impl Files {
         Ok(())
     }
 
-    fn drain(&mut self, directory: &Directory) -> Result<(), Fault> {
+    fn sync_segments_and_remove_files(&mut self, directory: &Directory) -> Result<(), Fault> {
         self.close_current();
         // Sync all segments first, so that they are durable even if a temporary error prevents the removal of a file.
         for old in &mut self.old {
             while !old.is_synced() {
-                old.sync_some(directory);
+                old.sync_next_segments(directory);
             }
         }
         while !self.old.is_empty() {
@@ -158,9 +158,9 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
     }
     let mut files = directory.write_ahead.files.lock();
     if files.current.is_none() {
-        files.is_new_wanted = true;
+        files.needs_new_file = true;
         if waiting.len() >= LOGS_TO_CREATE_FILE_INLINE {
-            upkeep::step(directory, &mut files);
+            upkeep::run_next_step(directory, &mut files);
         } else {
             upkeep::wake(directory);
         }
@@ -180,13 +180,13 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
         files.close_current();
         upkeep::wake(directory);
     } else if current.writer.is_nearly_full() {
-        files.is_new_wanted = true;
+        files.needs_new_file = true;
         upkeep::wake(directory);
     }
     (taken, refused)
 }
 
-impl Current {
+impl CurrentFile {
     /// Queues a log's unflushed batches for the next write to this file. Returns false if the batches do not fit in the file, cannot be
     /// read from the segment, or fail their CRC check.
     fn add(&mut self, directory: &Directory, log: &Arc<LogShared>, extension: &Extension) -> bool {
@@ -200,7 +200,7 @@ impl Current {
         self.coverage.add(log, extension);
         if self.first_entry_at.is_none() {
             self.first_entry_at = Some(directory.now());
-            directory.after(upkeep::AGE_MAX, |directory| upkeep::wake(directory));
+            directory.after(upkeep::FILE_AGE_MAX, |directory| upkeep::wake(directory));
         }
         true
     }
@@ -224,12 +224,16 @@ pub(crate) fn release_up_to(
     if !files.all().any(|it| it.has_entries_up_to(key, last_base)) {
         return Ok(());
     }
-    files.drain(directory)
+    files.sync_segments_and_remove_files(directory)
 }
 
 /// Removes the write-ahead files when the data directory shuts down. Then lowers the partition journal's format version, so that releases
 /// without a write-ahead log can open the directory.
 pub(crate) fn remove(directory: &Directory) -> Result<(), Fault> {
-    directory.write_ahead.files.lock().drain(directory)?;
+    directory
+        .write_ahead
+        .files
+        .lock()
+        .sync_segments_and_remove_files(directory)?;
     directory.journal.announce_write_ahead(false)
 }

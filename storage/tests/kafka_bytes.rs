@@ -16,7 +16,7 @@ use ottla_storage::producer_state::ProducerStates;
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Offset, ProducerEpoch, ProducerId, Sequence};
 
-const NONE: &str = "00000000000000000000009bffffffff021b50c6340000000000020000018bcfe568000000018bcfe568\
+const UNCOMPRESSED_BATCH: &str = "00000000000000000000009bffffffff021b50c6340000000000020000018bcfe568000000018bcfe568\
      faffffffffffffffffffffffffffff00000003360000000a6b65792d310e76616c75652d310602680261\
      02680100008a0100f40302017c7468652073616d6520776f7264732c207468652073616d6520776f7264\
      732c207468652073616d6520776f7264732c207468652073616d6520776f726473000c000104000100";
@@ -68,11 +68,11 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(digit).collect()
 }
 
-fn at(millis: i64) -> WallMillis {
+fn wall_millis(millis: i64) -> WallMillis {
     WallMillis::from_millis(millis)
 }
 
-fn stamp() -> ProducerStamp {
+fn producer_stamp() -> ProducerStamp {
     ProducerStamp {
         id: ProducerId::from_wire(4242).unwrap(),
         epoch: ProducerEpoch::from_wire(7).unwrap(),
@@ -80,36 +80,36 @@ fn stamp() -> ProducerStamp {
     }
 }
 
-const WORDS: &[u8] = b"the same words, the same words, the same words, the same words";
+const COMPRESSIBLE_VALUE: &[u8] = b"the same words, the same words, the same words, the same words";
 const HEADERS: &[(&[u8], Option<&[u8]>)] = &[(b"h", Some(b"a")), (b"h", None), (b"", Some(b""))];
 
 /// The three records that Kafka encoded in each of this file's batch constants, except `MARKER`.
-fn records() -> [NewRecord<'static>; 3] {
+fn sample_records() -> [NewRecord<'static>; 3] {
     let key = Some(b"key-1".as_slice());
     let value = Some(b"value-1".as_slice());
     [
         NewRecord {
-            timestamp: at(1_700_000_000_000),
+            timestamp: wall_millis(1_700_000_000_000),
             key,
             value,
             headers: HEADERS,
         },
         NewRecord {
-            timestamp: at(1_700_000_000_250),
-            value: Some(WORDS),
+            timestamp: wall_millis(1_700_000_000_250),
+            value: Some(COMPRESSIBLE_VALUE),
             ..NewRecord::default()
         },
         NewRecord {
-            timestamp: at(1_699_999_999_999),
+            timestamp: wall_millis(1_699_999_999_999),
             key: Some(b""),
             ..NewRecord::default()
         },
     ]
 }
 
-fn builder() -> BatchBuilder {
+fn sample_batch_builder() -> BatchBuilder {
     let mut builder = BatchBuilder::new();
-    for record in records() {
+    for record in sample_records() {
         builder.append(&record).unwrap();
     }
     builder
@@ -117,18 +117,21 @@ fn builder() -> BatchBuilder {
 
 #[test]
 fn batches_of_the_java_client_are_read() {
-    let codecs = [NONE, GZIP, SNAPPY, LZ4, ZSTD];
+    let codecs = [UNCOMPRESSED_BATCH, GZIP, SNAPPY, LZ4, ZSTD];
     for (text, codec) in codecs.into_iter().zip(Compression::ALL) {
         let bytes = unhex(text);
         let batch = BatchView::parse(&bytes).unwrap();
         assert_eq!(batch.bytes().len(), bytes.len());
         assert!(batch.is_crc_valid());
         assert_eq!(batch.header().attributes().compression(), Ok(codec));
-        assert_eq!(batch.header().max_timestamp(), at(1_700_000_000_250));
+        assert_eq!(
+            batch.header().max_timestamp(),
+            wall_millis(1_700_000_000_250)
+        );
         assert_eq!(batch.header().last_offset(), Offset::from(2_u32));
         let set = batch.records(4096).unwrap();
         let read: Vec<_> = set.iter().map(Result::unwrap).collect();
-        for (read, put) in read.iter().zip(records()) {
+        for (read, put) in read.iter().zip(sample_records()) {
             assert_eq!((read.key, read.value), (put.key, put.value), "{codec:?}");
             assert_eq!(read.timestamp, put.timestamp);
             let headers = put
@@ -143,9 +146,12 @@ fn batches_of_the_java_client_are_read() {
 
 #[test]
 fn batches_are_written_as_the_java_client_writes_them() {
-    assert_eq!(builder().build().unwrap(), unhex(NONE));
-    let idempotent = builder()
-        .producer(stamp())
+    assert_eq!(
+        sample_batch_builder().build().unwrap(),
+        unhex(UNCOMPRESSED_BATCH)
+    );
+    let idempotent = sample_batch_builder()
+        .producer(producer_stamp())
         .transactional(true)
         .build()
         .unwrap();
@@ -155,7 +161,9 @@ fn batches_are_written_as_the_java_client_writes_them() {
         .header()
         .last_sequence();
     assert_eq!(last, Some(Sequence::ZERO));
-    let appended = builder().build_at(at(1_700_000_000_500)).unwrap();
+    let appended = sample_batch_builder()
+        .build_at(wall_millis(1_700_000_000_500))
+        .unwrap();
     assert_eq!(appended, unhex(LOG_APPEND_TIME));
     let view = BatchView::parse(&appended).unwrap();
     assert_eq!(
@@ -168,7 +176,7 @@ fn batches_are_written_as_the_java_client_writes_them() {
         .zip(&Compression::ALL[1..])
     {
         let java = unhex(text);
-        let ours = builder()
+        let ours = sample_batch_builder()
             .compression(*codec, CompressionLevels::default())
             .build()
             .unwrap();
@@ -187,7 +195,8 @@ fn a_transaction_marker_matches_kafkas_bytes() {
         is_commit: true,
         coordinator_epoch: 9,
     };
-    let built = BatchBuilder::end_txn(stamp(), marker, at(1_700_000_000_000)).unwrap();
+    let built =
+        BatchBuilder::end_txn(producer_stamp(), marker, wall_millis(1_700_000_000_000)).unwrap();
     let built = built.base_offset(Offset::from(77_u32));
     let bytes = built
         .leader_epoch(ottla_storage::LeaderEpoch::from(5_u16))
@@ -201,7 +210,8 @@ fn a_transaction_marker_matches_kafkas_bytes() {
 fn a_producer_snapshot_matches_kafkas_bytes() {
     let bytes = unhex(SNAPSHOT);
     let end = Offset::from(62_u32);
-    let states = ProducerStates::decode(&bytes, end, at(2000), Duration::from_hours(1)).unwrap();
+    let states =
+        ProducerStates::decode(&bytes, end, wall_millis(2000), Duration::from_hours(1)).unwrap();
     let entry = |id| states.get(ProducerId::from_wire(id).unwrap()).unwrap();
     assert_eq!(entry(7).last_sequence(), Sequence::from_wire(6));
     assert_eq!(
@@ -230,7 +240,7 @@ fn indexes_match_kafkas_bytes() {
     let last = TimeIndexBytes::new(base, &times).last().unwrap();
     assert_eq!(
         (last.timestamp, last.offset),
-        (at(1_700_000_000_500), Offset::from(1200_u32))
+        (wall_millis(1_700_000_000_500), Offset::from(1200_u32))
     );
     let taken = SegmentIndex::from_bytes(base, IndexLimits::default(), &offsets, &times).unwrap();
     assert_eq!(taken.offsets().encode_from(0), offsets);

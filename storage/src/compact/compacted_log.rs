@@ -171,13 +171,13 @@ impl CompactedLog {
             let is_dirty = end > first_dirty;
             let mut latest = None;
             if is_dirty && !facts.lag_min.is_zero() {
-                let max = view.max_timestamp_of(at)?.map(|max| max.timestamp);
+                let max = view.segment_max_timestamp(at)?.map(|max| max.timestamp);
                 latest = max.or_else(|| view.segments.get(at)?.modified().ok());
             }
             let is_asked = is_dirty && facts.lag_max.is_some();
             segments.push(SegmentFacts {
                 end,
-                size: view.size_of(at),
+                size: view.segment_size(at),
                 latest,
                 first: if is_asked {
                     first_timestamp_of_segment(view, at)?

@@ -332,7 +332,7 @@ fn describe_segments_below(view: &LogView, range: &CleaningRange, end: Offset) -
         Some(GroupMember {
             base,
             end: view.segments.get(at + 1)?.base(),
-            size: view.size_of(at),
+            size: view.segment_size(at),
         })
     });
     members.take_while(|member| member.base < end).collect()

@@ -84,8 +84,12 @@ fn segment_ranges(
     from: Offset,
     end: Offset,
 ) -> impl Iterator<Item = (Offset, Offset)> {
-    let all = view.segments.iter().enumerate().skip(view.segment_at(from));
-    let all = all.map(move |(at, segment)| (segment.base(), view.end_of(at).min(end)));
+    let all = view
+        .segments
+        .iter()
+        .enumerate()
+        .skip(view.segment_number_for(from));
+    let all = all.map(move |(at, segment)| (segment.base(), view.segment_end_offset(at).min(end)));
     all.filter(|(base, end)| base < end)
 }
 

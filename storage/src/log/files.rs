@@ -289,7 +289,7 @@ fn last_seen_bounds(home: &SegmentDir, modified: WallMillis, expiry: Duration) -
 /// Also keeps each snapshot at a segment's base offset, because such a snapshot is deleted together with its segment.
 fn remove_stray_snapshots(home: &SegmentDir, view: &LogView, snapshots: &[Offset], used: Offset) {
     for offset in snapshots.iter().copied() {
-        if offset != used && !view.begins_a_segment(offset) {
+        if offset != used && !view.is_segment_base_offset(offset) {
             remove_snapshot(home, offset);
         }
     }
@@ -311,15 +311,15 @@ fn replay_batches(
 ) -> Result<Vec<CrossedHole>, ReadError> {
     let mut crossed_holes = Vec::new();
     let mut recent = VecDeque::new();
-    for at in view.segment_at(from)..view.segments.len() {
+    for at in view.segment_number_for(from)..view.segments.len() {
         let Some(visible) = view
             .visible_segment(at)
-            .filter(|visible| visible.size > 0 && from < view.end_of(at))
+            .filter(|visible| visible.size > 0 && from < view.segment_end_offset(at))
         else {
             continue;
         };
         if visible.segment.is_hole() {
-            crossed_holes.push(CrossedHole::new(view.end_of(at), producers));
+            crossed_holes.push(CrossedHole::new(view.segment_end_offset(at), producers));
             continue;
         }
         let fault = |source| visible.read_error(source);

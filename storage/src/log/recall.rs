@@ -60,7 +60,10 @@ impl<'a> ReverseHeaders<'a> {
     /// Reads the last block of unread headers, which starts at the nearest index entry.
     fn read_previous_block(&mut self) -> Result<(), ReadError> {
         let last = self.offsets.end.saturating_sub(1);
-        let Some(segment) = self.view.visible_segment(self.view.segment_at(last)) else {
+        let Some(segment) = self
+            .view
+            .visible_segment(self.view.segment_number_for(last))
+        else {
             self.offsets.end = self.offsets.start;
             return Ok(());
         };

@@ -99,17 +99,18 @@ impl PartitionLog {
     /// Whether retention would remove all records below `offset` if a segment began there.
     pub fn has_expired_below(&self, offset: Offset) -> bool {
         let (limits, view) = (&self.config.retention, self.view());
-        let at = view.segment_at(offset);
+        let at = view.segment_number_for(offset);
         let is_too_much = |limit| {
             let later: u64 = (at + 1..view.segments.len())
-                .map(|at| view.size_of(at))
+                .map(|at| view.segment_size(at))
                 .sum();
             later + view.bytes_since(offset).unwrap_or(0) >= limit
         };
         let is_too_old = |age| {
             let oldest_kept = self.shared.directory.clock.expiry().saturating_sub(age);
-            let has_timestamps =
-                |at| view.size_of(at) == 0 || matches!(view.max_timestamp_of(at), Ok(Some(_)));
+            let has_timestamps = |at| {
+                view.segment_size(at) == 0 || matches!(view.segment_max_timestamp(at), Ok(Some(_)))
+            };
             (0..=at).all(has_timestamps)
                 && view
                     .offset_for_timestamp(oldest_kept, SEARCH_DECOMPRESSED_BYTES_MAX)
@@ -151,7 +152,7 @@ impl PartitionLog {
         if count == 0 || (is_all && self.is_backlogged()) {
             return Removed::default();
         }
-        self.snapshot_before_deleting_below(view.end_of(count - 1));
+        self.snapshot_before_deleting_below(view.segment_end_offset(count - 1));
         let removed = view.segments.get(..count).unwrap_or_default();
         self.shared.track_removed_segments(removed);
         let next = is_all.then(|| self.next_segment(now).0);
@@ -172,7 +173,7 @@ impl PartitionLog {
         log_deletion(&self.shared.home, &view, &due);
         Removed {
             segments: count,
-            bytes: (0..count).map(|at| view.size_of(at)).sum(),
+            bytes: (0..count).map(|at| view.segment_size(at)).sum(),
         }
     }
 
@@ -222,7 +223,7 @@ pub(crate) fn removable(
     let mut size = view.size_bytes();
     let mut due = Vec::new();
     while due.len() < view.segments.len() {
-        let own = view.size_of(due.len());
+        let own = view.segment_size(due.len());
         let next = view.segments.get(due.len() + 1).map(|next| next.base());
         let is_empty_end = next.is_none() && own == 0;
         if is_empty_end || next.unwrap_or(view.log_end) > high_watermark {
@@ -256,7 +257,7 @@ pub(crate) fn log_deletion(home: &SegmentDir, view: &LogView, due: &[Reason]) {
         tracing::info!(
             log = %home.dir.display(),
             segments = of_it().count(),
-            bytes = of_it().map(|at| view.size_of(at)).sum::<u64>(),
+            bytes = of_it().map(|at| view.segment_size(at)).sum::<u64>(),
             from = %first.map_or(view.log_start, |first| first.base()),
             before = %next.unwrap_or(view.log_end),
             reason = why,
@@ -286,12 +287,12 @@ pub(crate) fn expires_at(
     view: &LogView,
     at: usize,
 ) -> Result<Option<WallMillis>, ReadError> {
-    let segment = view.segments.get(at).filter(|_| view.size_of(at) > 0);
+    let segment = view.segments.get(at).filter(|_| view.segment_size(at) > 0);
     let age_max = limits.age.filter(|_| limits.is_enabled);
     let (Some(segment), Some(age_max)) = (segment, age_max) else {
         return Ok(None);
     };
-    let newest = match view.max_timestamp_of(at)? {
+    let newest = match view.segment_max_timestamp(at)? {
         Some(max) => max.timestamp,
         // No record has a timestamp, so use the file's modification time.
         None => segment.modified().map_err(|source| ReadError::Segment {
@@ -316,8 +317,8 @@ pub(crate) fn postdated(
     let segment = Postdated {
         wait: limits.age.filter(|_| limits.is_enabled)?,
         // A read error can be ignored here, because `is_expired` logs it.
-        timestamp: view.max_timestamp_of(at).ok()??.timestamp,
-        end: view.end_of(at),
+        timestamp: view.segment_max_timestamp(at).ok()??.timestamp,
+        end: view.segment_end_offset(at),
     };
     segment.is_far_ahead(now).then_some(segment)
 }

@@ -149,7 +149,7 @@ impl PartitionLog {
             return Ok(target);
         }
         let view = self.shared.view.load_full();
-        let at = view.segment_at(target);
+        let at = view.segment_number_for(target);
         let Some(visible) = view.visible_segment(at) else {
             return Ok(self.bounds.log_end);
         };
@@ -268,7 +268,7 @@ impl PartitionLog {
         };
         let file = visible.file()?;
         let limits = index_limits(&self.config.segment);
-        let kept = visible.index_below(end, limits);
+        let kept = visible.build_index_below(end, limits);
         let mut index = kept.unwrap_or_else(|| SegmentIndex::new(visible.base(), limits));
         let indexed = index.offsets().last();
         let mut scan = HeaderScan::new(

@@ -365,7 +365,7 @@ impl FutureLog {
             let copied = visible.and_then(|visible| self.copied.get(&visible.base()));
             let is_last = at + 1 == view.segments.len();
             copied.is_some_and(|copied| {
-                copied.size == view.size_of(at) && (copied.is_indexed || is_last)
+                copied.size == view.segment_size(at) && (copied.is_indexed || is_last)
             })
         };
         let last = view.segments.last();
@@ -400,7 +400,7 @@ impl FutureLog {
                 continue;
             };
             let is_at_end = kind == FileKind::ProducerSnapshot && base == view.log_end;
-            if !is_at_end && !view.begins_a_segment(base) {
+            if !is_at_end && !view.is_segment_base_offset(base) {
                 let removed = self.home.fs.remove(&self.home.dir.join(&entry.name));
                 ignore_missing(removed).map_err(Fault::of_call)?;
             }

@@ -136,7 +136,7 @@ fn plan_patches(directory: &Directory, log: &PartitionLog, repair: &Repair) -> O
         .iter()
         .enumerate()
         .filter(|(_, segment)| segment.is_suspect());
-    let mut bytes: u64 = suspects.map(|(at, _)| view.size_of(at)).sum();
+    let mut bytes: u64 = suspects.map(|(at, _)| view.segment_size(at)).sum();
     let patches = match repair {
         Repair::Salvage | Repair::StartEarlier(_) => Vec::new(),
         Repair::Patch { offsets, records } => {

@@ -86,7 +86,7 @@ impl StoppedDir {
     pub fn replay_write_ahead_log(&self) -> Result<(), StartError> {
         let entries = self.fs.list(&self.path).map_err(error_at(&self.path))?;
         let states = self.journal_states()?;
-        let leftovers = WriteAheadFiles::among(&*self.fs, &self.path, &entries);
+        let leftovers = WriteAheadFiles::from_listing(&*self.fs, &self.path, &entries);
         Ok(leftovers.copy_to_segments(&states)?)
     }
 

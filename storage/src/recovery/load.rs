@@ -113,11 +113,11 @@ pub(crate) fn load_segments(
 
 /// Checks that each segment ends where the next segment begins, and that the last segment ends at the log end.
 fn check_segment_ends(view: &LogView) -> Result<(), ReadError> {
-    for at in view.segment_at(view.log_start)..view.segments.len() {
+    for at in view.segment_number_for(view.log_start)..view.segments.len() {
         let Some(segment) = view.visible_segment(at) else {
             continue;
         };
-        let (base, end) = (segment.base(), view.end_of(at));
+        let (base, end) = (segment.base(), view.segment_end_offset(at));
         let checked = if segment.index.is_none() {
             let found = read_sealed_end_offset(segment.segment, segment.size);
             found.and_then(|found| {

@@ -31,12 +31,12 @@ impl Patch {
     /// Builds a patch from `records`, which must be all the batches within `offsets`. Returns `None` if `offsets` is empty or does not lie
     /// within one hole. Also returns `None` if a batch is damaged, out of order or outside `offsets`.
     pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
-        let at = view.segment_at(offsets.start);
+        let at = view.segment_number_for(offsets.start);
         let hole = view
             .segments
             .get(at)
             .filter(|segment| segment.is_hole())?
-            .base()..view.end_of(at);
+            .base()..view.segment_end_offset(at);
         if offsets.is_empty() || offsets.end > hole.end {
             return None;
         }

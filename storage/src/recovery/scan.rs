@@ -144,7 +144,7 @@ fn valid_size_of_synced_segment(
     match (beyond, next) {
         // The file has a batch that reaches into the next segment's offsets. If the preceding batches end exactly at `next`, a truncation
         // left that batch behind. Otherwise a base offset is damaged.
-        (Some((position, _)), Some(next)) => match visible.end_before(position) {
+        (Some((position, _)), Some(next)) => match visible.end_offset_at_position(position) {
             Ok(end) if end == next => Ok(position),
             found => {
                 let source = found.err().unwrap_or(ScanError::Corrupt { position });

@@ -153,7 +153,7 @@ impl<'a> CheckedReader<'a> {
             self.order.is_at_expected_end()
         } else {
             let base = self.batches.peek()?.base_offset();
-            self.order.may_follow(base)
+            self.order.is_valid_next_base_offset(base)
         };
         if is_right {
             Ok(())
@@ -179,7 +179,8 @@ impl OrderChecker<'_> {
         let is_in_place = match self.next {
             Anchor::Indexed(entry) => entry.offset == last,
             Anchor::After(_, next) => {
-                self.may_follow(base) && (base == next || self.agrees_with_index((position, last)))
+                self.is_valid_next_base_offset(base)
+                    && (base == next || self.agrees_with_index((position, last)))
             }
         };
         self.previous = Some((position, last));
@@ -192,7 +193,7 @@ impl OrderChecker<'_> {
 
     /// Whether the next batch may have the base offset `base`. A corrupt base offset in the previous batch can look like an offset gap. A
     /// gap is therefore rejected if the offset index has a different last offset for the previous batch.
-    fn may_follow(&mut self, base: Offset) -> bool {
+    fn is_valid_next_base_offset(&mut self, base: Offset) -> bool {
         let next = self.next.offset();
         base == next
             || (base > next

@@ -43,9 +43,9 @@ pub(crate) struct SegmentFile {
 struct State {
     open: Option<Arc<dyn File>>,
     /// The file's inode and length when it was last closed.
-    closed_as: Option<FileIdentity>,
+    identity_at_close: Option<FileIdentity>,
     /// Whether the file was used since `close_if_idle` last examined it.
-    is_used: bool,
+    was_recently_used: bool,
     name: PathState,
 }
 
@@ -118,7 +118,7 @@ impl SegmentFile {
 
     fn store_descriptor(&self, state: &mut State, file: Arc<dyn File>) {
         state.open = Some(file);
-        state.is_used = true;
+        state.was_recently_used = true;
         if let Some(table) = self.open_files() {
             table.add(Weak::clone(&self.this));
         }
@@ -134,16 +134,16 @@ impl SegmentFile {
         self.lock().name != PathState::Kept
     }
 
-    fn use_if_open(&self) -> Option<Arc<dyn File>> {
+    fn mark_used_and_get_descriptor(&self) -> Option<Arc<dyn File>> {
         let mut state = self.lock();
-        state.is_used = true;
+        state.was_recently_used = true;
         state.open.clone()
     }
 
     /// Returns the descriptor, and opens the file if necessary. This call may exceed the data directory's limit on open files. That is
     /// harmless for reads, because a file that was only read can be closed again without a sync.
     pub(super) fn get_or_open(&self) -> io::Result<Arc<dyn File>> {
-        if let Some(file) = self.use_if_open() {
+        if let Some(file) = self.mark_used_and_get_descriptor() {
             return Ok(file);
         }
         self.make_room();
@@ -153,14 +153,14 @@ impl SegmentFile {
     /// The descriptor for the segment's writer, and whether the file may have been created just now. The writer must call
     /// [`SegmentFile::mark_unsynced`] before it drops the descriptor.
     pub(super) fn get_or_open_for_write(&self) -> io::Result<(Arc<dyn File>, bool)> {
-        if let Some(file) = self.use_if_open() {
+        if let Some(file) = self.mark_used_and_get_descriptor() {
             return Ok((file, false));
         }
         if !self.make_room() {
             return Err(Errno::MFILE.into());
         }
         let mut state = self.lock();
-        let is_new = state.open.is_none() && state.closed_as.is_none();
+        let is_new = state.open.is_none() && state.identity_at_close.is_none();
         let mode = if is_new {
             OpenMode::Create
         } else {
@@ -192,7 +192,7 @@ impl SegmentFile {
         if state.name == PathState::Lost {
             return Err(Errno::AGAIN.into());
         }
-        match self.open_and_check_identity(state.closed_as, mode) {
+        match self.open_and_check_identity(state.identity_at_close, mode) {
             Ok(file) => {
                 self.store_descriptor(state, Arc::clone(&file));
                 Ok(file)
@@ -249,7 +249,7 @@ impl SegmentFile {
         let Some(mut state) = self.state.try_lock() else {
             return false;
         };
-        if std::mem::take(&mut state.is_used) && spares_used {
+        if std::mem::take(&mut state.was_recently_used) && spares_used {
             return false;
         }
         // Check whether another thread holds the descriptor before reading `unsynced`. A writer sets that flag before it releases the
@@ -271,7 +271,7 @@ impl SegmentFile {
         let Some(Ok(identity)) = state.open.as_deref().map(FileIdentity::of) else {
             return false;
         };
-        state.closed_as = Some(identity);
+        state.identity_at_close = Some(identity);
         state.open = None;
         true
     }

@@ -24,7 +24,7 @@ const VERIFY_BLOCK_ENTRIES: usize = 64 * LOOKUP_BLOCK_ENTRIES;
 pub(super) struct IndexChecks {
     /// Whether the offset index file has passed verification. Later lookups do not verify the file again, because readers check each
     /// entry that they use against the batch that the entry points to.
-    are_offsets_good: AtomicBool,
+    is_offset_index_verified: AtomicBool,
     /// Whether the offset index or the time index was found missing or damaged. Lookups then ignore both files until they are rebuilt.
     pub(super) is_bad: AtomicBool,
 }
@@ -49,7 +49,7 @@ impl<'a> IndexFiles<'a> {
         let open = || {
             let size = self.segment.sealed_size().unwrap_or_default();
             let is_within = |last: OffsetEntry| u64::from(last.position) < size;
-            let is_good = &self.segment.checked.are_offsets_good;
+            let is_good = &self.segment.checked.is_offset_index_verified;
             let file = self.open(
                 FileKind::OffsetIndex,
                 is_good.load(Ordering::Relaxed),

@@ -100,11 +100,11 @@ impl OpenFiles {
 
     pub(super) fn add(&self, file: Weak<SegmentFile>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
-        let mut turns = self.eviction_queue.lock();
-        if turns.len() > 2 * count + EVICTION_VISITS_MAX {
-            turns.retain(|file| file.strong_count() > 0);
+        let mut queue = self.eviction_queue.lock();
+        if queue.len() > 2 * count + EVICTION_VISITS_MAX {
+            queue.retain(|file| file.strong_count() > 0);
         }
-        turns.push_back(file);
+        queue.push_back(file);
     }
 
     pub(super) fn note_closed(&self) {
@@ -121,8 +121,8 @@ impl OpenFiles {
 
     /// Pops the next file that `make_room` should try to close. Skips the entries of files that have been dropped.
     fn next_eviction_candidate(&self) -> Option<Arc<SegmentFile>> {
-        let mut turns = self.eviction_queue.lock();
-        std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())
+        let mut queue = self.eviction_queue.lock();
+        std::iter::from_fn(|| queue.pop_front()).find_map(|file| file.upgrade())
     }
 
     /// Tries to close idle files if the eviction threshold is reached. Returns whether the number of open files is now below the limit.
@@ -134,11 +134,11 @@ impl OpenFiles {
             let Some(file) = self.next_eviction_candidate() else {
                 break;
             };
-            let turn = Arc::downgrade(&file);
+            let queue_entry = Arc::downgrade(&file);
             if file.close_if_idle(self.count() < self.limit()) {
                 self.note_closed();
             } else {
-                self.eviction_queue.lock().push_back(turn);
+                self.eviction_queue.lock().push_back(queue_entry);
             }
         }
         self.count() < self.limit()

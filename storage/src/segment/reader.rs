@@ -9,7 +9,7 @@ use crate::segment::scan::ScanError;
 
 /// The largest batch for which the read buffer grows before the batch's CRC is verified. For a larger batch the CRC is verified first, so
 /// that a corrupt length field cannot cause a huge allocation.
-const UNCHECKED_BYTES_MAX: usize = 16 << 20;
+const UNVERIFIED_BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Reads the batches in the first `size` bytes of a file.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl<'a> BatchReader<'a> {
     /// The header of the next batch, without moving past it.
     pub(crate) fn peek(&mut self) -> Result<BatchHeader, ScanError> {
         if self.end - self.start < HEADER_SIZE {
-            self.fill(HEADER_SIZE)?;
+            self.fill_buffer(HEADER_SIZE)?;
         }
         let unread = self.buffer.get(self.start..self.end).unwrap_or_default();
         let position = self.position;
@@ -105,7 +105,7 @@ impl<'a> BatchReader<'a> {
             return Ok(self.next()?.map(|batch| *batch.header()));
         }
         if self.end - self.start < HEADER_SIZE {
-            self.refill()?;
+            self.refill_buffer()?;
         }
         let (position, header) = (self.position, self.peek()?);
         let is_valid = header.size() as u64 <= self.size - position
@@ -123,7 +123,7 @@ impl<'a> BatchReader<'a> {
         self.advance(CRC_START);
         while left > 0 {
             if self.start == self.end {
-                self.refill()?;
+                self.refill_buffer()?;
             }
             let piece = self.advance(left.min(self.end - self.start));
             if piece.is_empty() {
@@ -151,7 +151,7 @@ impl<'a> BatchReader<'a> {
 
     /// Reads the next batch into the buffer. Returns its size, or `None` if the batch is incomplete.
     fn buffer_next_batch(&mut self) -> Result<Option<usize>, ScanError> {
-        self.refill()?;
+        self.refill_buffer()?;
         if let Some(size) = self.buffered_batch_size() {
             return Ok(Some(size));
         }
@@ -160,17 +160,17 @@ impl<'a> BatchReader<'a> {
         if needed as u64 > self.size - position {
             return Ok(None);
         }
-        if needed > UNCHECKED_BYTES_MAX {
+        if needed > UNVERIFIED_BATCH_BYTES_MAX {
             self.skip()?;
             self.seek(position);
         }
-        self.fill(needed)?;
+        self.fill_buffer(needed)?;
         Ok(self.buffered_batch_size())
     }
 
-    fn refill(&mut self) -> Result<(), ScanError> {
+    fn refill_buffer(&mut self) -> Result<(), ScanError> {
         let left = usize::try_from(self.size - self.position).unwrap_or(usize::MAX);
-        self.fill(self.capacity.min(left))
+        self.fill_buffer(self.capacity.min(left))
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> Result<usize, ScanError> {
@@ -182,7 +182,7 @@ impl<'a> BatchReader<'a> {
         read.map_err(|source| ScanError::Io { position, source })
     }
 
-    fn fill(&mut self, count: usize) -> Result<(), ScanError> {
+    fn fill_buffer(&mut self, count: usize) -> Result<(), ScanError> {
         let position = self.position;
         let unread = self.start..self.end;
         let kept = unread.len().min(count);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_of_every_size_come_in_order_and_damage_is_an_error() {
+    fn batches_of_any_size_are_read_in_order_and_corruption_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let sizes = [10, 4000, 20_000, 0, 4096 - 70, 3, 100_000, 1];

@@ -9,7 +9,7 @@ use crate::fs::File;
 use crate::time::WallMillis;
 
 /// The number of bytes that a header scan reads at once. One 4 KiB page is also the usual distance between two indexed batches.
-const CHUNK_BYTES: usize = 4096;
+const READ_CHUNK_BYTES: usize = 4096;
 
 /// Why a scan of a segment failed.
 #[derive(Debug, thiserror::Error)]
@@ -49,8 +49,8 @@ pub(crate) struct HeaderScan<'a> {
     file: &'a dyn File,
     position: u64,
     end: u64,
-    chunk: [u8; CHUNK_BYTES],
-    chunk_at: u64,
+    chunk: [u8; READ_CHUNK_BYTES],
+    chunk_position: u64,
     chunk_len: usize,
 }
 
@@ -60,8 +60,8 @@ impl<'a> HeaderScan<'a> {
             file,
             position,
             end,
-            chunk: [0; CHUNK_BYTES],
-            chunk_at: 0,
+            chunk: [0; READ_CHUNK_BYTES],
+            chunk_position: 0,
             chunk_len: 0,
         }
     }
@@ -92,7 +92,7 @@ impl<'a> HeaderScan<'a> {
             .file
             .read_at(&mut self.chunk, position)
             .map_err(|source| ScanError::Io { position, source })?;
-        self.chunk_at = position;
+        self.chunk_position = position;
 
         let bytes = self.chunk.get(..self.chunk_len).unwrap_or_default();
         BatchHeader::decode(bytes).map_err(|_| ScanError::Corrupt { position })
@@ -100,7 +100,7 @@ impl<'a> HeaderScan<'a> {
 
     /// The buffered bytes from `position` on, if they include a complete header.
     fn buffered_from(&self, position: u64) -> Option<&[u8]> {
-        let skip = usize::try_from(position.checked_sub(self.chunk_at)?).ok()?;
+        let skip = usize::try_from(position.checked_sub(self.chunk_position)?).ok()?;
         self.chunk
             .get(skip..self.chunk_len)
             .filter(|bytes| bytes.len() >= HEADER_SIZE)

@@ -21,7 +21,7 @@ pub(crate) trait Entries {
     }
 
     /// The last entry of the offset index whose byte position is at or below `position`.
-    fn floor_position(&self, position: u64) -> Option<OffsetEntry> {
+    fn floor_by_position(&self, position: u64) -> Option<OffsetEntry> {
         let is_below = |at| {
             let entry = self.offset_at(at);
             entry.is_some_and(|entry| u64::from(entry.position) <= position)
@@ -41,7 +41,12 @@ pub(crate) trait Entries {
     }
 
     /// Builds an appendable index from the entries below `end`, for the segment at `base`. Returns `None` if the entries are damaged.
-    fn index_below(&self, base: Offset, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
+    fn build_index_below(
+        &self,
+        base: Offset,
+        end: Offset,
+        limits: IndexLimits,
+    ) -> Option<SegmentIndex> {
         let relative = |offset: Offset| u32::try_from(offset.since(base)?).ok();
         let mut offsets = Vec::new();
         for entry in (0..)

@@ -67,8 +67,12 @@ impl<'a> VisibleSegment<'a> {
     }
 
     /// Builds an appendable index from this segment's index entries below `end`.
-    pub(crate) fn index_below(&self, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
-        self.search_index(|index| index.index_below(self.base(), end, limits))
+    pub(crate) fn build_index_below(
+        &self,
+        end: Offset,
+        limits: IndexLimits,
+    ) -> Option<SegmentIndex> {
+        self.search_index(|index| index.build_index_below(self.base(), end, limits))
     }
 
     fn search_index<T>(&self, search: impl Fn(&dyn Entries) -> Option<T>) -> Option<T> {
@@ -84,8 +88,8 @@ impl<'a> VisibleSegment<'a> {
     }
 
     /// The byte position of the last indexed batch that begins at or before `position`.
-    pub(crate) fn indexed_boundary(&self, position: u64) -> Option<u64> {
-        self.search_index(|index| index.floor_position(position))
+    pub(crate) fn indexed_position_at_or_before(&self, position: u64) -> Option<u64> {
+        self.search_index(|index| index.floor_by_position(position))
             .map(|entry| u64::from(entry.position))
     }
 
@@ -100,19 +104,19 @@ impl<'a> VisibleSegment<'a> {
         let floor = self
             .search_index(|index| index.floor(offset))
             .map_or(0, |entry| u64::from(entry.position));
-        match self.scan_to(floor, offset) {
+        match self.scan_to_offset(floor, offset) {
             // The index pointed at no valid batch, or past the target. Ignore it and scan from the start of the segment.
-            Err(ScanError::Corrupt { .. }) if floor > 0 => self.scan_to(0, offset),
+            Err(ScanError::Corrupt { .. }) if floor > 0 => self.scan_to_offset(0, offset),
             result => result,
         }
     }
 
     /// Returns the last offset, plus one, of the batch that ends at the byte `position`. `position` must be a batch boundary. For position
     /// 0, returns the segment's base offset.
-    pub(crate) fn end_before(&self, position: u64) -> Result<Offset, ScanError> {
+    pub(crate) fn end_offset_at_position(&self, position: u64) -> Result<Offset, ScanError> {
         let floor = position
             .checked_sub(1)
-            .and_then(|before| self.indexed_boundary(before));
+            .and_then(|before| self.indexed_position_at_or_before(before));
         let end_from = |from| {
             let mut end = self.base();
             let mut scan = HeaderScan::new(self.file()?, from, position);
@@ -128,7 +132,11 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    fn scan_to(&self, from: u64, offset: Offset) -> Result<Option<(u64, BatchHeader)>, ScanError> {
+    fn scan_to_offset(
+        &self,
+        from: u64,
+        offset: Offset,
+    ) -> Result<Option<(u64, BatchHeader)>, ScanError> {
         if from >= self.size {
             return Err(ScanError::Corrupt { position: from });
         }
@@ -149,7 +157,7 @@ impl<'a> VisibleSegment<'a> {
     }
 
     /// Returns the batch boundary at which to start a search for `timestamp`. All records before the boundary have lower timestamps.
-    pub(crate) fn anchor_before(&self, timestamp: WallMillis) -> Anchor {
+    pub(crate) fn anchor_before_timestamp(&self, timestamp: WallMillis) -> Anchor {
         let early = self.search_index(|index| index.last_before(timestamp));
         early.map_or_else(|| self.start(), |early| self.anchor(early.offset))
     }

@@ -67,7 +67,7 @@ pub(super) fn check(
         Err(WalkError::Decompress(error)) => return Err(error.into()),
         Err(WalkError::Copy(source)) => {
             if let Some(copy) = copy {
-                check_size(copy.packer.output_size(), policy)?;
+                check_size(copy.compressor.output_size(), policy)?;
             }
             return Err(compression_error(target, source));
         }
@@ -82,7 +82,7 @@ pub(super) fn check(
 struct RecordFindings {
     max_timestamp: WallMillis,
     rejected: Vec<RejectedRecord>,
-    is_time_wrong: bool,
+    has_invalid_timestamp: bool,
 }
 
 impl Default for RecordFindings {
@@ -90,7 +90,7 @@ impl Default for RecordFindings {
         Self {
             max_timestamp: WallMillis::NONE,
             rejected: Vec::new(),
-            is_time_wrong: false,
+            has_invalid_timestamp: false,
         }
     }
 }
@@ -100,7 +100,7 @@ impl RecordFindings {
     fn add(&mut self, record: &Outline, policy: &Policy, now: WallMillis) {
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
         if let Some(reason) = reject_reason(record, policy, now) {
-            self.is_time_wrong |= matches!(reason, RejectReason::Timestamp { .. });
+            self.has_invalid_timestamp |= matches!(reason, RejectReason::Timestamp { .. });
             if self.rejected.len() < RECORD_ERRORS_MAX {
                 let index = record.index;
                 self.rejected.push(RejectedRecord { index, reason });
@@ -111,7 +111,9 @@ impl RecordFindings {
     /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `WallMillis::NONE` if no record has a timestamp.
     fn into_result(self) -> Result<WallMillis, ValidateError> {
         match self.rejected {
-            records if self.is_time_wrong => Err(ValidateError::InvalidTimestamps { records }),
+            records if self.has_invalid_timestamp => {
+                Err(ValidateError::InvalidTimestamps { records })
+            }
             records if !records.is_empty() => Err(ValidateError::InvalidRecords { records }),
             _ => Ok(self.max_timestamp),
         }
@@ -146,23 +148,23 @@ pub(super) fn is_time_in_range(timestamp: WallMillis, policy: &Policy, now: Wall
 /// A writer that takes a batch's uncompressed records and compresses them with the topic's codec.
 struct Recompressor {
     codec: Compression,
-    packer: Compressor,
+    compressor: Compressor,
     size_max: usize,
 }
 
 impl Recompressor {
     fn new(codec: Compression, policy: &Policy) -> Result<Self, ValidateError> {
-        let packer = Compressor::new(codec, &policy.levels, vec![0; HEADER_SIZE]);
+        let compressor = Compressor::new(codec, &policy.levels, vec![0; HEADER_SIZE]);
         Ok(Self {
             codec,
-            packer: packer.map_err(|source| compression_error(codec, source))?,
+            compressor: compressor.map_err(|source| compression_error(codec, source))?,
             size_max: policy.message_size_max,
         })
     }
 
     fn finish(self, batch: &BatchView<'_>, policy: &Policy) -> Result<Vec<u8>, ValidateError> {
         let codec = self.codec;
-        let out = self.packer.finish();
+        let out = self.compressor.finish();
         let out = out.map_err(|source| compression_error(codec, source))?;
         check_size(out.len(), policy)?;
         Ok(finish_batch(*batch.header(), out, codec)?)
@@ -172,14 +174,14 @@ impl Recompressor {
 impl Write for Recompressor {
     /// Fails if earlier writes have made the output larger than `max.message.bytes`. This bounds the memory that an oversized batch uses.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.packer.output_size() > self.size_max {
+        if self.compressor.output_size() > self.size_max {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        self.packer.write(bytes)
+        self.compressor.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.packer.flush()
+        self.compressor.flush()
     }
 }
 

@@ -14,7 +14,7 @@ const ARRIVAL: Arrival = Arrival {
     checked: None,
 };
 
-fn builder(codec: Compression) -> BatchBuilder {
+fn three_record_builder(codec: Compression) -> BatchBuilder {
     let mut builder = BatchBuilder::new().compression(codec, CompressionLevels::default());
     for age in [30, 10, 20] {
         let timestamp = WallMillis::from_millis(NOW.as_millis() - age);
@@ -32,7 +32,7 @@ fn builder(codec: Compression) -> BatchBuilder {
 }
 
 fn valid_batch() -> Vec<u8> {
-    builder(Compression::None).build().unwrap()
+    three_record_builder(Compression::None).build().unwrap()
 }
 
 /// Returns a valid batch with `bytes` written at position `at`, and with the CRC recomputed.
@@ -165,7 +165,10 @@ fn an_invalid_header_is_rejected() {
         epoch: ProducerEpoch::ZERO,
         base_sequence: Some(Sequence::ZERO),
     };
-    let idempotent = builder(Compression::None).producer(stamp).build().unwrap();
+    let idempotent = three_record_builder(Compression::None)
+        .producer(stamp)
+        .build()
+        .unwrap();
     assert_refused!(
         patch_and_fix_crc(idempotent, 51, &[0xff, 0xff]),
         ValidateError::MissingEpoch { .. }
@@ -212,7 +215,7 @@ fn message_segment_and_decompressed_size_limits_are_enforced() {
         decompressed_size_max: 40,
         ..Policy::default()
     };
-    let mut packed = builder(Compression::Lz4).build().unwrap();
+    let mut packed = three_record_builder(Compression::Lz4).build().unwrap();
     let error = validate_with(&mut packed, &policy).unwrap_err();
     assert!(matches!(
         error,
@@ -227,7 +230,7 @@ fn a_compacted_topic_refuses_a_record_without_a_key() {
         ..Policy::default()
     };
     for codec in Compression::ALL {
-        let mut keyless = builder(codec);
+        let mut keyless = three_record_builder(codec);
         let timestamp = NOW;
         keyless
             .append(&NewRecord {
@@ -246,12 +249,12 @@ fn a_compacted_topic_refuses_a_record_without_a_key() {
                 reason: RejectReason::NoKey
             }]
         );
-        validate_with(&mut builder(codec).build().unwrap(), &policy).unwrap();
+        validate_with(&mut three_record_builder(codec).build().unwrap(), &policy).unwrap();
     }
 }
 
 #[test]
-fn a_time_out_of_range_fails_the_batch() {
+fn a_batch_with_a_timestamp_out_of_range_is_refused() {
     let policy = |before, after| Policy {
         timestamps: TimestampPolicy {
             kind: TimestampType::CreateTime,
@@ -317,7 +320,7 @@ fn log_append_time_is_stamped_without_a_copy() {
 #[test]
 fn a_missing_max_timestamp_is_computed_even_in_a_compressed_batch() {
     for codec in Compression::ALL {
-        let packed = builder(codec).build().unwrap();
+        let packed = three_record_builder(codec).build().unwrap();
         let mut records = patch_and_fix_crc(packed, 35, &(-1_i64).to_be_bytes());
         let validated = validate_with(&mut records, &Policy::default()).unwrap();
         assert_eq!(
@@ -340,7 +343,7 @@ fn a_wrong_max_timestamp_is_corrected_from_the_records() {
 
 #[test]
 fn zstd_is_rejected_in_old_produce_versions() {
-    let mut records = builder(Compression::Zstd).build().unwrap();
+    let mut records = three_record_builder(Compression::Zstd).build().unwrap();
     let early = Arrival {
         accepts_zstd: false,
         ..ARRIVAL
@@ -373,9 +376,9 @@ fn invalid_compressed_data_is_refused() {
 
 /// Truncated compressed data can make consumers fail, even if only the end of the last record or the codec's trailer is missing.
 #[test]
-fn a_compressed_section_that_is_cut_anywhere_is_refused() {
+fn truncated_compressed_records_are_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
-        let whole = builder(codec).build().unwrap();
+        let whole = three_record_builder(codec).build().unwrap();
         for cut in 1..whole.len() - HEADER_SIZE {
             let mut batch = whole[..whole.len() - cut].to_vec();
             let length = i32::try_from(batch.len() - 12).unwrap();
@@ -392,7 +395,7 @@ fn a_compressed_section_that_is_cut_anywhere_is_refused() {
 
 /// The LZ4 format allows linked blocks and multiple frames, but Java clients can read neither.
 #[test]
-fn lz4_that_java_does_not_read_is_refused() {
+fn lz4_with_linked_blocks_or_several_frames_is_refused() {
     use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
     use std::io::Write;
 
@@ -438,7 +441,7 @@ fn the_decompressed_size_of_each_record_is_limited() {
         };
         validate_with(&mut valid_batch(), &policy).unwrap();
         for codec in Compression::ALL.into_iter().skip(1) {
-            let result = validate_with(&mut builder(codec).build().unwrap(), &policy);
+            let result = validate_with(&mut three_record_builder(codec).build().unwrap(), &policy);
             let is_refused = matches!(
                 result,
                 Err(ValidateError::Malformed(RecordError::TooLarge {
@@ -508,7 +511,10 @@ fn a_batch_is_recompressed_with_the_codec_of_its_topic() {
                 epoch: ProducerEpoch::MAX,
                 base_sequence: Some(Sequence::MAX),
             };
-            let mut records = builder(source).producer(stamp).build().unwrap();
+            let mut records = three_record_builder(source)
+                .producer(stamp)
+                .build()
+                .unwrap();
             let before = records.clone();
             let mut validated = validate_with(&mut records, &with_log_append_time(policy)).unwrap();
             assert_eq!(validated.rewritten.is_some(), source != target);
@@ -533,7 +539,7 @@ fn a_batch_is_recompressed_with_the_codec_of_its_topic() {
 
 #[test]
 fn a_batch_that_exceeds_the_size_limit_after_recompression_is_refused() {
-    let packed = builder(Compression::Gzip).build().unwrap();
+    let packed = three_record_builder(Compression::Gzip).build().unwrap();
     let policy = Policy {
         message_size_max: valid_batch().len() - 1,
         compression: Some(Compression::None),
@@ -548,14 +554,14 @@ proptest! {
     /// Validating a batch with a correct CRC but corrupt contents does not panic. If validation accepts the batch, then the batch also
     /// passes the `LogOrder` check that followers and recovery use.
     #[test]
-    fn an_accepted_batch_is_valid_in_a_log(
+    fn an_accepted_batch_is_readable_and_matches_its_header(
         damage in vec((21..200_usize, any::<u8>()), 0..6),
         codec in proptest::sample::select(Compression::ALL.to_vec()),
         target in proptest::option::of(proptest::sample::select(Compression::ALL.to_vec())),
         is_append_time in any::<bool>(),
         is_compacted in any::<bool>(),
     ) {
-        let mut records = builder(codec).build().unwrap();
+        let mut records = three_record_builder(codec).build().unwrap();
         for (at, byte) in damage {
             if at < records.len() {
                 records = patch_and_fix_crc(records, at, &[byte]);

@@ -37,7 +37,8 @@ impl LogView {
 
     fn hole_at(&self, at: usize) -> Option<Range<Offset>> {
         let segment = self.segments.get(at).filter(|segment| segment.is_hole())?;
-        Some(segment.base().max(self.log_start)..self.end_of(at)).filter(|hole| !hole.is_empty())
+        Some(segment.base().max(self.log_start)..self.segment_end_offset(at))
+            .filter(|hole| !hole.is_empty())
     }
 
     pub(super) fn fail_if_hole(&self, at: usize) -> Result<(), ReadError> {
@@ -66,9 +67,9 @@ impl LogView {
     /// cache if the file system supports direct I/O. A segment that is found damaged is marked for repair.
     pub fn scrub(&self, from: Offset, bytes_max: u64) -> Scrubbed {
         let from = from.max(self.log_start);
-        let at = self.segment_at(from);
+        let at = self.segment_number_for(from);
         let mut scrubbed = Scrubbed {
-            next: Some(self.end_of(at)),
+            next: Some(self.segment_end_offset(at)),
             bytes: 0,
             is_damaged: false,
             is_unread: false,

@@ -214,7 +214,10 @@ impl LogView {
             upper_bound: offsets.end,
             is_one_batch_due: true,
         };
-        let segments = self.segments.iter().skip(self.segment_at(offsets.start));
+        let segments = self
+            .segments
+            .iter()
+            .skip(self.segment_number_for(offsets.start));
         let starts = segments
             .map(move |it| it.base().max(offsets.start))
             .take_while(move |it| *it < offsets.end);
@@ -240,12 +243,17 @@ impl LogView {
         now: WallMillis,
     ) -> Result<Vec<SegmentOutline>, ReadError> {
         let (from, mut outlines) = (from.max(self.log_start), Vec::new());
-        for (at, segment) in self.segments.iter().enumerate().skip(self.segment_at(from)) {
-            let (base, end) = (segment.base(), self.end_of(at));
+        for (at, segment) in self
+            .segments
+            .iter()
+            .enumerate()
+            .skip(self.segment_number_for(from))
+        {
+            let (base, end) = (segment.base(), self.segment_end_offset(at));
             if end <= from.max(base) {
                 continue;
             }
-            let max = self.max_timestamp_of(at)?.map(|it| it.timestamp);
+            let max = self.segment_max_timestamp(at)?.map(|it| it.timestamp);
             let written = match max.filter(|max| *max <= now) {
                 Some(max) => max,
                 None => segment.modified().map_err(|source| ReadError::Segment {
@@ -259,7 +267,7 @@ impl LogView {
             let bytes = if base < from {
                 self.bytes_since(from).unwrap_or(0)
             } else {
-                self.size_of(at)
+                self.segment_size(at)
             };
             outlines.push(SegmentOutline {
                 end,
@@ -275,7 +283,7 @@ impl LogView {
     /// Returns handles to the files of the segments from the offset `from` on. While the caller holds the handles, this view can read
     /// these segments even after they are deleted or compacted. The exception is a segment that is deleted while too many files are open.
     pub fn pin(&self, from: Offset) -> Vec<Arc<dyn File>> {
-        let segments = self.segments.iter().skip(self.segment_at(from));
+        let segments = self.segments.iter().skip(self.segment_number_for(from));
         segments.map(|segment| segment.file_handle() as _).collect()
     }
 }

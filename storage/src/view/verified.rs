@@ -7,7 +7,7 @@ use crate::segment::scan::ScanError;
 use crate::segment::trust::VerifiedRange;
 
 /// The maximum size of one read during verification. It is small enough for the bytes to stay in the CPU cache until they are checksummed.
-const CHUNK_BYTES: u64 = 256 << 10;
+const VERIFY_CHUNK_BYTES: u64 = 256 << 10;
 
 /// The byte position and base offset of the batch at which a read begins. They may come from batch headers that are not verified yet.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ fn verify_batches(
 ) -> Result<VerifiedRange, ScanError> {
     let file = expected.segment.file()?;
     let wanted = end.saturating_sub(from.position()) + crate::batch::HEADER_SIZE as u64;
-    let capacity = usize::try_from(wanted.min(CHUNK_BYTES)).unwrap_or_default();
+    let capacity = usize::try_from(wanted.min(VERIFY_CHUNK_BYTES)).unwrap_or_default();
     let mut reader = CheckedReader::new(expected, file, from, capacity);
     let mut has_met_start = false;
     while reader.next_anchor().position() < end {

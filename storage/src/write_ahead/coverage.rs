@@ -15,14 +15,14 @@ use crate::segment::file::SegmentFile;
 
 /// The maximum number of segments that are synced in one background step. It is low because the step blocks the I/O thread, which delays
 /// flushes and therefore acknowledgements to producers.
-const STEP_SEGMENTS_MAX: usize = 32;
-const STEP_BYTES_MAX: u64 = 1 << 20;
+const SYNC_STEP_SEGMENTS_MAX: usize = 32;
+const SYNC_STEP_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
-pub(super) struct Coverage {
+pub(super) struct CoveredSegments {
     pub(super) name: FileName,
     /// For each log, the base offset of its first segment that has batches in this write-ahead file.
-    first_bases: BTreeMap<LogKey, Offset>,
+    first_base_offsets: BTreeMap<LogKey, Offset>,
     unsynced: BTreeMap<(LogKey, Offset), CoveredSegment>,
 }
 
@@ -36,18 +36,20 @@ struct CoveredSegment {
     file: Arc<SegmentFile>,
 }
 
-impl Coverage {
+impl CoveredSegments {
     pub(super) fn new(name: FileName) -> Self {
         Self {
             name,
-            first_bases: BTreeMap::new(),
+            first_base_offsets: BTreeMap::new(),
             unsynced: BTreeMap::new(),
         }
     }
 
     pub(super) fn add(&mut self, log: &Arc<LogShared>, extension: &Extension) {
         if let Entry::Vacant(place) = self.unsynced.entry((log.key, extension.base)) {
-            self.first_bases.entry(log.key).or_insert(extension.base);
+            self.first_base_offsets
+                .entry(log.key)
+                .or_insert(extension.base);
             place.insert(CoveredSegment {
                 log: Arc::downgrade(log),
                 base: extension.base,
@@ -57,7 +59,7 @@ impl Coverage {
     }
 
     pub(super) fn has_entries_up_to(&self, key: LogKey, last_base: Offset) -> bool {
-        self.first_bases
+        self.first_base_offsets
             .get(&key)
             .is_some_and(|first| *first <= last_base)
     }
@@ -69,7 +71,7 @@ impl Coverage {
     }
 
     /// Syncs the next few segments that have entries in this write-ahead file. A failed sync takes the data directory offline.
-    pub(super) fn sync_some(&mut self, directory: &Directory) {
+    pub(super) fn sync_next_segments(&mut self, directory: &Directory) {
         let step = self.take_segments_to_sync();
         let attempt = |call: &dyn Fn() -> Result<(), Fault>| {
             if !directory.is_offline()
@@ -88,8 +90,8 @@ impl Coverage {
     fn take_segments_to_sync(&mut self) -> Vec<CoveredSegment> {
         let mut step = Vec::new();
         let mut bytes = 0;
-        while step.len() < STEP_SEGMENTS_MAX
-            && bytes < STEP_BYTES_MAX
+        while step.len() < SYNC_STEP_SEGMENTS_MAX
+            && bytes < SYNC_STEP_BYTES_MAX
             && let Some((_, covered)) = self.unsynced.pop_first()
         {
             bytes += covered.log.upgrade().map_or(0, |log| log.unsynced_bytes());

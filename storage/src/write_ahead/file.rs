@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::format::{self, END_MARK_BYTES, ENTRY_HEAD_BYTES, Entry, FileName};
+use super::format::{self, END_MARK_BYTES, ENTRY_HEADER_BYTES, Entry, FileName};
 use crate::batch::Batches;
 use crate::directory::Fault;
 use crate::fs::{File, Fs, OpenMode, read_exact_at, write_all_at};
@@ -46,7 +46,7 @@ impl Writer {
         };
         let mut writer = Self {
             name,
-            file: create(name.of_file())?,
+            file: create(name.wal_file_name())?,
             size_max,
             size: 0,
             end: 0,
@@ -55,7 +55,7 @@ impl Writer {
         };
         writer.commit()?;
         fs.sync_dir(dir).map_err(Fault::of_sync_dir)?;
-        create(name.of_marker())?;
+        create(name.marker_file_name())?;
         fs.sync_dir(dir).map_err(Fault::of_sync_dir)?;
         Ok(writer)
     }
@@ -69,7 +69,7 @@ impl Writer {
     /// Copies a log's unflushed batches into an entry for the next commit. Returns false if they do not fit, or cannot be read intact.
     pub(super) fn add(&mut self, key: LogKey, extension: &Extension) -> bool {
         let len = extension.bytes.len();
-        let needed = self.pending.len() + ENTRY_HEAD_BYTES + len + END_MARK_BYTES;
+        let needed = self.pending.len() + ENTRY_HEADER_BYTES + len + END_MARK_BYTES;
         if self.end + needed as u64 > self.size_max {
             return false;
         }
@@ -78,7 +78,7 @@ impl Writer {
         let read = read_exact_at(&*extension.file, &mut self.batches, position.into());
         // Check the CRCs, because the kernel may return stale bytes after a failed write-back. Returning false makes the log sync its own
         // segment, and that sync reports the write-back error.
-        if read.is_err() || !are_intact(&self.batches) {
+        if read.is_err() || !are_batches_intact(&self.batches) {
             return false;
         }
         let entry = Entry {
@@ -101,14 +101,14 @@ impl Writer {
         let position = self.end;
         self.end += self.pending.len() as u64;
         format::encode_end_mark(self.name, &mut self.pending);
-        self.pad(position);
+        self.pad_pending_write(position);
         write_all_at(&*self.file, &self.pending, position).map_err(Fault::of_call)?;
         self.size = self.size.max(position + self.pending.len() as u64);
         self.pending.clear();
         self.file.sync().map_err(Fault::Sync)
     }
 
-    fn pad(&mut self, position: u64) {
+    fn pad_pending_write(&mut self, position: u64) {
         let len = self.pending.len() as u64;
         let padded_len = self.size_max / PADDING_DIVISOR;
         let extends_file = position + len > self.size;
@@ -124,13 +124,13 @@ impl Writer {
     }
 }
 
-fn are_intact(batches: &[u8]) -> bool {
+fn are_batches_intact(batches: &[u8]) -> bool {
     Batches::new(batches).all(|batch| batch.is_ok_and(|batch| batch.is_crc_valid()))
 }
 
 /// Durably removes a write-ahead file and its `.live` marker. The marker goes first, because a marker without its file means damage.
 pub(super) fn remove(fs: &dyn Fs, dir: &Path, name: FileName) -> Result<(), Fault> {
-    for name in [name.of_marker(), name.of_file()] {
+    for name in [name.marker_file_name(), name.wal_file_name()] {
         ignore_missing(fs.remove(&dir.join(name))).map_err(Fault::of_call)?;
         fs.sync_dir(dir).map_err(Fault::of_sync_dir)?;
     }

@@ -18,7 +18,7 @@ pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
 /// length. Every entry also starts with these three fields.
 pub(super) const END_MARK_BYTES: usize = 16;
 /// The size of an entry's header, which precedes the entry's batches.
-pub(super) const ENTRY_HEAD_BYTES: usize = 64;
+pub(super) const ENTRY_HEADER_BYTES: usize = 64;
 
 const NAME_PREFIX: &str = "write-ahead-";
 
@@ -47,14 +47,14 @@ impl FileName {
             number: number.parse().ok()?,
             tag: u64::from_str_radix(tag, 16).ok()?,
         };
-        (text == name.of_file() || text == name.of_marker()).then_some(name)
+        (text == name.wal_file_name() || text == name.marker_file_name()).then_some(name)
     }
 
-    pub(super) fn of_file(self) -> String {
+    pub(super) fn wal_file_name(self) -> String {
         self.with_extension("wal")
     }
 
-    pub(super) fn of_marker(self) -> String {
+    pub(super) fn marker_file_name(self) -> String {
         self.with_extension("live")
     }
 
@@ -211,7 +211,7 @@ mod tests {
         }
     }
 
-    fn file_of(name: FileName, entries: &[Entry<'_>]) -> Vec<u8> {
+    fn encode_file(name: FileName, entries: &[Entry<'_>]) -> Vec<u8> {
         let mut bytes = header().to_vec();
         for entry in entries {
             entry.encode(name, &mut bytes);
@@ -221,9 +221,9 @@ mod tests {
     }
 
     #[test]
-    fn version_1_keeps_its_bytes_and_its_names() {
+    fn version_1_encoding_and_file_names_are_unchanged() {
         let entries = vec![entry(2, b"first"), entry(3, b"second")];
-        assert_eq!(file_of(NAME, &entries), GOLDEN);
+        assert_eq!(encode_file(NAME, &entries), GOLDEN);
         let padded = [GOLDEN, &[0; 100]].concat();
         let is_intact = true;
         assert_eq!(decode(NAME, &padded), Ok(Contents { entries, is_intact }));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_is_noticed_and_costs_at_most_one_entry() {
+    fn a_flipped_bit_is_detected_and_loses_at_most_one_entry() {
         let all = decode(NAME, GOLDEN).unwrap().entries;
         for bit in 0..GOLDEN.len() * 8 {
             let mut damaged = GOLDEN.to_vec();
@@ -250,16 +250,16 @@ mod tests {
     }
 
     #[test]
-    fn a_shortened_file_is_noticed_at_every_length() {
+    fn a_file_truncated_at_any_length_is_not_intact() {
         for len in 0..GOLDEN.len() {
             assert!(!decode(NAME, &GOLDEN[..len]).unwrap().is_intact, "{len}");
         }
     }
 
     #[test]
-    fn an_old_end_mark_hides_no_later_entry() {
+    fn entries_after_a_stale_end_mark_are_decoded() {
         let mut bytes = GOLDEN.to_vec();
-        let empty = file_of(NAME, &[]);
+        let empty = encode_file(NAME, &[]);
         bytes[..empty.len()].copy_from_slice(&empty);
         let found = decode(NAME, &bytes).unwrap();
         assert_eq!(found.entries, [entry(3, b"second")]);
@@ -267,9 +267,9 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_holds_another_file_yields_no_entry() {
+    fn a_write_ahead_file_embedded_in_a_record_is_not_decoded_as_entries() {
         let other = FileName { tag: 5, ..NAME };
-        let mut bytes = file_of(other, &[entry(0, GOLDEN)]);
+        let mut bytes = encode_file(other, &[entry(0, GOLDEN)]);
         bytes[HEADER_BYTES] ^= 1;
         assert_eq!(decode(other, &bytes).unwrap().entries, []);
     }

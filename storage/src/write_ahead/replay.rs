@@ -32,7 +32,7 @@ pub(crate) struct WriteAheadFiles<'a> {
     names: BTreeSet<FileName>,
     /// The write-ahead files that have a `.live` marker. A file without a marker was being created or removed, so no acknowledged record
     /// depends on that file.
-    marked: BTreeSet<FileName>,
+    with_live_marker: BTreeSet<FileName>,
 }
 
 /// The entries of one write-ahead file that belong to one segment, sorted by their byte position in the segment.
@@ -56,7 +56,7 @@ pub(crate) struct Comparison {
 
 /// Replays and removes the write-ahead log at startup. `listing` is the list of files in the data directory.
 pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<(), JournalError> {
-    let leftovers = WriteAheadFiles::among(&*directory.fs, &directory.path, listing);
+    let leftovers = WriteAheadFiles::from_listing(&*directory.fs, &directory.path, listing);
     if leftovers.names.is_empty() {
         return Ok(());
     }
@@ -82,7 +82,7 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
         let mut names = leftovers.names.iter();
         names.try_for_each(|name| file::remove(leftovers.fs, leftovers.dir, *name))
     };
-    finish().map_err(|fault| failed_at(&directory.path)(into_io_error(fault)))
+    finish().map_err(|fault| io_error_for_path(&directory.path)(into_io_error(fault)))
 }
 
 /// Marks every log that was not closed cleanly as *in doubt*, which means that it may lack its last records. There is no way to tell which
@@ -126,19 +126,19 @@ fn state_after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
 }
 
 impl<'a> WriteAheadFiles<'a> {
-    pub(crate) fn among(fs: &'a dyn Fs, dir: &'a Path, listing: &[DirEntry]) -> Self {
+    pub(crate) fn from_listing(fs: &'a dyn Fs, dir: &'a Path, listing: &[DirEntry]) -> Self {
         let mut names = BTreeSet::new();
-        let mut marked = BTreeSet::new();
+        let mut with_live_marker = BTreeSet::new();
         for entry in listing {
             let name = FileName::parse(&entry.name);
             names.extend(name);
-            marked.extend(name.filter(|name| name.of_marker() == entry.name));
+            with_live_marker.extend(name.filter(|name| name.marker_file_name() == entry.name));
         }
         Self {
             fs,
             dir,
             names,
-            marked,
+            with_live_marker,
         }
     }
 
@@ -147,7 +147,9 @@ impl<'a> WriteAheadFiles<'a> {
         let mut needs_replay = false;
         let damaged = self.for_each_file(states, &mut |patches| {
             for patch in patches {
-                needs_replay |= patch.differs(self.fs).map_err(failed_at(&patch.segment))?;
+                needs_replay |= patch
+                    .differs_from_segment(self.fs)
+                    .map_err(io_error_for_path(&patch.segment))?;
             }
             Ok(())
         })?;
@@ -175,12 +177,12 @@ impl<'a> WriteAheadFiles<'a> {
     ) -> Result<Vec<PathBuf>, JournalError> {
         let mut damaged = Vec::new();
         for name in &self.names {
-            let path = self.dir.join(name.of_file());
-            let bytes = self.read(&path).map_err(failed_at(&path))?;
+            let path = self.dir.join(name.wal_file_name());
+            let bytes = self.read(&path).map_err(io_error_for_path(&path))?;
             let mut contents = format::decode(*name, &bytes)
                 .map_err(|error| JournalError::of_header(path.clone(), error))?;
             each(self.group_by_segment(states, &mut contents.entries))?;
-            if !contents.is_intact && self.marked.contains(name) {
+            if !contents.is_intact && self.with_live_marker.contains(name) {
                 damaged.push(path);
             }
         }
@@ -229,7 +231,7 @@ impl<'a> WriteAheadFiles<'a> {
     ) -> Result<(), JournalError> {
         let apply = |patch: SegmentEntries<'_>| {
             let applied = patch.apply(self.fs).map_err(into_io_error);
-            applied.map_err(failed_at(&patch.segment))
+            applied.map_err(io_error_for_path(&patch.segment))
         };
         let results = threads.map(patches, LOGS_PER_THREAD, apply);
         results.into_iter().collect()
@@ -244,7 +246,9 @@ impl SegmentEntries<'_> {
             open_if_exists(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;
         let file = match found {
             Some(file) => file,
-            None if self.should_exist(fs).map_err(Fault::of_call)? => self.recreate(fs)?,
+            None if self.is_missing_segment_lost(fs).map_err(Fault::of_call)? => {
+                self.recreate_segment_file(fs)?
+            }
             None => return Ok(()),
         };
         for entry in self.entries {
@@ -255,7 +259,7 @@ impl SegmentEntries<'_> {
 
     /// Whether this segment's missing file was lost, rather than deleted by retention. It counts as lost if the partition journal records
     /// it as the active segment and no later segment exists. The journal may miss a deletion, but retention always leaves a later segment.
-    fn should_exist(&self, fs: &dyn Fs) -> io::Result<bool> {
+    fn is_missing_segment_lost(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             listed => listed?,
@@ -266,7 +270,7 @@ impl SegmentEntries<'_> {
     }
 
     /// Creates an empty file in place of a lost segment file. Log recovery later reports any offsets that the replay did not restore.
-    fn recreate(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, Fault> {
+    fn recreate_segment_file(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, Fault> {
         fs.create_dir(&self.log_dir).map_err(Fault::of_call)?;
         let created = fs.open(&self.segment, OpenMode::Create);
         let file = created.map_err(Fault::of_call)?;
@@ -274,9 +278,9 @@ impl SegmentEntries<'_> {
         Ok(file)
     }
 
-    fn differs(&self, fs: &dyn Fs) -> io::Result<bool> {
+    fn differs_from_segment(&self, fs: &dyn Fs) -> io::Result<bool> {
         let Some(file) = open_if_exists(fs, &self.segment, OpenMode::Read)? else {
-            return self.should_exist(fs);
+            return self.is_missing_segment_lost(fs);
         };
         let mut found = Vec::new();
         for entry in self.entries {
@@ -299,7 +303,7 @@ fn into_io_error(fault: Fault) -> io::Error {
     }
 }
 
-fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> JournalError {
+fn io_error_for_path(path: &Path) -> impl FnOnce(io::Error) -> JournalError {
     move |source| JournalError::Io {
         path: path.to_owned(),
         source,

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::coverage::Coverage;
+use super::coverage::CoveredSegments;
 use super::file::Writer;
 use super::format::FileName;
-use super::{Current, Files};
+use super::{CurrentFile, Files};
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 
 /// A write-ahead file is replaced this long after its first entry, so that it does not keep copies of records that retention has deleted.
-pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
+pub(super) const FILE_AGE_MAX: Duration = Duration::from_mins(1);
 /// A write-ahead file is created only if the free disk space is at least this many times the file's maximum size. This leaves the last free
 /// space to the segments.
-const FREE_SPACE_IN_FILES_MIN: u64 = 4;
+const FREE_SPACE_TO_FILE_SIZE_RATIO_MIN: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
@@ -31,7 +31,7 @@ struct UpkeepState {
     has_old: bool,
     /// Whether a new write-ahead file is needed: a flush found the current file missing or nearly full, or the file has reached its
     /// maximum age.
-    is_new_due: bool,
+    is_new_file_due: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,14 +45,14 @@ enum Step {
 impl UpkeepState {
     fn of(directory: &Directory, files: &Files) -> Self {
         let first_entry_at = files.current.as_ref().and_then(|it| it.first_entry_at);
-        let is_too_old = first_entry_at.is_some_and(|at| directory.now().since(at) >= AGE_MAX);
+        let is_too_old = first_entry_at.is_some_and(|at| directory.now().since(at) >= FILE_AGE_MAX);
         Self {
             is_allowed: directory.write_ahead.is_allowed(),
             is_disk_full: directory.is_full(),
             is_announced: directory.journal.announces_write_ahead(),
             has_current: files.current.is_some(),
             has_old: !files.old.is_empty(),
-            is_new_due: files.is_new_wanted || is_too_old,
+            is_new_file_due: files.needs_new_file || is_too_old,
         }
     }
 
@@ -67,19 +67,19 @@ impl UpkeepState {
         if self.is_announced && !self.is_allowed {
             return Some(Step::WithdrawAnnouncement);
         }
-        (is_usable && self.is_new_due).then_some(Step::ReplaceCurrent)
+        (is_usable && self.is_new_file_due).then_some(Step::ReplaceCurrent)
     }
 }
 
 /// Makes the I/O thread check whether a write-ahead file must be created, closed or removed. Any thread may call this.
 pub(crate) fn wake(directory: &Directory) {
-    if try_mark_posted(directory) {
+    if try_mark_job_queued(directory) {
         directory.queue.post(Box::new(run));
     }
 }
 
 /// Marks the job [`run`] as queued. Returns true if the caller must now queue the job, and false if the job was already queued.
-fn try_mark_posted(directory: &Directory) -> bool {
+fn try_mark_job_queued(directory: &Directory) -> bool {
     let is_posted = &directory.write_ahead.is_upkeep_posted;
     !is_posted.swap(true, Ordering::AcqRel)
 }
@@ -90,13 +90,13 @@ fn run(directory: &Arc<Directory>) {
     // changes that the thread made before it called `wake`.
     write_ahead.is_upkeep_posted.swap(false, Ordering::AcqRel);
     if !directory.is_offline() {
-        step(directory, &mut write_ahead.files.lock());
+        run_next_step(directory, &mut write_ahead.files.lock());
     }
 }
 
 /// Runs the next maintenance step that the write-ahead log needs, such as creating or removing a file. After a successful step, queues a
 /// job for the following step. After a temporary error, schedules a retry.
-pub(super) fn step(directory: &Directory, files: &mut Files) {
+pub(super) fn run_next_step(directory: &Directory, files: &mut Files) {
     let Some(step) = UpkeepState::of(directory, files).next_step() else {
         return;
     };
@@ -106,13 +106,13 @@ pub(super) fn step(directory: &Directory, files: &mut Files) {
             Ok(())
         }
         Step::RetireOld => files.advance_old_file_removal(directory),
-        Step::ReplaceCurrent => replace_current(directory, files),
+        Step::ReplaceCurrent => replace_current_file(directory, files),
         Step::WithdrawAnnouncement => directory.journal.announce_write_ahead(false),
     };
     let Err(fault) = result else {
         return wake(directory);
     };
-    if fault.is_passing() && try_mark_posted(directory) {
+    if fault.is_passing() && try_mark_job_queued(directory) {
         directory.after(RETRY_AFTER, run);
     }
     // Flushes also work without a write-ahead log. So if there is no space or descriptor for a new write-ahead file, only log a warning.
@@ -127,23 +127,23 @@ pub(super) fn step(directory: &Directory, files: &mut Files) {
     }
 }
 
-fn replace_current(directory: &Directory, files: &mut Files) -> Result<(), Fault> {
-    files.is_new_wanted = false;
+fn replace_current_file(directory: &Directory, files: &mut Files) -> Result<(), Fault> {
+    files.needs_new_file = false;
     files.close_current();
     let size_max = directory.write_ahead.file_bytes_max;
     let space = directory.fs.space(&directory.path);
-    if space.is_ok_and(|space| space.available < FREE_SPACE_IN_FILES_MIN * size_max) {
+    if space.is_ok_and(|space| space.available < FREE_SPACE_TO_FILE_SIZE_RATIO_MIN * size_max) {
         return Err(Fault::Full);
     }
     directory.journal.announce_write_ahead(true)?;
     files.created += 1;
     let name = FileName::new(files.created, Uuid::new_v4());
     let writer = Writer::create(&*directory.fs, &directory.path, name, size_max)
-        .inspect_err(|_| files.old.push(Coverage::new(name)))?;
+        .inspect_err(|_| files.old.push(CoveredSegments::new(name)))?;
     files.has_warned = false;
-    files.current = Some(Current {
+    files.current = Some(CurrentFile {
         writer,
-        coverage: Coverage::new(name),
+        coverage: CoveredSegments::new(name),
         first_entry_at: None,
     });
     Ok(())
@@ -174,7 +174,7 @@ mod tests {
                 is_announced: true_facts.contains("announced"),
                 has_current: true_facts.contains("current"),
                 has_old: true_facts.contains("old"),
-                is_new_due: true_facts.contains("due"),
+                is_new_file_due: true_facts.contains("due"),
             };
             assert_eq!(facts.next_step(), step, "{true_facts}");
         }

@@ -15,13 +15,13 @@ use crate::support::*;
 
 /// Counts how often files whose names end with `suffix` are opened.
 #[derive(Debug)]
-pub struct Opens {
+pub struct OpenCountingFs {
     fs: Box<dyn Fs>,
     suffix: &'static str,
     count: AtomicUsize,
 }
 
-impl Opens {
+impl OpenCountingFs {
     pub fn of(disk: &SimDisk, suffix: &'static str) -> Arc<Self> {
         Arc::new(Self {
             fs: Box::new(disk.mount()),
@@ -35,7 +35,7 @@ impl Opens {
     }
 }
 
-impl Fs for Opens {
+impl Fs for OpenCountingFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         if path.to_str().unwrap().ends_with(self.suffix) {
             self.count.fetch_add(1, Ordering::Relaxed);
@@ -72,11 +72,11 @@ impl Fs for Opens {
     }
 }
 
-pub fn started(disk: &SimDisk) -> (Bench, PartitionLog) {
-    started_on(Arc::new(disk.mount()), true)
+pub fn start_with_log(disk: &SimDisk) -> (Bench, PartitionLog) {
+    start_with_log_on_fs(Arc::new(disk.mount()), true)
 }
 
-pub fn started_on(fs: Arc<dyn Fs>, has_cheap_rolls: bool) -> (Bench, PartitionLog) {
+pub fn start_with_log_on_fs(fs: Arc<dyn Fs>, has_cheap_rolls: bool) -> (Bench, PartitionLog) {
     let bench = start(fs, Path::new(DATA)).unwrap();
     bench.dir.allow_cheap_rolls(has_cheap_rolls);
     bench.recover(&small_config());
@@ -85,7 +85,7 @@ pub fn started_on(fs: Arc<dyn Fs>, has_cheap_rolls: bool) -> (Bench, PartitionLo
 }
 
 /// Appends `count` batches that each need a segment of their own.
-pub fn roll(bench: &Bench, log: &mut PartitionLog, count: u32) {
+pub fn append_segments(bench: &Bench, log: &mut PartitionLog, count: u32) {
     for _ in 0..count {
         append_values(log, epoch(1), &[&"x".repeat(600)]);
         bench.dir.run_pending();
@@ -102,14 +102,14 @@ fn has_old_checksum_format(disk: &SimDisk) -> bool {
 
 /// From feature level 21 on (`has_cheap_rolls`), a segment roll appends to the `checksums` file. At lower levels, a roll rewrites the file.
 #[test]
-fn a_cheap_roll_does_not_rewrite_the_checksum_file() {
+fn a_roll_does_not_rewrite_the_checksum_file_from_feature_level_21() {
     for has_cheap_rolls in [true, false] {
         let disk = SimDisk::new();
-        let rewrites = Opens::of(&disk, "checksums.tmp");
-        let (bench, mut log) = started_on(rewrites.clone(), has_cheap_rolls);
-        roll(&bench, &mut log, 40);
+        let rewrites = OpenCountingFs::of(&disk, "checksums.tmp");
+        let (bench, mut log) = start_with_log_on_fs(rewrites.clone(), has_cheap_rolls);
+        append_segments(&bench, &mut log, 40);
         rewrites.take();
-        roll(&bench, &mut log, 100);
+        append_segments(&bench, &mut log, 100);
         assert_eq!(rewrites.take(), if has_cheap_rolls { 0 } else { 100 });
         assert_eq!(has_old_checksum_format(&disk), !has_cheap_rolls);
         bench.close(log);
@@ -120,10 +120,10 @@ fn a_cheap_roll_does_not_rewrite_the_checksum_file() {
 #[test]
 fn the_checksums_of_deleted_segments_do_not_pile_up() {
     let disk = SimDisk::new();
-    let (bench, mut log) = started(&disk);
-    roll(&bench, &mut log, 50);
+    let (bench, mut log) = start_with_log(&disk);
+    append_segments(&bench, &mut log, 50);
     for start in 1..200 {
-        roll(&bench, &mut log, 1);
+        append_segments(&bench, &mut log, 1);
         log.advance_log_start(offset(start));
         assert_eq!(log.remove_passed(arrival().now).segments, 1);
         let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
@@ -132,25 +132,25 @@ fn the_checksums_of_deleted_segments_do_not_pile_up() {
 }
 
 #[test]
-fn appended_checksums_outlast_a_power_cut_at_any_step() {
+fn appended_checksums_survive_a_power_failure_at_any_step() {
     let full = SimDisk::new();
-    let (bench, mut log) = started(&full);
-    roll(&bench, &mut log, 40);
+    let (bench, mut log) = start_with_log(&full);
+    append_segments(&bench, &mut log, 40);
     bench.close(log);
     for changes in 0..30 {
         let disk = full.fork();
         disk.kill();
-        let (bench, mut log) = started(&disk);
-        roll(&bench, &mut log, 3);
+        let (bench, mut log) = start_with_log(&disk);
+        append_segments(&bench, &mut log, 3);
         bench.settle();
         append_values(&mut log, epoch(1), &[&"x".repeat(600)]);
         disk.crash_in(changes, changes);
         bench.dir.run_pending();
         disk.call_off_crash();
         disk.crash(changes);
-        let (bench, mut log) = started(&disk);
+        let (bench, mut log) = start_with_log(&disk);
         assert!(contents(&log).len() >= 43, "{changes}");
-        roll(&bench, &mut log, 1);
+        append_segments(&bench, &mut log, 1);
         bench.close(log);
         assert!(has_old_checksum_format(&disk), "{changes}");
         let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
@@ -185,16 +185,16 @@ fn append_from_many_producers(bench: &Bench, log: &mut PartitionLog) {
 fn reopen_after_kill(disk: &SimDisk) -> PartitionLog {
     let killed = disk.fork();
     killed.kill();
-    started(&killed).1
+    start_with_log(&killed).1
 }
 
 /// From feature level 21 on (`has_cheap_rolls`), a segment roll may skip the producer snapshot. At lower levels, every roll writes a
 /// snapshot, so the snapshots of many producers can be larger than the log.
 #[test]
-fn snapshots_take_less_room_than_the_log() {
+fn producer_snapshots_use_less_disk_space_than_the_log() {
     for has_cheap_rolls in [true, false] {
         let disk = SimDisk::new();
-        let (bench, mut log) = started_on(Arc::new(disk.mount()), has_cheap_rolls);
+        let (bench, mut log) = start_with_log_on_fs(Arc::new(disk.mount()), has_cheap_rolls);
         append_from_many_producers(&bench, &mut log);
         let mut snapshots = bench.files();
         snapshots.retain(|name| name.ends_with(".snapshot"));
@@ -209,10 +209,10 @@ fn snapshots_take_less_room_than_the_log() {
 }
 
 #[test]
-fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
+fn producer_state_from_deleted_segments_survives_a_kill_and_a_truncation() {
     for is_truncated_before in [false, true] {
         let disk = SimDisk::new();
-        let (bench, mut log) = started(&disk);
+        let (bench, mut log) = start_with_log(&disk);
         append_from_many_producers(&bench, &mut log);
         if is_truncated_before {
             log.truncate_to(offset(PRODUCERS - 5), arrival().now)
@@ -238,9 +238,9 @@ fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
 /// Regression: deleting all records rolls the log, and that roll skipped its producer snapshot. All earlier snapshots were below the new
 /// log start offset, so a restart lost the producer state.
 #[test]
-fn the_producers_outlast_a_kill_after_all_records_were_deleted() {
+fn producer_state_survives_a_kill_after_all_records_were_deleted() {
     let disk = SimDisk::new();
-    let (bench, mut log) = started(&disk);
+    let (bench, mut log) = start_with_log(&disk);
     append_from_many_producers(&bench, &mut log);
     log.advance_log_start(log.log_end());
     log.remove_passed(arrival().now);

@@ -16,13 +16,13 @@ use ottla_storage::{Offset, ReadError, ReadLimits};
 
 use crate::support::*;
 
-fn bench() -> Bench {
+fn start_on_new_disk() -> Bench {
     start(Arc::new(SimDisk::new().mount()), Path::new("/data")).unwrap()
 }
 
 #[test]
-fn what_is_appended_is_read_across_segments() {
-    let bench = bench();
+fn appended_records_are_read_back_across_segments() {
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     let expected = append_many(&mut log, 100);
     bench.dir.run_pending();
@@ -42,13 +42,13 @@ fn what_is_appended_is_read_across_segments() {
 /// Invariant S5: later changes to the log do not affect an existing view.
 #[test]
 fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);
     bench.dir.run_pending();
     let view = log.view();
     let ranges: Vec<_> = (0..60)
-        .map(|at| view.read(offset(at), limits(1 << 20)).unwrap())
+        .map(|at| view.read(offset(at), read_limits(1 << 20)).unwrap())
         .collect();
     let before: Vec<_> = ranges
         .iter()
@@ -73,8 +73,8 @@ fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
 }
 
 #[test]
-fn a_group_is_atomic_and_sees_its_earlier_batches() {
-    let bench = bench();
+fn batches_appended_together_share_sequence_checks_and_appear_atomically() {
+    let bench = start_on_new_disk();
     let config = Arc::new(LogConfig::default());
     let mut log = bench.create(key(0), &config).unwrap();
     let policy = Policy::default();
@@ -118,7 +118,7 @@ fn a_group_is_atomic_and_sees_its_earlier_batches() {
 
 #[test]
 fn a_producers_retry_is_recognised_after_reopening() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let config = small_config();
     let mut log = bench.create(key(0), &config).unwrap();
     append(
@@ -144,7 +144,7 @@ fn a_producers_retry_is_recognised_after_reopening() {
 /// Invariant S3: leader epochs never decrease along the log.
 #[test]
 fn a_leader_of_an_earlier_epoch_can_not_append() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_values(&mut log, epoch(5), &["a"]);
     let refused = append(&mut log, epoch(4), batch(&["b"], 1_000_000));
@@ -155,8 +155,8 @@ fn a_leader_of_an_earlier_epoch_can_not_append() {
 }
 
 #[test]
-fn a_read_keeps_to_whole_batches_below_its_bounds() {
-    let bench = bench();
+fn a_read_returns_whole_batches_within_its_size_and_offset_limits() {
+    let bench = start_on_new_disk();
     let segment = SegmentConfig {
         index_interval_bytes: 150,
         ..SegmentConfig::default()
@@ -215,16 +215,16 @@ fn a_read_keeps_to_whole_batches_below_its_bounds() {
         [],
         "the end is empty, not an error"
     );
-    let beyond = view.read(offset(61), limits(1));
+    let beyond = view.read(offset(61), read_limits(1));
     assert!(matches!(beyond, Err(ReadError::OutOfRange { .. })));
     log.advance_log_start(offset(4));
-    let below = log.view().read(offset(3), limits(1));
+    let below = log.view().read(offset(3), read_limits(1));
     assert!(matches!(below, Err(ReadError::OutOfRange { .. })));
 }
 
 #[test]
 fn a_segment_rolls_by_size_and_age() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let segment = SegmentConfig {
         bytes: 300,
         age: Duration::from_mins(1),
@@ -256,12 +256,12 @@ fn a_segment_rolls_by_size_and_age() {
 /// KAFKA-6264: an index stores each offset in 31 bits, relative to the segment's base offset. An offset gap in a compacted log can exceed
 /// that range.
 #[test]
-fn a_batch_beyond_31_bits_begins_a_segment() {
-    let bench = bench();
+fn a_batch_whose_relative_offset_exceeds_31_bits_rolls_the_segment() {
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 2);
     let far = Offset::from_wire(1 << 31).unwrap();
-    log.append_as_follower(&placed_batch(far, epoch(1), &["far"]), arrival().now)
+    log.append_as_follower(&replicated_batch(far, epoch(1), &["far"]), arrival().now)
         .unwrap();
     assert_eq!(log.view().active_base(), offset(2));
     assert_eq!(log.log_end(), far.next());
@@ -269,7 +269,7 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
     // A mirror of a Kafka cluster can receive a batch after an offset gap that is several times a segment's 31-bit offset range.
     let farther = Offset::from_wire(9_000_000_000).unwrap();
     log.append_as_follower(
-        &placed_batch(farther, epoch(2), &["farther"]),
+        &replicated_batch(farther, epoch(2), &["farther"]),
         arrival().now,
     )
     .unwrap();
@@ -281,7 +281,7 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
 /// segments forever while holding a lock, which stalled all replication to that broker.
 #[test]
 fn a_follower_appends_even_if_the_index_fits_no_entry() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let segment = SegmentConfig {
         index_bytes: 16,
         index_interval_bytes: 1,
@@ -293,7 +293,7 @@ fn a_follower_appends_even_if_the_index_fits_no_entry() {
     });
     let mut log = bench.create(key(0), &config).unwrap();
     for at in 0..5 {
-        let batch = placed_batch(offset(at), epoch(1), &["value"]);
+        let batch = replicated_batch(offset(at), epoch(1), &["value"]);
         log.append_as_follower(&batch, arrival().now).unwrap();
         bench.dir.run_pending();
     }
@@ -304,18 +304,18 @@ fn a_follower_appends_even_if_the_index_fits_no_entry() {
 /// reached `fetch.min.bytes` would wait for records that already exist.
 #[test]
 fn a_read_reports_whether_more_data_follows() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);
     let view = log.view();
     let read = |from, limits| view.read(offset(from), limits).unwrap().has_more();
-    assert!(read(0, limits(1 << 20)), "another segment");
+    assert!(read(0, read_limits(1 << 20)), "another segment");
     let last = u32::try_from(view.active_base().get()).unwrap();
-    assert!(!read(last, limits(1 << 20)));
-    assert!(read(last, limits(1)), "the limit came first");
+    assert!(!read(last, read_limits(1 << 20)));
+    assert!(read(last, read_limits(1)), "the limit came first");
     let bounded = ReadLimits {
         upper_bound: view.active_base(),
-        ..limits(1 << 20)
+        ..read_limits(1 << 20)
     };
     let before = log.view().log_start();
     assert!(
@@ -325,8 +325,8 @@ fn a_read_reports_whether_more_data_follows() {
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_is_refused_and_a_follower_takes_it() {
-    let bench = bench();
+fn a_batch_larger_than_a_segment_is_refused_by_a_leader_but_not_a_follower() {
+    let bench = start_on_new_disk();
     let segment = SegmentConfig {
         bytes: 100,
         ..SegmentConfig::default()
@@ -342,14 +342,14 @@ fn a_batch_larger_than_a_segment_is_refused_and_a_follower_takes_it() {
         refused,
         Err(PrepareError::LargerThanSegment { .. })
     ));
-    let placed = placed_batch(offset(0), epoch(1), &[&long]);
+    let placed = replicated_batch(offset(0), epoch(1), &[&long]);
     log.append_as_follower(&placed, arrival().now).unwrap();
     assert_eq!(log.log_end(), offset(1));
 }
 
 #[test]
 fn a_lookup_finds_the_first_record_at_or_after_a_timestamp() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     for i in 0..50_i64 {
         // The timestamps are not in ascending order.
@@ -381,7 +381,7 @@ fn a_lookup_finds_the_first_record_at_or_after_a_timestamp() {
 
 #[test]
 fn the_timestamp_of_an_offset_is_exact_at_the_ends_of_a_batch_and_interpolated_within() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &Arc::default()).unwrap();
     for timestamps in [&[1000, 1001, 1100][..], &[5000]] {
         let mut builder = BatchBuilder::new();
@@ -409,8 +409,8 @@ fn the_timestamp_of_an_offset_is_exact_at_the_ends_of_a_batch_and_interpolated_w
 /// Regression: a producer that saturated the disk left the I/O thread no time to delete segments. The log grew to four times its retention
 /// limit, and then appends were refused.
 #[test]
-fn writers_are_slowed_down_while_file_work_piles_up() {
-    let bench = bench();
+fn appends_are_throttled_while_the_io_thread_has_a_backlog() {
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     let mut pauses = Vec::new();
     while append(&mut log, epoch(3), batch(&["value"], 1_000_000)).is_ok() {
@@ -429,7 +429,7 @@ fn writers_are_slowed_down_while_file_work_piles_up() {
 /// Regression: timestamp lookups failed on a batch that decompresses to more than 64 MiB.
 #[test]
 fn a_timestamp_is_found_in_a_batch_of_any_size() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &Arc::default()).unwrap();
     let zeros = vec![0; 65 << 20];
     let mut builder =
@@ -456,19 +456,22 @@ fn a_timestamp_is_found_in_a_batch_of_any_size() {
 
 #[test]
 fn a_follower_copies_the_leaders_records_and_epochs() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut leader = bench.create(key(0), &small_config()).unwrap();
     let mut follower = bench.create(key(1), &small_config()).unwrap();
     for i in 0..60_u16 {
         append_values(&mut leader, epoch(i / 20), &[&format!("v{i}"), "w"]);
     }
     while follower.log_end() < leader.log_end() {
-        let range = leader.view().read(follower.log_end(), limits(700)).unwrap();
+        let range = leader
+            .view()
+            .read(follower.log_end(), read_limits(700))
+            .unwrap();
         let mut bytes = range.read_to_vec().unwrap();
         // A fetch response may end with an incomplete batch.
         let next = leader
             .view()
-            .read(offset(0), limits(1))
+            .read(offset(0), read_limits(1))
             .unwrap()
             .read_to_vec()
             .unwrap();
@@ -491,12 +494,12 @@ fn a_follower_copies_the_leaders_records_and_epochs() {
 /// before the rejected batch stay in the log.
 #[test]
 fn a_follower_rejects_a_bad_offset_epoch_or_crc() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
-    let good = placed_batch(offset(0), epoch(2), &["a", "b"]);
-    let overlap = placed_batch(offset(1), epoch(2), &["c"]);
-    let stale = placed_batch(offset(2), epoch(1), &["c"]);
-    let mut flipped = placed_batch(offset(2), epoch(2), &["c"]);
+    let good = replicated_batch(offset(0), epoch(2), &["a", "b"]);
+    let overlap = replicated_batch(offset(1), epoch(2), &["c"]);
+    let stale = replicated_batch(offset(2), epoch(1), &["c"]);
+    let mut flipped = replicated_batch(offset(2), epoch(2), &["c"]);
     *flipped.last_mut().unwrap() ^= 1;
     for bad in [overlap, stale, flipped] {
         let set = [good.clone(), bad].concat();
@@ -517,11 +520,11 @@ fn a_follower_rejects_a_bad_offset_epoch_or_crc() {
 
 #[test]
 fn an_empty_follower_accepts_a_batch_that_straddles_its_end() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     log.restart_at(offset(12), arrival().now).unwrap();
     bench.dir.run_pending();
-    let straddling = placed_batch(offset(10), epoch(1), &["a", "b", "c", "d"]);
+    let straddling = replicated_batch(offset(10), epoch(1), &["a", "b", "c", "d"]);
     let outcome = log.append_as_follower(&straddling, arrival().now);
     if matches!(
         outcome,
@@ -541,7 +544,7 @@ fn an_empty_follower_accepts_a_batch_that_straddles_its_end() {
 
 #[test]
 fn a_log_start_within_a_segment_hides_records_and_survives_reopening() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 30);
     assert!(log.advance_log_start(offset(7)));
@@ -556,7 +559,7 @@ fn a_log_start_within_a_segment_hides_records_and_survives_reopening() {
 /// such an epoch. Otherwise the follower would keep fetching with an epoch that the leader reports as diverging.
 #[test]
 fn a_truncation_to_the_log_end_removes_epochs_without_records() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_values(&mut log, epoch(1), &["a"]);
     assert!(log.assign_epoch(epoch(3)));
@@ -572,7 +575,7 @@ fn a_truncation_to_the_log_end_removes_epochs_without_records() {
 /// KAFKA-7415: the leader epoch cache keeps an epoch even if no record was written in that epoch.
 #[test]
 fn a_leader_epoch_without_records_survives_a_clean_close() {
-    let bench = bench();
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_values(&mut log, epoch(1), &["a"]);
     bench.settle();
@@ -586,7 +589,7 @@ fn a_leader_epoch_without_records_survives_a_clean_close() {
 /// the batch twice.
 #[test]
 fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
-    let (bench, config) = (bench(), small_config());
+    let (bench, config) = (start_on_new_disk(), small_config());
     let sent = || producer_batch(9, 0, &["a", "b"], 1_000_000);
     let mut log = bench.create(key(0), &config).unwrap();
     append(&mut log, epoch(1), sent()).unwrap();
@@ -598,8 +601,8 @@ fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
 }
 
 #[test]
-fn the_highest_timestamp_is_that_of_a_record_that_is_not_deleted() {
-    let bench = bench();
+fn max_timestamp_ignores_records_below_the_log_start_offset() {
+    let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &Arc::default()).unwrap();
     for timestamps in [[9000, 1000, 8000], [2000, 7000, 3000]] {
         let mut builder = BatchBuilder::new();

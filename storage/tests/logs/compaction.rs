@@ -35,7 +35,7 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
     let (_disk, bench, mut log) = open(&config());
     for round in 0..20 {
         let value = format!("value {round}");
-        put(
+        append_keyed(
             &mut log,
             &[
                 ("a", Some(&value)),
@@ -44,16 +44,16 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
             ],
         );
     }
-    put(&mut log, &[("once", Some("only"))]);
-    fill(&mut log);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("once", Some("only"))]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let (before, end) = (records(&log), log.log_end());
-    let segments = segment_bases(&bench).len();
+    let segments = segment_file_names(&bench).len();
     let report = clean(&mut log, &bench);
     let after = records(&log);
-    assert_eq!(latest(&after), latest(&before));
+    assert_eq!(latest_values(&after), latest_values(&before));
     for key in ["a", "b", "c", "once"] {
-        assert_eq!(offsets_of(&after, key).len(), 1, "{key}");
+        assert_eq!(offsets_of_key(&after, key).len(), 1, "{key}");
     }
     assert_eq!(log.log_end(), end);
     assert_eq!(report.first_dirty, log.view().active_base());
@@ -70,7 +70,7 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
     let view = log.view();
     for at in 0..end.get() {
         let range = view
-            .read(Offset::from_wire(at).unwrap(), limits(1))
+            .read(Offset::from_wire(at).unwrap(), read_limits(1))
             .unwrap();
         let bytes = range.read_to_vec().unwrap();
         assert!(
@@ -83,13 +83,15 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
         );
     }
     // A second cleaning round is due only after new appends. That round merges the segments that the first round has shrunk.
-    assert!(!compacted(&bench, key(0)).is_due(&compacted(&bench, key(0)).dirtiness().unwrap()));
-    fill(&mut log);
-    settle(&mut log, &bench);
+    assert!(
+        !compacted_log(&bench, key(0)).is_due(&compacted_log(&bench, key(0)).dirtiness().unwrap())
+    );
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let report = clean(&mut log, &bench);
     assert!(report.segments_after < report.segments_before, "{report:?}");
-    assert!(segment_bases(&bench).len() < segments);
-    assert_eq!(latest(&records(&log)).len(), 5);
+    assert!(segment_file_names(&bench).len() < segments);
+    assert_eq!(latest_values(&records(&log)).len(), 5);
     bench.clock.advance(Duration::from_secs(61));
     bench.dir.run_pending();
     assert!(!bench.files().iter().any(|name| name.ends_with(".deleted")));
@@ -99,12 +101,12 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
 fn a_record_without_a_key_is_removed() {
     let (_disk, bench, mut log) = open(&config());
     append_values(&mut log, epoch(1), &["nobody", "looks", "for", "these"]);
-    put(&mut log, &[("a", Some("1"))]);
-    fill(&mut log);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("a", Some("1"))]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
     assert!(records(&log).iter().all(|found| found.key.is_some()));
-    assert_eq!(offsets_of(&records(&log), "a"), [4]);
+    assert_eq!(offsets_of_key(&records(&log), "a"), [4]);
 }
 
 /// Regression (invariant N2): the cleaner never removed a tombstone while this node's clock was behind the clocks of most other nodes.
@@ -113,13 +115,13 @@ fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     let (_disk, bench, mut log) = open(&config());
     let lag = Duration::from_mins(10);
     *bench.clock.lag.lock().unwrap() = Some(lag);
-    put(&mut log, &[("gone", None), ("other", Some("x"))]);
+    append_keyed(&mut log, &[("gone", None), ("other", Some("x"))]);
     for (wait, count) in [(Duration::ZERO, 1), (DELETE_RETENTION, 1), (lag, 0)] {
         bench.clock.advance(wait);
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         clean(&mut log, &bench);
-        assert_eq!(offsets_of(&records(&log), "gone").len(), count);
+        assert_eq!(offsets_of_key(&records(&log), "gone").len(), count);
     }
 }
 
@@ -128,13 +130,13 @@ fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
 #[test]
 fn a_tombstone_is_kept_until_its_delete_horizon() {
     let (_disk, bench, mut log) = open(&config());
-    put(
+    append_keyed(
         &mut log,
         &[("gone", Some("value")), ("kept", Some("value"))],
     );
-    put(&mut log, &[("gone", None), ("other", Some("x"))]);
-    fill(&mut log);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("gone", None), ("other", Some("x"))]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let timestamps = |log: &PartitionLog| {
         let found = log
             .view()
@@ -146,7 +148,7 @@ fn a_tombstone_is_kept_until_its_delete_horizon() {
     clean(&mut log, &bench);
     let found = records(&log);
     assert_eq!(
-        offsets_of(&found, "gone"),
+        offsets_of_key(&found, "gone"),
         [2],
         "the tombstone without its value"
     );
@@ -166,33 +168,36 @@ fn a_tombstone_is_kept_until_its_delete_horizon() {
     bench
         .clock
         .advance(DELETE_RETENTION.saturating_sub(Duration::from_secs(70)));
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
-    assert_eq!(offsets_of(&records(&log), "gone"), [2]);
+    assert_eq!(offsets_of_key(&records(&log), "gone"), [2]);
     bench.clock.advance(Duration::from_secs(10));
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
     let found = records(&log);
-    assert!(offsets_of(&found, "gone").is_empty());
+    assert!(offsets_of_key(&found, "gone").is_empty());
     assert_eq!(
-        (offsets_of(&found, "kept"), offsets_of(&found, "other")),
+        (
+            offsets_of_key(&found, "kept"),
+            offsets_of_key(&found, "other")
+        ),
         (vec![1], vec![3])
     );
 }
 
 #[test]
-fn the_header_of_the_last_expired_tombstone_stays() {
+fn the_last_batch_of_expired_tombstones_is_kept_as_an_empty_batch() {
     let (_disk, bench, mut log) = open(&config());
-    put(&mut log, &[("first", Some("of the epoch"))]);
+    append_keyed(&mut log, &[("first", Some("of the epoch"))]);
     for _ in 0..2 {
-        put(&mut log, &[("a", None)]);
+        append_keyed(&mut log, &[("a", None)]);
         let last = log.log_end();
-        put(&mut log, &[("b", None)]);
+        append_keyed(&mut log, &[("b", None)]);
         for _ in 0..4 {
-            fill(&mut log);
-            settle(&mut log, &bench);
+            fill_active_segment(&mut log);
+            commit_and_flush(&mut log, &bench);
             clean(&mut log, &bench);
             bench.clock.advance(DELETE_RETENTION);
         }
@@ -219,7 +224,7 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
                 .producer(stamp(sequence))
                 .compression(codec, CompressionLevels::default())
         };
-        let whole = keyed(builder(0), &[("x", Some("1")), ("y", Some("2"))], 1_000_000);
+        let whole = keyed_batch(builder(0), &[("x", Some("1")), ("y", Some("2"))], 1_000_000);
         append(&mut log, epoch(1), whole).unwrap();
         let part = [
             ("a", Some("old")),
@@ -227,15 +232,20 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
             ("a", Some("new")),
             ("c", Some("old")),
         ];
-        append(&mut log, epoch(1), keyed(builder(2), &part, 1_000_100)).unwrap();
+        append(
+            &mut log,
+            epoch(1),
+            keyed_batch(builder(2), &part, 1_000_100),
+        )
+        .unwrap();
         append(
             &mut log,
             epoch(2),
-            keyed(builder(6), &[("c", Some("new"))], 1_000_050),
+            keyed_batch(builder(6), &[("c", Some("new"))], 1_000_050),
         )
         .unwrap();
-        fill_in_epoch(&mut log, 2);
-        settle(&mut log, &bench);
+        fill_segment_in_epoch(&mut log, 2);
+        commit_and_flush(&mut log, &bench);
         let before = batches(&log);
         clean(&mut log, &bench);
         let after = batches(&log);
@@ -269,14 +279,14 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
 }
 
 /// Appends filler records with the leader epoch `leader` until the log rolls to a new segment.
-fn fill_in_epoch(log: &mut PartitionLog, leader: u16) {
+fn fill_segment_in_epoch(log: &mut PartitionLog, leader: u16) {
     let base = log.view().active_base();
     while log.view().active_base() == base {
         let records = [("filler", Some("0123456789012345678901234567890123456789"))];
         append(
             log,
             epoch(leader),
-            keyed(BatchBuilder::new(), &records, 1_000_000),
+            keyed_batch(BatchBuilder::new(), &records, 1_000_000),
         )
         .unwrap();
     }
@@ -293,16 +303,16 @@ fn a_producer_keeps_its_sequence_after_its_records_are_compacted_away() {
             epoch: ProducerEpoch::ZERO,
             base_sequence,
         };
-        let bytes = keyed(
+        let bytes = keyed_batch(
             BatchBuilder::new().producer(stamp),
             &[("k", Some("v"))],
             1_000_000,
         );
         append(&mut log, epoch(1), bytes).unwrap();
     }
-    put(&mut log, &[("k", Some("by another"))]);
-    fill(&mut log);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("k", Some("by another"))]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
     let of_9 = |log: &PartitionLog| -> Vec<_> {
         let own = batches(log)
@@ -348,15 +358,15 @@ fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
             base_sequence: Sequence::from_wire(sequence),
         };
         let builder = BatchBuilder::new().producer(stamp);
-        let bytes = keyed(builder, &[("k", Some("v"))], 1_000_000);
+        let bytes = keyed_batch(builder, &[("k", Some("v"))], 1_000_000);
         append(log, epoch(1), bytes).unwrap();
     };
-    put(&mut log, &[("first of its epoch", Some("x"))]);
+    append_keyed(&mut log, &[("first of its epoch", Some("x"))]);
     send(&mut log, 0);
     send(&mut log, 1);
-    put(&mut log, &[("k", Some("by another"))]);
-    fill(&mut log);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("k", Some("by another"))]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let committed = log.log_end();
     send(&mut log, 2);
     clean(&mut log, &bench);
@@ -382,12 +392,12 @@ fn every_leader_epoch_keeps_its_first_batch() {
     let (disk, bench, mut log) = open(&config());
     for leader in 1..6 {
         for _ in 0..3 {
-            let bytes = keyed(BatchBuilder::new(), &[("k", Some("v"))], 1_000_000);
+            let bytes = keyed_batch(BatchBuilder::new(), &[("k", Some("v"))], 1_000_000);
             append(&mut log, epoch(leader), bytes).unwrap();
         }
     }
-    fill_in_epoch(&mut log, 5);
-    settle(&mut log, &bench);
+    fill_segment_in_epoch(&mut log, 5);
+    commit_and_flush(&mut log, &bench);
     let ends = |log: &PartitionLog| -> Vec<_> {
         (0..7)
             .map(|leader| log.view().end_offset_for(epoch(leader)).map(|end| end.end))
@@ -408,75 +418,80 @@ fn a_full_offset_map_splits_cleaning_into_several_rounds() {
     let (_disk, bench, mut log) = open(&config());
     let names: Vec<String> = (0..60).map(|at| format!("key {}", at % 30)).collect();
     for pair in names.chunks(2) {
-        put(&mut log, &[(&pair[0], Some("v")), (&pair[1], Some("v"))]);
+        append_keyed(&mut log, &[(&pair[0], Some("v")), (&pair[1], Some("v"))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
-    let before = latest(&records(&log));
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
+    let before = latest_values(&records(&log));
     let small = CleanTools {
         map_bytes: 24 * 13,
-        ..tools()
+        ..cleaner_tools()
     };
     let mut ends = Vec::new();
     for _ in 0..20 {
-        let dirtiness = compacted(&bench, key(0)).dirtiness().unwrap();
+        let dirtiness = compacted_log(&bench, key(0)).dirtiness().unwrap();
         if dirtiness.dirty_bytes == 0 {
             break;
         }
         let report = clean_with(&mut log, &bench, &small, |_, _, _| {}).unwrap();
-        assert_eq!(latest(&records(&log)), before);
+        assert_eq!(latest_values(&records(&log)), before);
         ends.push(report.first_dirty);
     }
     assert!(ends.len() > 3 && ends.is_sorted(), "{ends:?}");
     assert_eq!(ends.last(), Some(&log.view().active_base()));
     let found = records(&log);
-    let superseded = (0..30).filter(|at| offsets_of(&found, &format!("key {at}")).len() > 1);
+    let superseded = (0..30).filter(|at| offsets_of_key(&found, &format!("key {at}")).len() > 1);
     assert_eq!(superseded.count(), 0);
 
     // A batch with more keys than the cleaner's offset map can hold is still compacted, over several cleaning rounds.
-    let large: Vec<Keyed<'_>> = names[..40]
+    let large: Vec<KeyValue<'_>> = names[..40]
         .iter()
         .map(|name| (name.as_str(), Some("w")))
         .collect();
-    put(&mut log, &large);
-    put(&mut log, &[("key 0", None)]);
-    fill(&mut log);
-    settle(&mut log, &bench);
-    let before = latest(&records(&log));
+    append_keyed(&mut log, &large);
+    append_keyed(&mut log, &[("key 0", None)]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
+    let before = latest_values(&records(&log));
     let mut rounds = 0;
-    while compacted(&bench, key(0)).dirtiness().unwrap().dirty_bytes > 0 {
+    while compacted_log(&bench, key(0))
+        .dirtiness()
+        .unwrap()
+        .dirty_bytes
+        > 0
+    {
         clean_with(&mut log, &bench, &small, |_, _, _| {}).unwrap();
-        assert_eq!(latest(&records(&log)), before);
+        assert_eq!(latest_values(&records(&log)), before);
         rounds += 1;
     }
     assert!(rounds > 3, "{rounds} rounds");
     let found = records(&log);
-    assert!((0..30).all(|at| offsets_of(&found, &format!("key {at}")).len() == 1));
+    assert!((0..30).all(|at| offsets_of_key(&found, &format!("key {at}")).len() == 1));
 
     // If the offset map cannot hold even one key, the cleaning round fails and the log is marked as uncleanable.
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let none = CleanTools {
         map_bytes: 24,
-        ..tools()
+        ..cleaner_tools()
     };
     let refused = clean_with(&mut log, &bench, &none, |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::MapTooSmall), "{refused}");
-    assert!(compacted(&bench, key(0)).is_uncleanable());
+    assert!(compacted_log(&bench, key(0)).is_uncleanable());
 }
 
 #[test]
 fn a_damaged_log_is_uncleanable_and_loses_nothing() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..12 {
-        put(
+        append_keyed(
             &mut log,
             &[("a", Some(&format!("value {round}"))), ("b", Some("x"))],
         );
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
-    let segments: Vec<_> = segment_bases(&bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
+    let segments: Vec<_> = segment_file_names(&bench);
     let name = file(&segments[1]);
     let mut bytes = disk.read(&name).unwrap();
     let at = bytes.len() - 3;
@@ -486,10 +501,10 @@ fn a_damaged_log_is_uncleanable_and_loses_nothing() {
     damaged
         .write_at(&[std::io::IoSlice::new(&bytes)], 0)
         .unwrap();
-    let failed = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
+    let failed = clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(failed, CleanError::Segment { .. }), "{failed}");
-    assert!(failed.is_about_the_log() && compacted(&bench, key(0)).is_uncleanable());
-    assert_eq!(segment_bases(&bench), segments);
+    assert!(failed.is_about_the_log() && compacted_log(&bench, key(0)).is_uncleanable());
+    assert_eq!(segment_file_names(&bench), segments);
     assert!(!bench.files().iter().any(|name| name.ends_with(".cleaned")));
     assert!(
         bench.dir.failure().is_none(),
@@ -497,24 +512,24 @@ fn a_damaged_log_is_uncleanable_and_loses_nothing() {
     );
     let mut other = bench.create(key(1), &config()).unwrap();
     for _ in 0..10 {
-        put(&mut other, &[("a", Some("1"))]);
+        append_keyed(&mut other, &[("a", Some("1"))]);
     }
-    fill(&mut other);
-    settle(&mut other, &bench);
+    fill_active_segment(&mut other);
+    commit_and_flush(&mut other, &bench);
     clean(&mut other, &bench);
-    assert_eq!(offsets_of(&records(&other), "a"), [9]);
+    assert_eq!(offsets_of_key(&records(&other), "a"), [9]);
 }
 
 #[test]
-fn a_refused_copy_is_deleted() {
+fn a_truncation_during_cleaning_aborts_it_and_deletes_the_cleaned_file() {
     let (_disk, bench, mut log) = open(&config());
     for round in 0..40 {
-        put(&mut log, &[("a", Some(&format!("value {round}")))]);
+        append_keyed(&mut log, &[("a", Some(&format!("value {round}")))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let has_copy = |bench: &Bench| bench.files().iter().any(|name| name.ends_with(".cleaned"));
-    let result = clean_with(&mut log, &bench, &tools(), |log, bench, _| {
+    let result = clean_with(&mut log, &bench, &cleaner_tools(), |log, bench, _| {
         if has_copy(bench) {
             log.truncate_to(offset(39), arrival().now).unwrap();
         }
@@ -527,26 +542,26 @@ fn a_refused_copy_is_deleted() {
 fn a_full_disk_fails_the_round_and_leaves_the_log_cleanable() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..40 {
-        put(&mut log, &[("a", Some(&format!("value {round}")))]);
+        append_keyed(&mut log, &[("a", Some(&format!("value {round}")))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let before = records(&log);
     disk.limit_space(Some(100));
-    let failed = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
+    let failed = clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(failed, CleanError::DiskFull), "{failed}");
     assert_eq!(records(&log), before);
-    assert!(!compacted(&bench, key(0)).is_uncleanable());
+    assert!(!compacted_log(&bench, key(0)).is_uncleanable());
     assert!(!bench.files().iter().any(|name| name.ends_with(".cleaned")));
     disk.limit_space(None);
     clean(&mut log, &bench);
-    assert_eq!(latest(&records(&log)), latest(&before));
+    assert_eq!(latest_values(&records(&log)), latest_values(&before));
 }
 
 /// Regression: the cleaner synced the compacted copy of a segment only after writing all of it. For a large segment, that sync took so long
 /// that the disk was considered hung, and the data directory went offline.
 #[test]
-fn a_copy_is_synced_while_it_is_written() {
+fn a_cleaned_segment_is_synced_periodically_while_it_is_written() {
     let syncs = |dirty_bytes| {
         let config = Arc::new(LogConfig {
             segment: SegmentConfig {
@@ -561,15 +576,15 @@ fn a_copy_is_synced_while_it_is_written() {
         });
         let (disk, bench, mut log) = open(&config);
         for at in 0..100 {
-            put(
+            append_keyed(
                 &mut log,
                 &[("a", Some("old")), (&format!("key {at}"), Some("stays"))],
             );
         }
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         let before = disk.counts().file_syncs;
-        let tools = tools();
+        let tools = cleaner_tools();
         clean_with(&mut log, &bench, &tools, |_, _, _| {}).unwrap();
         (
             disk.counts().file_syncs - before,
@@ -591,18 +606,18 @@ fn a_copy_is_synced_while_it_is_written() {
 fn an_unchanged_segment_is_not_copied() {
     let (_disk, bench, mut log) = open(&config());
     for round in 0..60 {
-        put(&mut log, &[(&format!("key {round}"), Some("stays"))]);
+        append_keyed(&mut log, &[(&format!("key {round}"), Some("stays"))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
     let before = batches(&log);
     // Supersede a single record, in the middle of a segment.
     let new = log.log_end().get();
-    put(&mut log, &[("key 21", Some("new"))]);
-    fill(&mut log);
-    settle(&mut log, &bench);
-    let tools = tools();
+    append_keyed(&mut log, &[("key 21", Some("new"))]);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
+    let tools = cleaner_tools();
     let is_written = |name: &String| name.ends_with(".cleaned");
     let mut copies = 0;
     clean_with(&mut log, &bench, &tools, |_, bench, _| {
@@ -610,7 +625,7 @@ fn an_unchanged_segment_is_not_copied() {
     })
     .unwrap();
     let after = batches(&log);
-    assert_eq!(offsets_of(&records(&log), "key 21"), [new]);
+    assert_eq!(offsets_of_key(&records(&log), "key 21"), [new]);
     // Of the first 60 batches, only the batch at offset 21, which held the old value of "key 21", has changed.
     let mut kept = before.iter().take(60);
     assert!(kept.all(|batch| after.contains(batch) != (batch.0.base_offset() == offset(21))));
@@ -637,19 +652,19 @@ fn old_views_and_ranges_stay_readable_after_compaction() {
         let bench = start(fs, path).unwrap();
         let mut log = bench.create(key(0), &config()).unwrap();
         for round in 0..60 {
-            put(
+            append_keyed(
                 &mut log,
                 &[("a", Some(&format!("value {round}"))), ("b", Some("x"))],
             );
         }
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         let reader: LogReader = log.reader();
         let old = reader.view();
         let end = log.log_end().get();
         let hold = |at: i64| -> (FileRange, Vec<u8>) {
             let range = old
-                .read(Offset::from_wire(at).unwrap(), limits(300))
+                .read(Offset::from_wire(at).unwrap(), read_limits(300))
                 .unwrap();
             let bytes = range.read_to_vec().unwrap();
             (range, bytes)
@@ -670,16 +685,16 @@ fn old_views_and_ranges_stay_readable_after_compaction() {
 /// its size in disk space.
 #[cfg(target_os = "linux")]
 #[test]
-fn replaced_segments_are_freed_during_the_round() {
+fn replaced_segment_files_are_closed_before_cleaning_ends() {
     let dir = tempfile::tempdir().unwrap();
     let bench = start(Arc::new(StdFs), dir.path()).unwrap();
     let mut log = bench.create(key(0), &config()).unwrap();
     for round in 0..100 {
         let own = format!("key {round}");
-        put(&mut log, &[("a", Some("x")), (&own, Some("stays"))]);
+        append_keyed(&mut log, &[("a", Some("x")), (&own, Some("stays"))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let removed = || {
         let open = std::fs::read_dir("/proc/self/fd").unwrap();
         let names = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
@@ -689,7 +704,7 @@ fn replaced_segments_are_freed_during_the_round() {
             .count()
     };
     let (mut most, mut swaps) = (0, 0);
-    clean_with(&mut log, &bench, &tools(), |log, _, _| {
+    clean_with(&mut log, &bench, &cleaner_tools(), |log, _, _| {
         most = most.max(removed());
         swaps += u32::from(log.serve_cleaner());
     })
@@ -702,18 +717,18 @@ fn replaced_segments_are_freed_during_the_round() {
 fn a_truncation_aborts_a_round_and_lowers_the_cleaner_checkpoint() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..40 {
-        put(
+        append_keyed(
             &mut log,
             &[("a", Some(&format!("value {round}"))), ("b", Some("x"))],
         );
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let cut = offset(20);
     for at in 1..4 {
         let before = records(&log);
         let mut is_cut = false;
-        let result = clean_with(&mut log, &bench, &tools(), |log, bench, count| {
+        let result = clean_with(&mut log, &bench, &cleaner_tools(), |log, bench, count| {
             if count == at {
                 is_cut = log.truncate_to(cut, arrival().now).is_ok();
                 bench.dir.run_pending();
@@ -725,19 +740,19 @@ fn a_truncation_aborts_a_round_and_lowers_the_cleaner_checkpoint() {
         let is_given_up = matches!(result, Err(CleanError::Aborted));
         assert!(is_given_up || !is_cut || at == 1, "{result:?}");
         if at <= 2 {
-            let below = |found: &&Found| found.offset < cut.get();
+            let below = |found: &&StoredRecord| found.offset < cut.get();
             let kept: Vec<_> = before.iter().filter(below).cloned().collect();
-            assert_eq!(latest(&records(&log)), latest(&kept));
+            assert_eq!(latest_values(&records(&log)), latest_values(&kept));
         }
         assert!(log.is_ready());
         for round in 0..40 {
-            put(
+            append_keyed(
                 &mut log,
                 &[("a", Some(&format!("more {round}"))), ("b", Some("x"))],
             );
         }
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
     }
     clean(&mut log, &bench);
     let all = records(&log);
@@ -765,12 +780,12 @@ fn a_truncation_aborts_a_round_and_lowers_the_cleaner_checkpoint() {
 fn a_truncation_is_refused_while_cleaned_segments_are_swapped_in() {
     let (_disk, bench, mut log) = open(&config());
     for round in 0..40 {
-        put(&mut log, &[("a", Some(&format!("value {round}")))]);
+        append_keyed(&mut log, &[("a", Some(&format!("value {round}")))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let mut refused = 0;
-    clean_with(&mut log, &bench, &tools(), |log, _, _| {
+    clean_with(&mut log, &bench, &cleaner_tools(), |log, _, _| {
         if log.serve_cleaner() {
             let result = log.truncate_to(offset(3), arrival().now);
             assert!(
@@ -809,13 +824,13 @@ fn compaction_and_retention_work_on_the_same_log() {
     let write = |log: &mut PartitionLog, bench: &Bench| {
         for round in 0..60 {
             let own = format!("key {round}");
-            put(log, &[("a", Some("x")), (&own, Some("y"))]);
+            append_keyed(log, &[("a", Some("x")), (&own, Some("y"))]);
         }
-        fill(log);
-        settle(log, bench);
+        fill_active_segment(log);
+        commit_and_flush(log, bench);
     };
     write(&mut log, &bench);
-    let result = clean_with(&mut log, &bench, &tools(), |log, _, count| {
+    let result = clean_with(&mut log, &bench, &cleaner_tools(), |log, _, count| {
         if count == 2 {
             assert!(log.apply_retention(arrival().now, log.log_end()).segments > 1);
         }
@@ -824,34 +839,34 @@ fn compaction_and_retention_work_on_the_same_log() {
     let (start, before) = (log.log_start(), records(&log));
     assert!(start > offset(0));
     clean(&mut log, &bench);
-    assert_eq!(latest(&records(&log)), latest(&before));
+    assert_eq!(latest_values(&records(&log)), latest_values(&before));
     assert_eq!(log.log_start(), start, "compaction does not move it");
     write(&mut log, &bench);
     assert!(log.apply_retention(arrival().now, log.log_end()).segments > 0);
     assert!(log.log_start() > start);
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     let before = records(&log);
     clean(&mut log, &bench);
-    assert_eq!(latest(&records(&log)), latest(&before));
-    assert_eq!(offsets_of(&records(&log), "a").len(), 1);
+    assert_eq!(latest_values(&records(&log)), latest_values(&before));
+    assert_eq!(offsets_of_key(&records(&log), "a").len(), 1);
 }
 
 /// Regression: retention deleted a segment file while the cleaner was running. The cleaner mistook the missing file for damage, and skipped
 /// the log until the node restarted.
 #[test]
-fn retention_during_a_round_is_not_mistaken_for_damage() {
+fn retention_during_cleaning_is_not_mistaken_for_damage() {
     let config = size_limited_config();
     let (disk, bench, mut log) = open(&config);
     for round in 0..60 {
-        put(&mut log, &[(&format!("key {round}"), Some("y"))]);
+        append_keyed(&mut log, &[(&format!("key {round}"), Some("y"))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     // Reopen the log, so that none of its sealed segments is open yet.
     bench.close(log);
     let mut log = bench.create(key(0), &config).unwrap();
-    settle(&mut log, &bench);
-    let result = clean_with(&mut log, &bench, &tools(), |log, bench, count| {
+    commit_and_flush(&mut log, &bench);
+    let result = clean_with(&mut log, &bench, &cleaner_tools(), |log, bench, count| {
         if count == 1 {
             log.serve_cleaner();
             assert!(log.apply_retention(arrival().now, log.log_end()).segments > 1);
@@ -859,18 +874,18 @@ fn retention_during_a_round_is_not_mistaken_for_damage() {
         }
     });
     assert!(matches!(result, Err(CleanError::Aborted)), "{result:?}");
-    assert!(!compacted(&bench, key(0)).is_uncleanable());
+    assert!(!compacted_log(&bench, key(0)).is_uncleanable());
     // A failed read does not make the log uncleanable either. Here a file is temporarily missing.
-    let name = file(&segment_bases(&bench)[1]);
+    let name = file(&segment_file_names(&bench)[1]);
     let bytes = disk.read(&name).unwrap();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     bench.close(log);
     let mut log = bench.create(key(0), &config).unwrap();
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     fs.remove(&name).unwrap();
-    let failed = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
+    let failed = clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(failed, CleanError::Segment { .. }), "{failed}");
-    assert!(!compacted(&bench, key(0)).is_uncleanable() && bench.dir.failure().is_none());
+    assert!(!compacted_log(&bench, key(0)).is_uncleanable() && bench.dir.failure().is_none());
     disk.plant(&name, bytes);
     clean(&mut log, &bench);
 }
@@ -880,12 +895,17 @@ fn retention_during_a_round_is_not_mistaken_for_damage() {
 fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
     let (_disk, bench, mut log) = open(&config());
     for _ in 0..40 {
-        put(&mut log, &[("a", Some("value"))]);
+        append_keyed(&mut log, &[("a", Some("value"))]);
     }
     log.note_high_watermark(log.log_end());
-    let dirty = |bench: &Bench| compacted(bench, key(0)).dirtiness().unwrap().dirty_bytes;
+    let dirty = |bench: &Bench| {
+        compacted_log(bench, key(0))
+            .dirtiness()
+            .unwrap()
+            .dirty_bytes
+    };
     assert_eq!(dirty(&bench), 0, "nothing is flushed");
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     assert!(dirty(&bench) > 0);
     log.note_high_watermark(offset(1));
     assert_eq!(dirty(&bench), 0, "nothing is committed");
@@ -902,13 +922,13 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
     let (_disk, bench, mut leader) = open(&config());
     for round in 0..60 {
         let own = format!("key {round}");
-        put(&mut leader, &[("a", Some("x")), ("b", Some("y"))]);
+        append_keyed(&mut leader, &[("a", Some("x")), ("b", Some("y"))]);
         if round % 7 == 0 {
-            put(&mut leader, &[(&own, Some("z"))]);
+            append_keyed(&mut leader, &[(&own, Some("z"))]);
         }
     }
-    fill(&mut leader);
-    settle(&mut leader, &bench);
+    fill_active_segment(&mut leader);
+    commit_and_flush(&mut leader, &bench);
     clean(&mut leader, &bench);
     let sent: Vec<u8> = batches(&leader)
         .into_iter()
@@ -934,11 +954,11 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
         let reopened = bench_of_early.create(key(0), &config()).unwrap();
         assert_eq!(reopened.log_end(), new_end, "cut {cut}");
         assert_eq!(records(&reopened), records(&log), "cut {cut}");
-        fill_in_epoch(&mut log, 2);
+        fill_segment_in_epoch(&mut log, 2);
         log.request_flush();
         bench.dir.run_pending();
         let before = records(&log);
-        let below = |found: &&Found| found.offset < new_end.get();
+        let below = |found: &&StoredRecord| found.offset < new_end.get();
         let kept = records(&leader);
         let kept: Vec<_> = kept.iter().filter(below).collect();
         assert!(
@@ -950,26 +970,30 @@ fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
         bench.recover(&config());
         let mut log = bench.create(key(0), &config()).unwrap();
         assert_eq!(records(&log), before, "cut {cut}");
-        settle(&mut log, &bench);
+        commit_and_flush(&mut log, &bench);
         clean(&mut log, &bench);
-        assert_eq!(latest(&records(&log)), latest(&before), "cut {cut}");
+        assert_eq!(
+            latest_values(&records(&log)),
+            latest_values(&before),
+            "cut {cut}"
+        );
     }
 }
 
 /// Invariant S8: reads and timestamp lookups in a compacted log give the same results after the index files are deleted. A timestamp lookup
 /// must not return a batch that compaction has emptied.
 #[test]
-fn a_cleaned_log_answers_alike_without_its_indexes() {
+fn a_cleaned_log_gives_the_same_results_without_its_indexes() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..80 {
         let records = [("a", Some("x")), ("b", Some("y"))];
-        let bytes = keyed(BatchBuilder::new(), &records, 1_000_000 + round * 10);
+        let bytes = keyed_batch(BatchBuilder::new(), &records, 1_000_000 + round * 10);
         append(&mut log, epoch(1), bytes).unwrap();
     }
-    let late = keyed(BatchBuilder::new(), &[("a", Some("last"))], 2_000_000);
+    let late = keyed_batch(BatchBuilder::new(), &[("a", Some("last"))], 2_000_000);
     append(&mut log, epoch(1), late).unwrap();
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
     let answers = |log: &PartitionLog| {
         let view = log.view();
@@ -986,7 +1010,7 @@ fn a_cleaned_log_answers_alike_without_its_indexes() {
     let before = answers(&log);
     let at = before.1.unwrap();
     assert_eq!(
-        offsets_of(&before.2, "a"),
+        offsets_of_key(&before.2, "a"),
         [at.offset.get()],
         "the latest is a record"
     );
@@ -1011,7 +1035,7 @@ fn a_cleaned_log_answers_alike_without_its_indexes() {
 
 /// A log without appends is still cleaned once its records are older than `max.compaction.lag.ms`.
 #[test]
-fn an_idle_log_rolls_when_its_records_are_overdue() {
+fn an_idle_log_rolls_after_max_compaction_lag() {
     let compaction = CompactionConfig {
         lag_max: Some(Duration::from_secs(100)),
         dirty_ppm_min: 1_000_000,
@@ -1022,27 +1046,27 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
         ..LogConfig::clone(&config())
     });
     let (_disk, bench, mut log) = open(&config);
-    put(&mut log, &[("a", Some("1")), ("a", Some("2"))]);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("a", Some("1")), ("a", Some("2"))]);
+    commit_and_flush(&mut log, &bench);
     log.apply_retention(WallMillis::from_millis(1_100_001), log.log_end());
     assert_eq!(log.view().active_base(), offset(0), "not yet");
     bench.clock.advance(Duration::from_secs(101));
     log.apply_retention(WallMillis::from_millis(1_100_002), log.log_end());
     assert_eq!(log.view().active_base(), offset(2));
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     // The partition journal must record the new active segment. If it still recorded the previous segment, which the cleaner rewrites,
     // recovery would find a size mismatch after a crash and scan the log.
     let state = bench.dir.log(key(0)).unwrap();
     assert_eq!((state.active_base, state.is_dirty), (offset(2), false));
-    let due = compacted(&bench, key(0));
+    let due = compacted_log(&bench, key(0));
     assert!(due.is_due(&due.dirtiness().unwrap()));
     clean(&mut log, &bench);
-    assert_eq!(offsets_of(&records(&log), "a"), [1]);
+    assert_eq!(offsets_of_key(&records(&log), "a"), [1]);
 
     // Regression: newly appended records with old timestamps made every retention check roll the segment and trigger compaction.
     let mut bases = BTreeSet::new();
     for _ in 0..10 {
-        let old = keyed(BatchBuilder::new(), &[("b", Some("old"))], 1000);
+        let old = keyed_batch(BatchBuilder::new(), &[("b", Some("old"))], 1000);
         append(&mut log, epoch(1), old).unwrap();
         bench.clock.advance(Duration::from_secs(3));
         log.apply_retention(bench.clock.wall(), log.log_end());
@@ -1053,7 +1077,7 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     log.apply_retention(bench.clock.wall(), log.log_end());
     assert_eq!(log.view().active_base(), log.log_end(), "they have now");
     // A reopened log does not know when its records were appended. It uses their timestamps instead, so the old record causes a roll.
-    let old = keyed(BatchBuilder::new(), &[("b", Some("old"))], 1000);
+    let old = keyed_batch(BatchBuilder::new(), &[("b", Some("old"))], 1000);
     append(&mut log, epoch(1), old).unwrap();
     bench.close(log);
     let mut log = bench.create(key(0), &config).unwrap();

@@ -21,7 +21,7 @@ struct Model {
     flushed: i64,
     log_start: i64,
     /// The log end offset after the latest truncation, or -1 if the log has not been truncated since it was recovered.
-    last_cut: i64,
+    end_after_last_truncation: i64,
     appended: u64,
 }
 
@@ -31,12 +31,12 @@ impl Model {
             histories: vec![Vec::new()],
             flushed: 0,
             log_start: 0,
-            last_cut: -1,
+            end_after_last_truncation: -1,
             appended: 0,
         }
     }
 
-    fn current(&mut self) -> &mut Vec<(i64, String)> {
+    fn current_history(&mut self) -> &mut Vec<(i64, String)> {
         self.histories.last_mut().unwrap()
     }
 
@@ -49,7 +49,8 @@ impl Model {
     /// truncation is durable once later appends are flushed, or once the partition journal marks the log as clean (`is_clean`).
     fn note_flush(&mut self, log: &PartitionLog, is_clean: bool) {
         self.flushed = log.flushed_end().get();
-        let is_all_flushed = self.flushed == log.log_end().get() && self.flushed > self.last_cut;
+        let is_all_flushed =
+            self.flushed == log.log_end().get() && self.flushed > self.end_after_last_truncation;
         if is_all_flushed || is_clean {
             let start = log.log_start().get();
             let visible = |history: &[(i64, String)]| -> Vec<(i64, String)> {
@@ -59,7 +60,7 @@ impl Model {
                     .cloned()
                     .collect()
             };
-            let newest = visible(self.current());
+            let newest = visible(self.current_history());
             self.histories.retain(|history| visible(history) == newest);
         }
     }
@@ -97,11 +98,11 @@ impl Model {
         }
         self.flushed = end;
         self.log_start = start;
-        self.last_cut = -1;
+        self.end_after_last_truncation = -1;
     }
 }
 
-fn config(rng: &mut Rng) -> Arc<LogConfig> {
+fn random_config(rng: &mut Rng) -> Arc<LogConfig> {
     Arc::new(LogConfig {
         segment: SegmentConfig {
             bytes: 400 + u32::try_from(rng.below(1500)).unwrap(),
@@ -134,7 +135,7 @@ fn check_epochs(log: &PartitionLog, seed: u64) {
     }
 }
 
-fn append_some(log: &mut PartitionLog, model: &mut Model, leader: u16, rng: &mut Rng) {
+fn append_random_batch(log: &mut PartitionLog, model: &mut Model, leader: u16, rng: &mut Rng) {
     let count = 1 + rng.below(4);
     let values: Vec<String> = (0..count).map(|_| model.next_value()).collect();
     let refs: Vec<&str> = values.iter().map(String::as_str).collect();
@@ -150,7 +151,7 @@ fn append_some(log: &mut PartitionLog, model: &mut Model, leader: u16, rng: &mut
     }
 }
 
-fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Bench) {
+fn truncate_at_random(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Bench) {
     let (start, end) = (log.log_start().get(), log.log_end().get());
     let back = i64::try_from(rng.below(20)).unwrap();
     let target = Offset::from_wire((end - back).max(start)).unwrap();
@@ -160,7 +161,7 @@ fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Be
     let mut history = model.histories.last().unwrap().clone();
     history.retain(|(offset, _)| *offset < end.get());
     model.histories.push(history);
-    model.last_cut = end.get();
+    model.end_after_last_truncation = end.get();
     if rng.chance(70) {
         bench.dir.run_pending();
         assert!(log.is_ready());
@@ -168,7 +169,13 @@ fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Be
 }
 
 /// Simulates one run of the broker. It recovers the log, performs random operations, and ends without a clean shutdown.
-fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16) {
+fn run_random_operations_until_crash(
+    disk: &SimDisk,
+    model: &mut Model,
+    rng: &mut Rng,
+    seed: u64,
+    leader: u16,
+) {
     // With an odd seed, use the settings of a directory with very many logs. Idle files are closed, and small logs get no index files and
     // no producer snapshot.
     let is_frugal = seed % 2 == 1;
@@ -185,7 +192,7 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, 
         bench.dir.allow_write_ahead_log(leader != 3);
         bench.dir.treat_files_as_large();
     }
-    let config = config(rng);
+    let config = random_config(rng);
     bench.recover(&config);
     let mut log = bench
         .create(key(0), &config)
@@ -202,13 +209,13 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, 
             bench.dir.run_pending();
         }
         match rng.below(12) {
-            0..6 => append_some(&mut log, model, leader, rng),
+            0..6 => append_random_batch(&mut log, model, leader, rng),
             6 => {
                 log.request_flush();
                 bench.dir.run_pending();
             }
             7 => bench.settle(),
-            8 => truncate(&mut log, model, rng, &bench),
+            8 => truncate_at_random(&mut log, model, rng, &bench),
             9 => {
                 let to = log.log_start().saturating_add(rng.below(8));
                 log.advance_log_start(to);
@@ -231,7 +238,7 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, 
         if log.is_ready() {
             let start = log.log_start().get();
             let wanted: Vec<_> = model
-                .current()
+                .current_history()
                 .iter()
                 .filter(|(offset, _)| *offset >= start)
                 .cloned()
@@ -247,7 +254,7 @@ fn run_random_history(seed: u64) {
     let disk = SimDisk::new();
     let mut model = Model::new();
     for life in 0..6 {
-        run_one_process(&disk, &mut model, &mut rng, seed, life);
+        run_random_operations_until_crash(&disk, &mut model, &mut rng, seed, life);
         if rng.chance(80) {
             disk.crash(rng.next_u64());
         } else {

@@ -19,15 +19,17 @@ use ottla_storage::{
     LogEvent, LogView, Offset, ProducerEpoch, ProducerId, ReadError, Sequence, verify,
 };
 
-use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
+use crate::compaction::support::{
+    DATA, clean_with, cleaner_tools, commit_and_flush, config, file, keyed_batch, open,
+};
 use crate::support::*;
 
 /// The first offset of each aborted transaction, and the offset of its abort marker.
-type Aborted = BTreeSet<(Offset, Offset)>;
+type AbortedRanges = BTreeSet<(Offset, Offset)>;
 
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 
-fn stamp(sequence: Option<i32>) -> ProducerStamp {
+fn producer_stamp(sequence: Option<i32>) -> ProducerStamp {
     let base_sequence = sequence.and_then(Sequence::from_wire);
     ProducerStamp {
         id: ProducerId::from_wire(7).unwrap(),
@@ -45,18 +47,27 @@ fn write_mixed_history(log: &mut PartitionLog) {
         append(
             log,
             leader,
-            keyed(BatchBuilder::new(), &[(&own, Some("kept"))], time),
+            keyed_batch(BatchBuilder::new(), &[(&own, Some("kept"))], time),
         )
         .unwrap();
         let data = BatchBuilder::new()
-            .producer(stamp(Some(round.into())))
+            .producer(producer_stamp(Some(round.into())))
             .transactional(true);
-        append(log, leader, keyed(data, &[("t", Some("x"))], time + 2)).unwrap();
+        append(
+            log,
+            leader,
+            keyed_batch(data, &[("t", Some("x"))], time + 2),
+        )
+        .unwrap();
         let marker = EndTxnMarker {
             is_commit: round % 2 == 1,
             coordinator_epoch: 0,
         };
-        let marker = BatchBuilder::end_txn(stamp(None), marker, WallMillis::from_millis(time + 3));
+        let marker = BatchBuilder::end_txn(
+            producer_stamp(None),
+            marker,
+            WallMillis::from_millis(time + 3),
+        );
         append_as(
             log,
             leader,
@@ -67,7 +78,7 @@ fn write_mixed_history(log: &mut PartitionLog) {
         append(
             log,
             leader,
-            keyed(
+            keyed_batch(
                 BatchBuilder::new(),
                 &[("a", Some("1")), ("b", Some("2"))],
                 time + 4,
@@ -90,21 +101,24 @@ struct UndamagedLog {
 struct QueryResults {
     bounds: Range<Offset>,
     batches: Vec<Vec<u8>>,
-    aborted: Aborted,
+    aborted: AbortedRanges,
     by_time: Vec<Option<Offset>>,
     epoch_ends: Vec<Option<Offset>>,
 }
 
-fn offsets_of(batch: &[u8]) -> Range<Offset> {
+fn batch_offset_range(batch: &[u8]) -> Range<Offset> {
     let header = *BatchView::parse(batch).unwrap().header();
     header.base_offset()..header.next_offset()
 }
 
 /// Reads the batches within `offsets`, and the aborted transactions among them. Omits empty batches that have no producer id.
-fn read(view: &LogView, offsets: Range<Offset>) -> Result<(Vec<Vec<u8>>, Aborted), ReadError> {
+fn read_batches(
+    view: &LogView,
+    offsets: Range<Offset>,
+) -> Result<(Vec<Vec<u8>>, AbortedRanges), ReadError> {
     let (mut batches, mut aborted, mut at) = (Vec::new(), BTreeSet::new(), offsets.start);
     while at < offsets.end {
-        let range = view.read(at, limits(200))?;
+        let range = view.read(at, read_limits(200))?;
         assert!(!range.is_empty(), "a reader is stuck at {at}");
         aborted.extend(
             view.aborted_in(at, &range)?
@@ -131,7 +145,7 @@ fn query_all(view: &LogView) -> Result<QueryResults, ReadError> {
             .map(|hit| hit.offset))
     });
     let by_time = by_time.collect::<Result<_, _>>()?;
-    let (batches, aborted) = read(view, bounds.clone())?;
+    let (batches, aborted) = read_batches(view, bounds.clone())?;
     let epoch_ends = (1..=3)
         .map(|raw| view.end_offset_for(epoch(raw)).map(|end| end.end))
         .collect();
@@ -155,7 +169,7 @@ fn repair(bench: &Bench, log: PartitionLog, repair: Repair) -> Repaired {
     receiver.recv().unwrap()
 }
 
-fn repaired(bench: &Bench, log: PartitionLog, what: Repair) -> PartitionLog {
+fn repair_successfully(bench: &Bench, log: PartitionLog, what: Repair) -> PartitionLog {
     let Repaired { log, is_done } = repair(bench, log, what);
     assert!(is_done);
     log.unwrap()
@@ -170,9 +184,9 @@ impl UndamagedLog {
         };
         let (disk, bench, mut log) = open(&config);
         write_mixed_history(&mut log);
-        settle(&mut log, &bench);
+        commit_and_flush(&mut log, &bench);
         if is_compacted {
-            clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap();
+            clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap();
         }
         let answers = query_all(&log.view()).unwrap();
         bench.close(log);
@@ -229,7 +243,7 @@ impl UndamagedLog {
                 assert_eq!(found, self.answers, "{what}");
             }
             for batch in &self.answers.batches {
-                if let Ok((found, _)) = read(&view, offsets_of(batch)) {
+                if let Ok((found, _)) = read_batches(&view, batch_offset_range(batch)) {
                     assert_eq!(found.first(), Some(batch), "{what}");
                 }
             }
@@ -243,7 +257,7 @@ impl UndamagedLog {
                 bench.events.of(key(0)).contains(&LogEvent::Damaged),
                 "{what}"
             );
-            log = repaired(&bench, log, Repair::Salvage);
+            log = repair_successfully(&bench, log, Repair::Salvage);
         }
         panic!("{what}: the salvage does not end");
     }
@@ -253,7 +267,7 @@ impl UndamagedLog {
             .answers
             .batches
             .iter()
-            .filter(|batch| offsets.contains(&offsets_of(batch).start));
+            .filter(|batch| offsets.contains(&batch_offset_range(batch).start));
         Repair::Patch {
             records: within.flatten().copied().collect(),
             offsets,
@@ -270,8 +284,8 @@ impl UndamagedLog {
         for batch in &self.answers.batches {
             let is_lost = holes
                 .iter()
-                .any(|hole| hole.contains(&offsets_of(batch).start));
-            let found = view.read(offsets_of(batch).start, limits(1));
+                .any(|hole| hole.contains(&batch_offset_range(batch).start));
+            let found = view.read(batch_offset_range(batch).start, read_limits(1));
             assert_eq!(
                 is_lost,
                 matches!(found, Err(ReadError::Lost { .. })),
@@ -280,7 +294,7 @@ impl UndamagedLog {
             lost_count += usize::from(is_lost);
         }
         for hole in holes {
-            log = repaired(&bench, log, self.patch_for(hole));
+            log = repair_successfully(&bench, log, self.patch_for(hole));
         }
         log.note_high_watermark(log.log_end());
         assert_eq!(query_all(&log.view()).unwrap(), self.answers, "{what}");
@@ -304,7 +318,7 @@ fn is_segment(path: &Path) -> bool {
 
 /// Invariant S9: a read never returns damaged bytes. A flipped bit loses at most one batch in a segment file, and no batch in other files.
 #[test]
-fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_it() {
+fn s9_a_flipped_bit_in_any_file_loses_at_most_one_batch() {
     for is_compacted in [false, true] {
         let original = UndamagedLog::new(is_compacted);
         for path in original.files() {
@@ -359,7 +373,7 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
 /// Invariant S9: a batch is never served at a wrong offset. Regression: a zeroed disk sector ended with a batch's base offset, which the
 /// CRC does not cover. The batch then seemed to be at offset 0.
 #[test]
-fn s9_zeros_that_reach_into_a_base_offset_do_not_move_the_batch() {
+fn s9_a_batch_with_a_zeroed_base_offset_is_not_served_at_offset_zero() {
     for is_compacted in [false, true] {
         let original = UndamagedLog::new(is_compacted);
         let whole = original.disk.read(&file(FIRST_SEGMENT)).unwrap();
@@ -405,7 +419,7 @@ fn s10_a_truncated_zeroed_or_missing_file_can_be_repaired() {
 
 /// Invariant S8: the `.txnindex` files and the `has-aborted-transactions` file can be rebuilt from the segments.
 #[test]
-fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
+fn s8_aborted_transactions_are_recovered_without_their_index_files() {
     let original = UndamagedLog::new(false);
     assert_eq!(original.answers.aborted.len(), 4);
     let disk = original.disk.fork();
@@ -425,7 +439,7 @@ fn s8_the_transaction_indexes_and_their_flag_may_all_be_removed() {
 
 /// Invariant S10: if a log's directory has disappeared, all its offsets are reported as lost. The log does not silently restart as empty.
 #[test]
-fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
+fn s10_a_missing_log_directory_means_lost_offsets_and_an_unclean_shutdown() {
     let original = UndamagedLog::new(false);
     let (bench, log) =
         original.start(&original.disk_with_file(&Path::new(DATA).join("orders-0"), None));
@@ -434,7 +448,7 @@ fn s10_a_removed_directory_is_a_hole_and_the_stop_does_not_count_as_clean() {
         std::slice::from_ref(&original.answers.bounds)
     );
     assert_eq!(bench.dir.clean_broker_epoch(), None);
-    let log = repaired(
+    let log = repair_successfully(
         &bench,
         log,
         original.patch_for(original.answers.bounds.clone()),
@@ -477,7 +491,7 @@ fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
 /// Invariant S11: damage to the partition journal loses no records. Regression: a topic was deleted and recreated, but the damaged journal
 /// still had the old topic id for the log's directory. The new topic's log was treated as empty.
 #[test]
-fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
+fn s11_the_log_of_a_recreated_topic_is_found_without_its_journal_entry() {
     let original = UndamagedLog::new(false);
     let path = Path::new(DATA).join("partition-journal");
     let mut journal = original.disk.read(&path).unwrap();
@@ -499,7 +513,7 @@ fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
 /// Invariant S11: the log keeps its records even if the partition journal has lost its last entries. After a crash, recovery cannot
 /// distinguish that loss from an unfinished write.
 #[test]
-fn s11_a_journal_that_has_lost_the_record_of_a_retention_deletes_nothing() {
+fn s11_a_journal_truncated_after_retention_loses_no_records() {
     let config = small_config();
     let (disk, bench, mut log) = open(&config);
     append_many(&mut log, 60);
@@ -539,7 +553,7 @@ fn s8_a_damaged_index_is_rebuilt_while_the_log_stays_open() {
 }
 
 #[test]
-fn a_directory_that_is_removed_under_an_open_log_costs_only_that_log() {
+fn removing_an_open_logs_directory_does_not_fail_the_data_directory() {
     let root = tempfile::tempdir().unwrap();
     let bench = start(Arc::new(StdFs), root.path()).unwrap();
     let mut log = bench.create(key(0), &small_config()).unwrap();
@@ -547,7 +561,7 @@ fn a_directory_that_is_removed_under_an_open_log_costs_only_that_log() {
     StdFs.remove(&root.path().join("orders-0")).unwrap();
     bench.settle();
     assert!(log.view().is_suspect());
-    let log = repaired(&bench, log, Repair::Salvage);
+    let log = repair_successfully(&bench, log, Repair::Salvage);
     assert_eq!(log.view().holes().next(), Some(offset(0)..offset(5)));
     assert!(bench.dir.failure().is_none());
 }
@@ -567,7 +581,7 @@ fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
     let Repair::Patch { records, .. } = original.patch_for(offset(3)..offsets.end) else {
         unreachable!()
     };
-    let log = repaired(&bench, log, Repair::Patch { offsets, records });
+    let log = repair_successfully(&bench, log, Repair::Patch { offsets, records });
     assert_eq!(query_all(&log.view()).unwrap(), expected);
 }
 
@@ -587,7 +601,7 @@ fn a_log_with_an_unknown_topic_id_becomes_a_stray_and_is_recreated() {
 /// Invariant S11: losing the partition journal must not hide a loss of records. Regression: a power failure destroyed the journal and the
 /// log's first segment. The replica then reported that segment's records as deleted instead of lost.
 #[test]
-fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
+fn s11_a_missing_first_segment_is_reported_as_lost_even_without_the_journal() {
     let original = UndamagedLog::new(false);
     for is_journal_missing in [false, true] {
         let disk = original.disk_with_file(&file(FIRST_SEGMENT), None);
@@ -605,18 +619,18 @@ fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
     }
 }
 
-fn with_flipped_bit(original: &UndamagedLog, at: usize) -> SimDisk {
+fn disk_with_flipped_bit(original: &UndamagedLog, at: usize) -> SimDisk {
     let mut bytes = original.disk.read(&file(FIRST_SEGMENT)).unwrap();
     bytes[at] ^= 1;
     original.disk_with_file(&file(FIRST_SEGMENT), Some(bytes))
 }
 
 #[test]
-fn a_crash_at_any_step_of_a_salvage_or_a_patch_loses_nothing_more() {
+fn a_crash_at_any_step_of_a_repair_loses_no_intact_batch() {
     let original = UndamagedLog::new(false);
     for is_patch in [false, true] {
         for changes in 0.. {
-            let disk = with_flipped_bit(&original, 300);
+            let disk = disk_with_flipped_bit(&original, 300);
             let (bench, log) = if is_patch {
                 original.salvage(&disk, "before the crash")
             } else {
@@ -671,13 +685,13 @@ fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
         offset(0)..offset(2),
         offset(2)..offset(5),
     ] {
-        log = repaired(&bench, log, original.patch_for(offsets));
+        log = repair_successfully(&bench, log, original.patch_for(offsets));
     }
     while let Some(hole) = {
         let view = log.view();
         view.holes().next()
     } {
-        log = repaired(&bench, log, original.patch_for(hole));
+        log = repair_successfully(&bench, log, original.patch_for(hole));
     }
     assert_eq!(query_all(&log.view()).unwrap(), original.answers);
 }
@@ -690,21 +704,21 @@ fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
     let patch = original.patch_for(offset(3)..offset(5));
     let (bench, mut log) = original.start(&original.disk);
     assert!(log.advance_log_start(offset(4)));
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     bench.close(log);
     bench.dir.stop(8).unwrap();
     original.disk.kill();
     let mut zeroed = original.disk.read(&file(FIRST_SEGMENT)).unwrap();
     zeroed.fill(0);
     let (bench, log) = original.start(&original.disk_with_file(&file(FIRST_SEGMENT), Some(zeroed)));
-    assert!(log.view().read(offset(4), limits(1)).is_err());
-    let log = repaired(&bench, log, Repair::Salvage);
+    assert!(log.view().read(offset(4), read_limits(1)).is_err());
+    let log = repair_successfully(&bench, log, Repair::Salvage);
     let Repair::Patch { records, .. } = patch else {
         unreachable!()
     };
     let offsets = offset(4)..offset(5);
-    let log = repaired(&bench, log, Repair::Patch { offsets, records });
-    let (found, _) = read(&log.view(), offset(4)..offset(5)).unwrap();
+    let log = repair_successfully(&bench, log, Repair::Patch { offsets, records });
+    let (found, _) = read_batches(&log.view(), offset(4)..offset(5)).unwrap();
     assert_eq!(found[0], original.answers.batches.remove(3));
 }
 
@@ -714,7 +728,7 @@ fn skipping_lost_offsets_recreates_their_abort_marker() {
     let original = UndamagedLog::new(false);
     let marker_at = original.answers.batches[..2].concat().len() + 65;
     for has_index in [true, false] {
-        let disk = with_flipped_bit(&original, marker_at);
+        let disk = disk_with_flipped_bit(&original, marker_at);
         if !has_index {
             Fs::remove(&disk.mount(), &file("00000000000000000000.txnindex")).unwrap();
         }
@@ -722,7 +736,7 @@ fn skipping_lost_offsets_recreates_their_abort_marker() {
         log.note_high_watermark(log.log_end());
         let stable_end = if has_index { log.log_end() } else { offset(1) };
         assert_eq!(log.view().last_stable_offset(log.log_end()), stable_end);
-        let log = repaired(&bench, log, Repair::Skip);
+        let log = repair_successfully(&bench, log, Repair::Skip);
         let found = query_all(&log.view()).unwrap();
         assert_eq!(found.aborted, original.answers.aborted);
         assert!(
@@ -737,9 +751,9 @@ fn skipping_lost_offsets_recreates_their_abort_marker() {
 }
 
 #[test]
-fn a_damaged_file_and_records_that_are_cut_off_are_kept_for_a_day() {
+fn damaged_segments_and_truncated_records_are_set_aside_for_a_day() {
     let original = UndamagedLog::new(false);
-    let (bench, log) = original.salvage(&with_flipped_bit(&original, 300), "a flipped bit");
+    let (bench, log) = original.salvage(&disk_with_flipped_bit(&original, 300), "a flipped bit");
     let aside_count = || {
         bench
             .files()
@@ -755,7 +769,7 @@ fn a_damaged_file_and_records_that_are_cut_off_are_kept_for_a_day() {
     pass(30);
     assert_eq!(aside_count(), 1, "it stays while records are missing");
     let hole = log.view().holes().next().unwrap();
-    let mut log = repaired(&bench, log, original.patch_for(hole));
+    let mut log = repair_successfully(&bench, log, original.patch_for(hole));
     pass(0);
     assert_eq!(aside_count(), 0);
     log.truncate_and_set_aside(offset(10), ottla_storage::Clock::wall(&*bench.clock))
@@ -773,7 +787,7 @@ fn a_damaged_file_and_records_that_are_cut_off_are_kept_for_a_day() {
     assert_eq!(aside_count(), 0);
 }
 
-fn overwrite(fs: &dyn Fs, path: &Path, position: u64) {
+fn corrupt_byte(fs: &dyn Fs, path: &Path, position: u64) {
     let file = fs.open(path, OpenMode::Existing).unwrap();
     write_all_at(&*file, b"!", position).unwrap();
     file.sync().unwrap();
@@ -781,12 +795,12 @@ fn overwrite(fs: &dyn Fs, path: &Path, position: u64) {
 
 /// Invariant S9: a read verifies CRCs unless this process wrote or verified the same bytes within the last 10 seconds.
 #[test]
-fn s9_only_bytes_that_were_lately_written_or_verified_go_unchecked() {
+fn s9_reads_skip_the_crc_check_only_for_recently_written_or_verified_bytes() {
     let (_disk, bench, mut log) = open(&small_config());
     append_many(&mut log, 3);
     let is_checked = |log: &PartitionLog| {
         log.view()
-            .locate(offset(0), limits(1000))
+            .locate(offset(0), read_limits(1000))
             .unwrap()
             .is_checked()
     };
@@ -795,9 +809,9 @@ fn s9_only_bytes_that_were_lately_written_or_verified_go_unchecked() {
     assert!(!is_checked(&log));
     contents(&log);
     assert!(is_checked(&log));
-    overwrite(&*bench.fs, &file(FIRST_SEGMENT), 70);
+    corrupt_byte(&*bench.fs, &file(FIRST_SEGMENT), 70);
     log.view().distrust();
-    assert!(log.view().read(offset(0), limits(1000)).is_err() && log.view().is_suspect());
+    assert!(log.view().read(offset(0), read_limits(1000)).is_err() && log.view().is_suspect());
 }
 
 #[test]
@@ -822,7 +836,7 @@ fn a_scrub_and_an_offline_check_find_damage_that_no_reader_has_met() {
         scrub(&|from| bench.dir.scrub(key(0), from, 300)).is_some_and(|(bytes, _)| bytes >= size)
     );
     let segment = root.path().join("orders-0").join(FIRST_SEGMENT);
-    overwrite(&*fs, &segment, 220);
+    corrupt_byte(&*fs, &segment, 220);
     assert_eq!(scrub(&|from| bench.dir.scrub(key(0), from, 300)), None);
     let log = bench.create(key(0), &config).unwrap();
     assert_eq!(
@@ -852,7 +866,7 @@ fn a_tombstone_stays_until_every_replica_has_cleaned_past_it() {
     append(
         &mut log,
         epoch(1),
-        keyed(BatchBuilder::new(), &[("gone", None)], 1_000_000),
+        keyed_batch(BatchBuilder::new(), &[("gone", None)], 1_000_000),
     )
     .unwrap();
     let mut has_tombstone_after_a_round = |allowed: u32| {
@@ -861,14 +875,20 @@ fn a_tombstone_stays_until_every_replica_has_cleaned_past_it() {
             append(
                 &mut log,
                 epoch(1),
-                keyed(BatchBuilder::new(), &[("other", Some("value"))], 1_000_000),
+                keyed_batch(BatchBuilder::new(), &[("other", Some("value"))], 1_000_000),
             )
             .unwrap();
         }
         bench.clock.advance(Duration::from_hours(1));
-        settle(&mut log, &bench);
-        clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap();
-        offsets_of(&read(&log.view(), offset(0)..log.log_end()).unwrap().0[0]).start == offset(0)
+        commit_and_flush(&mut log, &bench);
+        clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap();
+        batch_offset_range(
+            &read_batches(&log.view(), offset(0)..log.log_end())
+                .unwrap()
+                .0[0],
+        )
+        .start
+            == offset(0)
     };
     assert_eq!(
         [0, 0, 0, 1].map(&mut has_tombstone_after_a_round),

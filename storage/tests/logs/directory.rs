@@ -90,7 +90,7 @@ fn an_interrupted_first_start_can_be_repeated() {
 }
 
 #[test]
-fn a_second_process_is_refused() {
+fn a_locked_data_directory_cannot_be_opened_again() {
     let root = tempfile::tempdir().unwrap();
     let first = start(Arc::new(StdFs), root.path()).unwrap();
     let second = start(Arc::new(StdFs), root.path()).err().unwrap();
@@ -238,7 +238,7 @@ fn a_recovery_scan_is_retried_after_a_full_disk() {
 /// Regression: recovery of a lost metadata quorum read a log's leader epoch only from `leader-epoch-checkpoint`. It then assigned an epoch
 /// below the epoch of the log's last batch, which took the replica offline.
 #[test]
-fn a_stopped_directory_knows_an_epoch_that_only_the_batches_have() {
+fn a_stopped_directory_reports_a_leader_epoch_stored_only_in_batches() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &small_config()).unwrap();
@@ -247,11 +247,11 @@ fn a_stopped_directory_knows_an_epoch_that_only_the_batches_have() {
     append_values(&mut log, epoch(500), &["late"]);
     disk.kill();
     drop((log, bench));
-    assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(500)));
+    assert_eq!(first_log_of_stopped_dir(&disk).last_epoch, Some(epoch(500)));
 }
 
 #[test]
-fn a_stopped_directory_knows_an_epoch_that_only_the_journal_has() {
+fn a_stopped_directory_reports_a_leader_epoch_stored_only_in_the_journal() {
     let disk = SimDisk::new();
     let crowd = |it: &mut LogDirOptions| it.tuning.crowded_from = 0;
     let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), crowd).unwrap();
@@ -261,7 +261,7 @@ fn a_stopped_directory_knows_an_epoch_that_only_the_journal_has() {
     log.assign_epoch(epoch(500));
     bench.close(log);
     drop(bench);
-    assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(500)));
+    assert_eq!(first_log_of_stopped_dir(&disk).last_epoch, Some(epoch(500)));
 }
 
 /// Regression: a batch's CRC does not cover its leader epoch. Disk damage made one epoch so large that recovery of a lost metadata quorum
@@ -277,14 +277,16 @@ fn a_stopped_directory_ignores_the_damaged_epoch_of_a_synced_batch() {
     append_values(&mut log, epoch(2), &["late"]);
     disk.kill();
     drop((log, bench));
-    let segment = stopped_log(&disk).dir.join("00000000000000000000.log");
+    let segment = first_log_of_stopped_dir(&disk)
+        .dir
+        .join("00000000000000000000.log");
     let mut bytes = disk.read(&segment).unwrap();
     bytes[12..16].copy_from_slice(&i32::MAX.to_be_bytes());
     disk.plant(&segment, bytes);
-    assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(2)));
+    assert_eq!(first_log_of_stopped_dir(&disk).last_epoch, Some(epoch(2)));
 }
 
-fn stopped_log(disk: &SimDisk) -> StoredLog {
+fn first_log_of_stopped_dir(disk: &SimDisk) -> StoredLog {
     let stopped = StoppedDir::open(Arc::new(disk.mount()), Path::new(DATA), 1).unwrap();
     stopped.logs().unwrap().remove(0)
 }
@@ -342,13 +344,13 @@ fn a_truncation_is_not_retried_after_its_log_is_deleted() {
 /// While a reader holds a segment file, truncations of the file are deferred. Regression: closing the log applied them in arbitrary order.
 /// An earlier truncation, to a larger size, then extended the file with zeros, which were served as records after a restart.
 #[test]
-fn a_file_that_was_cut_several_times_ends_at_the_last_cut() {
+fn a_segment_truncated_several_times_has_the_size_of_the_last_truncation() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = Arc::new(LogConfig::default());
     let mut log = bench.create(key(0), &config).unwrap();
     let mut expected = append_many(&mut log, 60);
-    let range = log.view().read(offset(0), limits(1 << 20)).unwrap();
+    let range = log.view().read(offset(0), read_limits(1 << 20)).unwrap();
     let held = range.read_to_vec().unwrap();
     for end in [50, 40, 30] {
         log.truncate_to(offset(end), arrival().now).unwrap();
@@ -377,7 +379,7 @@ fn a_full_disk_at_start_gives_a_clear_error() {
 }
 
 #[test]
-fn flush_settings_decide_when_a_flush_is_asked_for() {
+fn each_flush_setting_triggers_a_flush_at_its_threshold() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
     let with = |flush| {
         Arc::new(LogConfig {
@@ -464,7 +466,7 @@ fn many_logs_flush_with_one_sync_of_the_journal() {
 }
 
 #[test]
-fn a_deleted_log_is_gone_at_once_and_its_files_later() {
+fn a_deleted_log_is_unlisted_at_once_and_its_files_are_removed_later() {
     let root = tempfile::tempdir().unwrap();
     let bench = start(Arc::new(StdFs), root.path()).unwrap();
     let config = small_config();
@@ -586,7 +588,7 @@ fn a_retried_removal_spares_a_new_log_with_the_same_name() {
 /// Regression: a replica was reassigned away and back while the removal of its log was pending. The log was reopened, and then removed
 /// together with its new records.
 #[test]
-fn a_log_whose_removal_waits_is_not_opened() {
+fn a_log_with_a_pending_removal_cannot_be_opened() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -644,7 +646,7 @@ fn a_log_is_deleted_again_before_the_files_of_its_first_deletion_are_gone() {
 }
 
 #[test]
-fn a_log_can_be_open_once_and_a_taken_name_is_refused() {
+fn opening_a_log_twice_or_under_another_topic_id_is_refused() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
     let config = small_config();
     let log = bench.create(key(0), &config).unwrap();
@@ -855,7 +857,7 @@ fn a_clean_start_opens_no_log() {
 }
 
 #[test]
-fn the_age_of_a_blocked_call_grows() {
+fn oldest_call_age_grows_while_a_sync_is_blocked() {
     let disk = SimDisk::new();
     let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
         options.tuning.threads = 1;
@@ -916,7 +918,7 @@ fn readers_see_whole_batches_while_the_log_is_written_rolled_and_shortened() {
                     let view = reader.view();
                     let mut at = view.log_start();
                     while at < view.log_end() {
-                        let Ok(range) = view.read(at, limits(300)) else {
+                        let Ok(range) = view.read(at, read_limits(300)) else {
                             // Retention has renamed the segment's file since the view was taken.
                             assert!(reader.view().log_start() > at);
                             break;
@@ -1025,7 +1027,7 @@ fn a_removal_waits_for_a_running_recovery_scan() {
 /// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not the later segments. The log treated the
 /// missing records as deleted by retention, so an incomplete replica joined the ISR.
 #[test]
-fn a_log_that_lost_its_beginning_is_set_aside_unless_the_journal_is_lost_too() {
+fn a_log_without_its_first_segment_becomes_a_stray_unless_the_journal_is_lost_too() {
     let config = small_config();
     for is_journal_lost in [false, true] {
         let disk = SimDisk::new();

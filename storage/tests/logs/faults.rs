@@ -47,10 +47,10 @@ impl FaultBench {
                 self.bench.dir.run_pending();
             }
         }
-        self.check_online();
+        self.assert_directory_online();
     }
 
-    fn check_online(&self) {
+    fn assert_directory_online(&self) {
         let failure = self.bench.dir.failure();
         assert!(failure.is_none(), "{failure:?}");
         assert!(
@@ -65,11 +65,11 @@ impl FaultBench {
 
 /// Regression: an append that found no free file descriptor took the data directory offline. A node with no other data directory exited.
 #[test]
-fn an_append_without_descriptors_fails_and_the_next_one_is_taken() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
-    poor.disk.spend_descriptors(true);
-    let first = placed_batch(offset(0), epoch(1), &["a"]);
+fn an_append_fails_without_descriptors_and_succeeds_once_they_are_free() {
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
+    fixture.disk.spend_descriptors(true);
+    let first = replicated_batch(offset(0), epoch(1), &["a"]);
     let refused = log.append_as_follower(&first, arrival().now);
     assert!(
         matches!(
@@ -78,52 +78,52 @@ fn an_append_without_descriptors_fails_and_the_next_one_is_taken() {
         ),
         "{refused:?}"
     );
-    poor.check_online();
-    poor.disk.spend_descriptors(false);
+    fixture.assert_directory_online();
+    fixture.disk.spend_descriptors(false);
     let expected = append_many(&mut log, 1);
     assert_eq!(contents(&log), expected);
 }
 
 #[test]
 fn a_log_is_opened_and_recovered_once_there_are_descriptors() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     append_many(&mut log, 30);
-    poor.bench.close(log);
-    poor.disk.spend_descriptors(true);
-    let refused = poor.bench.create(key(0), &poor.config).map(drop);
+    fixture.bench.close(log);
+    fixture.disk.spend_descriptors(true);
+    let refused = fixture.bench.create(key(0), &fixture.config).map(drop);
     assert!(
         matches!(refused, Err(OpenError::OutOfResources { .. })),
         "{refused:?}"
     );
-    poor.run_without_then_with_descriptors();
-    append_many(&mut poor.create(), 3);
+    fixture.run_without_then_with_descriptors();
+    append_many(&mut fixture.create(), 3);
 
-    poor.disk.kill();
-    let bench = start(Arc::new(poor.disk.mount()), Path::new(DATA)).unwrap();
-    let poor = FaultBench { bench, ..poor };
-    poor.disk.spend_descriptors(true);
-    poor.bench.recover(&poor.config);
-    assert_eq!(poor.bench.dir.unrecovered(), [key(0)]);
-    poor.run_without_then_with_descriptors();
-    assert_eq!(contents(&poor.create()).len(), 33);
+    fixture.disk.kill();
+    let bench = start(Arc::new(fixture.disk.mount()), Path::new(DATA)).unwrap();
+    let fixture = FaultBench { bench, ..fixture };
+    fixture.disk.spend_descriptors(true);
+    fixture.bench.recover(&fixture.config);
+    assert_eq!(fixture.bench.dir.unrecovered(), [key(0)]);
+    fixture.run_without_then_with_descriptors();
+    assert_eq!(contents(&fixture.create()).len(), 33);
 }
 
 #[test]
 fn file_jobs_are_retried_after_running_out_of_descriptors() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     append_many(&mut log, 3);
     log.request_flush();
-    poor.run_without_then_with_descriptors();
+    fixture.run_without_then_with_descriptors();
     assert_eq!(log.flushed_end(), offset(3));
 
     append_many(&mut log, 30);
     log.truncate_to(offset(10), arrival().now).unwrap();
-    poor.run_without_then_with_descriptors();
+    fixture.run_without_then_with_descriptors();
     assert!(log.is_ready());
     append_many(&mut log, 30);
-    poor.bench.dir.run_pending();
+    fixture.bench.dir.run_pending();
 
     let retention = RetentionConfig {
         bytes: Some(0),
@@ -132,40 +132,40 @@ fn file_jobs_are_retried_after_running_out_of_descriptors() {
     };
     log.set_config(Arc::new(LogConfig {
         retention,
-        ..(*poor.config).clone()
+        ..(*fixture.config).clone()
     }));
     log.apply_retention(arrival().now, log.log_end());
-    poor.run_without_then_with_descriptors();
-    let mut files = poor.bench.files();
+    fixture.run_without_then_with_descriptors();
+    let mut files = fixture.bench.files();
     files.retain(|name| name.ends_with(".log"));
     assert_eq!(files, [format!("{:020}.log", log.log_end().get())]);
 
     let done = Box::new(|result: Result<_, _>| result.unwrap());
-    let dir = &poor.bench.dir;
+    let dir = &fixture.bench.dir;
     dir.delete(key(0), Some(log), Duration::ZERO, done);
-    poor.run_without_then_with_descriptors();
-    let names = poor.bench.fs.list(Path::new(DATA)).unwrap();
+    fixture.run_without_then_with_descriptors();
+    let names = fixture.bench.fs.list(Path::new(DATA)).unwrap();
     assert!(!names.iter().any(|entry| entry.is_dir), "{names:?}");
 }
 
 /// Regression: if a truncation found no free file descriptor for the segment, the follower replica stayed offline until the node restarted.
 /// The replica also stayed offline if the truncation's record in the partition journal did not fit on the disk.
 #[test]
-fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+fn a_truncation_without_descriptors_or_disk_space_leaves_the_log_unchanged() {
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     let expected = append_many(&mut log, 60);
-    poor.bench.close(log);
-    let mut log = poor.create();
+    fixture.bench.close(log);
+    let mut log = fixture.create();
     let cut = |log: &mut PartitionLog| log.truncate_to(offset(3), arrival().now);
-    poor.disk.spend_descriptors(true);
+    fixture.disk.spend_descriptors(true);
     let refused = cut(&mut log);
     assert!(
         matches!(refused, Err(TruncateError::Shortage)),
         "{refused:?}"
     );
-    poor.disk.spend_descriptors(false);
-    poor.disk.refuse_writes(true);
+    fixture.disk.spend_descriptors(false);
+    fixture.disk.refuse_writes(true);
     for refused in [
         cut(&mut log).map(drop),
         log.restart_at(offset(90), arrival().now),
@@ -175,35 +175,35 @@ fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
             "{refused:?}"
         );
     }
-    assert!(poor.bench.dir.is_disk_full());
-    poor.disk.refuse_writes(false);
+    assert!(fixture.bench.dir.is_disk_full());
+    fixture.disk.refuse_writes(false);
     assert_eq!((contents(&log), log.flushed_end()), (expected, offset(60)));
-    poor.run_without_then_with_descriptors();
+    fixture.run_without_then_with_descriptors();
     append_many(&mut log, 1);
-    poor.bench.settle();
+    fixture.bench.settle();
     assert_eq!(log.flushed_end(), offset(61));
     assert_eq!(cut(&mut log).unwrap(), offset(3));
-    poor.run_without_then_with_descriptors();
+    fixture.run_without_then_with_descriptors();
     assert_eq!(append_many(&mut log, 1)[0].0, 3);
 }
 
 /// Regression: shortening a segment file failed on a full disk, but the next flush still marked the log as clean. After a restart, the
 /// truncated records were served again.
 #[test]
-fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+fn shortening_a_segment_file_is_retried_after_a_full_disk() {
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     let expected = append_many(&mut log, 5);
     log.truncate_to(offset(3), arrival().now).unwrap();
-    poor.disk.refuse_cuts(true);
-    poor.bench.settle();
-    let events = poor.bench.events.directory.lock().unwrap().clone();
+    fixture.disk.refuse_cuts(true);
+    fixture.bench.settle();
+    let events = fixture.bench.events.directory.lock().unwrap().clone();
     assert!(events.contains(&DirectoryEvent::DiskFull));
-    poor.disk.refuse_cuts(false);
-    poor.run_without_then_with_descriptors();
-    poor.bench.settle();
+    fixture.disk.refuse_cuts(false);
+    fixture.run_without_then_with_descriptors();
+    fixture.bench.settle();
     let first = Path::new(DATA).join(format!("{TOPIC}-0/{:020}.log", 0));
-    let size = poor.disk.read(&first).unwrap().len() as u64;
+    let size = fixture.disk.read(&first).unwrap().len() as u64;
     assert_eq!(size, log.view().size_bytes());
     assert_eq!(contents(&log), expected[..3]);
 }
@@ -212,89 +212,92 @@ fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
 /// segment had the same file name, so the retry deleted the new segment.
 #[test]
 fn a_log_restart_waits_for_pending_retention_retries() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     append_many(&mut log, 60);
-    poor.bench.settle();
+    fixture.bench.settle();
     let retention = RetentionConfig {
         bytes: Some(2500),
         ..RetentionConfig::default()
     };
     log.set_config(Arc::new(LogConfig {
         retention,
-        ..(*poor.config).clone()
+        ..(*fixture.config).clone()
     }));
     assert!(log.apply_retention(arrival().now, log.log_end()).segments > 0);
-    poor.disk.spend_descriptors(true);
-    poor.bench.dir.run_pending();
-    poor.disk.spend_descriptors(false);
+    fixture.disk.spend_descriptors(true);
+    fixture.bench.dir.run_pending();
+    fixture.disk.spend_descriptors(false);
     log.restart_at(offset(0), arrival().now).unwrap();
-    poor.bench.dir.run_pending();
+    fixture.bench.dir.run_pending();
     for _ in 0..3 {
         if log.is_ready() && log.log_end() == offset(0) {
             append_many(&mut log, 3);
         }
-        poor.bench.clock.advance(Duration::from_secs(1));
-        poor.bench.dir.run_pending();
+        fixture.bench.clock.advance(Duration::from_secs(1));
+        fixture.bench.dir.run_pending();
     }
-    poor.bench.close(log);
-    assert_eq!(contents(&poor.create()).len(), 3);
+    fixture.bench.close(log);
+    assert_eq!(contents(&fixture.create()).len(), 3);
 }
 
 /// Regression: a data directory stayed online although every read from its disk failed, so clients retried their fetches forever.
 #[test]
 fn a_read_that_fails_takes_the_directory_offline() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     append_many(&mut log, 60);
-    poor.bench.dir.run_pending();
+    fixture.bench.dir.run_pending();
     let view = log.view();
-    poor.disk.fail_reads();
-    let failed = view.read(offset(3), limits(100));
+    fixture.disk.fail_reads();
+    let failed = view.read(offset(3), read_limits(100));
     assert!(matches!(failed, Err(ReadError::Segment { .. })));
-    let events = poor.bench.events.directory.lock().unwrap().clone();
+    let events = fixture.bench.events.directory.lock().unwrap().clone();
     assert_eq!(events, [DirectoryEvent::Offline]);
-    assert!(poor.bench.dir.failure().is_some());
+    assert!(fixture.bench.dir.failure().is_some());
 }
 
 /// Regression: a truncation found a corrupt batch while it rebuilt the producer state. That took the whole data directory offline, although
 /// only one partition was damaged.
 #[test]
 fn damage_found_by_a_truncation_leaves_the_directory_online() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     append_many(&mut log, 60);
-    poor.bench.dir.run_pending();
+    fixture.bench.dir.run_pending();
     let dir = Path::new(DATA).join(format!("{TOPIC}-0"));
-    for name in poor.bench.files() {
+    for name in fixture.bench.files() {
         if name.ends_with(".snapshot") {
-            poor.bench.fs.remove(&dir.join(name)).unwrap();
+            fixture.bench.fs.remove(&dir.join(name)).unwrap();
         }
     }
     let first = dir.join(format!("{:020}.log", 0));
-    let first = poor.bench.fs.open(&first, OpenMode::Existing).unwrap();
+    let first = fixture.bench.fs.open(&first, OpenMode::Existing).unwrap();
     write_all_at(&*first, &[0xff; 100], 200).unwrap();
     log.truncate_to(offset(50), arrival().now).unwrap();
-    poor.bench.dir.run_pending();
-    assert!(poor.bench.events.of(key(0)).contains(&LogEvent::Damaged));
-    assert!(poor.bench.dir.failure().is_none());
-    poor.bench.create(key(1), &poor.config).unwrap();
+    fixture.bench.dir.run_pending();
+    assert!(fixture.bench.events.of(key(0)).contains(&LogEvent::Damaged));
+    assert!(fixture.bench.dir.failure().is_none());
+    fixture.bench.create(key(1), &fixture.config).unwrap();
 }
 
 #[test]
-fn a_log_that_is_closed_with_file_work_left_is_scanned_when_it_opens() {
-    let poor = FaultBench::new();
-    let mut log = poor.create();
+fn a_log_closed_during_a_truncation_is_recovered_when_it_is_reopened() {
+    let fixture = FaultBench::new();
+    let mut log = fixture.create();
     let mut expected = append_many(&mut log, 5);
-    poor.bench.settle();
+    fixture.bench.settle();
     log.truncate_to(offset(3), arrival().now).unwrap();
-    poor.disk.spend_descriptors(true);
-    poor.bench.dir.run_pending();
-    poor.disk.spend_descriptors(false);
+    fixture.disk.spend_descriptors(true);
+    fixture.bench.dir.run_pending();
+    fixture.disk.spend_descriptors(false);
     assert!(!log.is_ready());
-    poor.bench.close(log);
-    let mut log = poor.create();
-    assert!(!poor.bench.dir.was_salvaged(key(0)), "nothing is damaged");
+    fixture.bench.close(log);
+    let mut log = fixture.create();
+    assert!(
+        !fixture.bench.dir.was_salvaged(key(0)),
+        "nothing is damaged"
+    );
     // The truncation had not finished when the log was closed, so the truncated records may be back, as they may be after a crash.
     assert!(log.log_end() >= offset(3));
     expected.retain(|(at, _)| *at < log.log_end().get());

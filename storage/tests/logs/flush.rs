@@ -48,7 +48,7 @@ fn a_write_that_overlaps_a_flush_is_synced_by_the_next() {
 }
 
 #[test]
-fn a_sync_gets_a_grace_period_in_proportion_to_its_bytes() {
+fn hung_disk_detection_allows_a_larger_sync_more_time() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &Arc::default());
     for (bytes, age_ms) in [(640_000, 30), (1, 50)] {
@@ -66,7 +66,7 @@ fn a_sync_gets_a_grace_period_in_proportion_to_its_bytes() {
 
 /// Regression: a read that was only queued behind other reads was mistaken for a hung disk.
 #[test]
-fn a_watched_read_gets_a_grace_period_for_queued_reads() {
+fn hung_disk_detection_allows_a_read_time_to_wait_behind_other_reads() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &Arc::default());
     append_many(&mut log, 1);
@@ -88,7 +88,7 @@ fn a_watched_read_gets_a_grace_period_for_queued_reads() {
 /// On a saturated disk, a log rolls several times during one flush, and each roll queues jobs for the I/O thread. If that thread ran only
 /// one job between two flushes, the jobs would pile up until appends were refused or the disk was full.
 #[test]
-fn jobs_catch_up_after_a_long_flush() {
+fn queued_io_jobs_run_together_after_a_slow_flush() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &small_config());
     append_many(&mut log, 100);
@@ -108,7 +108,7 @@ fn jobs_catch_up_after_a_long_flush() {
 /// A flush may run before a pending truncation has shortened the segment file. If a power failure then undoes the truncation, the leader
 /// epoch cache must still cover the restored records.
 #[test]
-fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
+fn a_flush_during_a_truncation_keeps_leader_epochs_consistent_with_records() {
     for seed in 0..200 {
         let (disk, config) = (SimDisk::new(), small_config());
         let (bench, mut log) = open(&disk, &config);
@@ -130,7 +130,11 @@ fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
 }
 
 /// Creates a directory with `count` logs. Each has one flushed record, followed by an unflushed record of `bytes` bytes.
-fn many_logs(disk: &SimDisk, count: u32, bytes: usize) -> (Arc<Bench>, Vec<PartitionLog>) {
+fn create_unflushed_logs(
+    disk: &SimDisk,
+    count: u32,
+    bytes: usize,
+) -> (Arc<Bench>, Vec<PartitionLog>) {
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
     let make = |partition| {
         let mut log = bench.create(key(partition), &Arc::default()).unwrap();
@@ -146,7 +150,7 @@ fn many_logs(disk: &SimDisk, count: u32, bytes: usize) -> (Arc<Bench>, Vec<Parti
 }
 
 /// Simulates a power failure, runs recovery, and returns the log end offsets of the partitions `0..count`.
-fn ends_after_power_cut(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
+fn log_ends_after_power_cut(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
     disk.crash(seed);
     let (bench, config) = (
         start(Arc::new(disk.mount()), Path::new("/data")).unwrap(),
@@ -164,7 +168,7 @@ fn ends_after_power_cut(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
 }
 
 /// Runs `work`, and returns how many asynchronous write-backs (`File::start_sync`) it started before its first blocking sync.
-fn started_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
+fn write_backs_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
     let (same_disk, (tell, counts)) = (disk.clone(), sync_channel(1));
     let before = disk.counts().started_syncs;
     disk.during_next_sync(move || tell.send(same_disk.counts()).unwrap());
@@ -173,14 +177,14 @@ fn started_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
 }
 
 #[test]
-fn a_group_starts_all_writes_first_and_still_syncs_every_log() {
+fn flushing_many_logs_starts_all_write_backs_and_then_syncs_each_log() {
     let disk = SimDisk::new();
-    let (bench, mut logs) = many_logs(&disk, 10, 1);
+    let (bench, mut logs) = create_unflushed_logs(&disk, 10, 1);
     logs.iter_mut().for_each(PartitionLog::request_flush);
     let before = disk.counts().file_syncs;
-    let started = started_before_first_sync(&disk, || bench.dir.run_pending());
+    let started = write_backs_before_first_sync(&disk, || bench.dir.run_pending());
     assert_eq!((started, disk.counts().file_syncs - before), (10, 10));
-    assert_eq!(ends_after_power_cut(&disk, 10, 1), [2; 10]);
+    assert_eq!(log_ends_after_power_cut(&disk, 10, 1), [2; 10]);
 }
 
 /// The I/O thread starts the write-back of a group of logs, and then syncs each log. The first sync may wait for the whole group's data. A
@@ -189,8 +193,8 @@ fn a_group_starts_all_writes_first_and_still_syncs_every_log() {
 fn timed_flushes_run_in_groups_of_limited_size() {
     for (count, bytes, in_first_group) in [(70, 1, 64), (20, 1_000_000, 16)] {
         let disk = SimDisk::new();
-        let (bench, _logs) = many_logs(&disk, count, bytes);
-        let started = started_before_first_sync(&disk, || bench.settle());
+        let (bench, _logs) = create_unflushed_logs(&disk, count, bytes);
+        let started = write_backs_before_first_sync(&disk, || bench.settle());
         assert_eq!(started, in_first_group);
         assert!(bench.dir.logs().iter().all(|(_, state)| !state.is_dirty));
     }
@@ -230,7 +234,7 @@ fn a_timed_flush_does_not_queue_a_waiting_log_twice() {
 }
 
 #[test]
-fn flushes_that_meet_a_shortage_share_one_retry() {
+fn flush_requests_that_fail_for_lack_of_descriptors_share_one_retry() {
     let disk = SimDisk::new();
     let (bench, mut log) = open(&disk, &small_config());
     append_many(&mut log, 1);
@@ -264,13 +268,13 @@ fn a_timed_flush_without_descriptors_is_retried_and_marks_the_log_clean() {
 /// Invariant S7: a failed sync takes the data directory offline and is never retried. That also holds for a failure to start a write-back,
 /// and for an error that a write would treat as temporary.
 #[test]
-fn one_failure_in_a_group_fails_all_of_its_flushes() {
+fn one_sync_failure_fails_all_logs_that_are_flushed_together() {
     let faults: [fn(&SimDisk); 2] = [SimDisk::fail_next_start_of_sync, |disk| {
         disk.fail_next_syncs(1);
     }];
     for fault in faults {
         let disk = SimDisk::new();
-        let (bench, mut logs) = many_logs(&disk, 3, 1);
+        let (bench, mut logs) = create_unflushed_logs(&disk, 3, 1);
         logs.iter_mut().for_each(PartitionLog::request_flush);
         fault(&disk);
         let before = disk.counts().file_syncs;
@@ -332,7 +336,7 @@ fn logs_that_are_made_flushed_and_closed_in_groups_survive_a_power_cut() {
         assert!(bench.dir.failure().is_none());
         std::thread::yield_now();
     }
-    let ends = ends_after_power_cut(&disk.fork(), LOGS, 1);
+    let ends = log_ends_after_power_cut(&disk.fork(), LOGS, 1);
     assert_eq!(ends, [1; LOGS as usize]);
 
     disk.hold_syncs();
@@ -342,13 +346,13 @@ fn logs_that_are_made_flushed_and_closed_in_groups_survive_a_power_cut() {
     }
     disk.release_syncs();
     bench.dir.stop(1).unwrap();
-    assert_eq!(ends_after_power_cut(&disk, LOGS, 2), [2; LOGS as usize]);
+    assert_eq!(log_ends_after_power_cut(&disk, LOGS, 2), [2; LOGS as usize]);
 }
 
 #[test]
 fn checkpoints_are_written_again_only_after_a_change() {
     let disk = SimDisk::new();
-    let (bench, mut logs) = many_logs(&disk, 1, 1);
+    let (bench, mut logs) = create_unflushed_logs(&disk, 1, 1);
     bench.settle();
     let ten_minutes_later = || {
         bench.clock.advance(Duration::from_mins(10));

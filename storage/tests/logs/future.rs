@@ -33,7 +33,7 @@ impl DirPair {
         }
     }
 
-    fn begin(&self) -> FutureLog {
+    fn begin_move(&self) -> FutureLog {
         let future = self.to.dir.begin_future(&self.from.dir, key(0));
         future.unwrap().unwrap()
     }
@@ -92,31 +92,31 @@ fn apply_random_operation(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) 
 }
 
 #[test]
-fn a_log_that_is_in_use_moves_whole() {
+fn a_log_that_changes_during_a_move_keeps_its_records_and_state() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
-        let two = DirPair::start(&SimDisk::new());
+        let dirs = DirPair::start(&SimDisk::new());
         let config = small_config();
-        let mut log = two.from.create(key(0), &config).unwrap();
+        let mut log = dirs.from.create(key(0), &config).unwrap();
         append_many(&mut log, 40);
-        let mut future = two.begin();
+        let mut future = dirs.begin_move();
         for _ in 0..rng.below(8) {
-            apply_random_operation(&mut log, &two.from, &mut rng);
+            apply_random_operation(&mut log, &dirs.from, &mut rng);
             if rng.chance(70) {
                 future.catch_up(&log.view(), &mut |_, _| true).unwrap();
             }
             if rng.chance(20) {
                 // Simulate a restart, after which the move resumes with the existing copy.
                 drop(future);
-                assert_eq!(two.to.dir.futures().unwrap(), [key(0)]);
-                future = two.begin();
+                assert_eq!(dirs.to.dir.futures().unwrap(), [key(0)]);
+                future = dirs.begin_move();
             }
         }
         log.assign_epoch(epoch(3));
         let bounds = (log.log_start(), log.log_end());
         let (records, view) = (contents(&log), log.view());
         let producers = log.producers().encode();
-        let mut log = two.finish_move(log, future).unwrap();
+        let mut log = dirs.finish_move(log, future).unwrap();
         assert_eq!((log.log_start(), log.log_end()), bounds, "seed {seed}");
         assert_eq!(log.flushed_end(), bounds.1);
         assert_eq!(contents(&log), records, "seed {seed}");
@@ -125,8 +125,8 @@ fn a_log_that_is_in_use_moves_whole() {
             assert_eq!(log.producers().encode(), producers, "seed {seed}");
         }
         assert_eq!(log.view().last_epoch(), view.last_epoch());
-        assert_eq!(two.to.dir.futures().unwrap(), []);
-        assert_eq!(two.from.dir.log(key(0)), None);
+        assert_eq!(dirs.to.dir.futures().unwrap(), []);
+        assert_eq!(dirs.from.dir.log(key(0)), None);
         append_values(&mut log, epoch(3), &["more"]);
         assert_eq!(contents(&log).len(), records.len() + 1);
     }
@@ -135,35 +135,35 @@ fn a_log_that_is_in_use_moves_whole() {
 /// The cluster metadata assigns the log to the source directory until the move is complete. So if both directories have the log after a
 /// crash, the test reads the log in the source directory.
 #[test]
-fn no_power_cut_during_a_move_costs_a_record() {
+fn a_power_failure_at_any_step_of_a_move_loses_no_record() {
     let mut moved = 0;
     for changes in 0.. {
         let disk = SimDisk::new();
-        let two = DirPair::start(&disk);
+        let dirs = DirPair::start(&disk);
         let config = small_config();
-        let mut log = two.from.create(key(0), &config).unwrap();
+        let mut log = dirs.from.create(key(0), &config).unwrap();
         append_many(&mut log, 25);
-        let mut future = two.begin();
+        let mut future = dirs.begin_move();
         future.catch_up(&log.view(), &mut |_, _| true).unwrap();
         append_many(&mut log, 25);
         log.request_flush();
-        two.from.dir.run_pending();
+        dirs.from.dir.run_pending();
         assert_eq!(log.flushed_end(), log.log_end());
         let records = contents(&log);
         disk.crash_in(changes, changes);
-        let is_whole = two.finish_move(log, future).is_some();
+        let is_whole = dirs.finish_move(log, future).is_some();
         disk.call_off_crash();
         disk.crash(changes);
-        drop(two);
-        let two = DirPair::start(&disk);
-        two.from.recover(&config);
-        two.to.recover(&config);
-        let home = if two.from.dir.log(key(0)).is_some() {
+        drop(dirs);
+        let dirs = DirPair::start(&disk);
+        dirs.from.recover(&config);
+        dirs.to.recover(&config);
+        let home = if dirs.from.dir.log(key(0)).is_some() {
             assert!(!is_whole);
-            &two.from
+            &dirs.from
         } else {
             moved += 1;
-            &two.to
+            &dirs.to
         };
         assert!(home.dir.log(key(0)).is_some(), "after {changes} changes");
         assert!(matches!(home.dir.status(key(0)), LogStatus::Closed));
@@ -177,22 +177,22 @@ fn no_power_cut_during_a_move_costs_a_record() {
 }
 
 #[test]
-fn a_full_disk_or_a_caller_that_gives_up_leaves_the_log_where_it_is() {
+fn a_move_that_is_cancelled_or_out_of_space_leaves_the_source_log_intact() {
     let disk = SimDisk::new();
-    let two = DirPair::start(&disk);
-    let mut log = two.from.create(key(0), &small_config()).unwrap();
+    let dirs = DirPair::start(&disk);
+    let mut log = dirs.from.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 50);
-    let mut future = two.begin();
+    let mut future = dirs.begin_move();
     let stopped = future.catch_up(&log.view(), &mut |_, _| false);
     assert_eq!(stopped, Err(MoveError::Stopped));
     disk.limit_space(Some(10));
     let full = future.catch_up(&log.view(), &mut |_, _| true);
     assert_eq!(full, Err(MoveError::NoRoom));
-    assert!(!two.to.dir.is_disk_full());
+    assert!(!dirs.to.dir.is_disk_full());
     disk.limit_space(None);
     future.catch_up(&log.view(), &mut |_, _| true).unwrap();
     drop(future);
-    two.to.dir.remove_future(key(0)).unwrap();
-    assert_eq!(two.to.dir.futures().unwrap(), []);
+    dirs.to.dir.remove_future(key(0)).unwrap();
+    assert_eq!(dirs.to.dir.futures().unwrap(), []);
     assert_eq!(contents(&log).len(), 50);
 }

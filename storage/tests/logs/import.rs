@@ -16,24 +16,25 @@ use ottla_storage::time::WallMillis;
 use tempfile::TempDir;
 
 use crate::support::{
-    Bench, TOPIC, append_values, contents, epoch, key, offset, placed_batch, small_config, start,
+    Bench, TOPIC, append_values, contents, epoch, key, offset, replicated_batch, small_config,
+    start,
 };
 
 /// The base offsets of the Kafka log's three segments. Each segment has three records, so the offsets 6 to 9 are a gap.
-const BASES: [u32; 3] = [0, 3, 10];
+const SEGMENT_BASE_OFFSETS: [u32; 3] = [0, 3, 10];
 
 struct ImportFixture {
     root: TempDir,
     log: KafkaLog,
 }
 
-fn segment(base: u32) -> Vec<u8> {
+fn encode_segment(base: u32) -> Vec<u8> {
     (base..base + 3)
-        .flat_map(|at| placed_batch(offset(at), epoch(1), &["kafka"]))
+        .flat_map(|at| replicated_batch(offset(at), epoch(1), &["kafka"]))
         .collect()
 }
 
-fn offsets(log: &PartitionLog) -> Vec<i64> {
+fn record_offsets(log: &PartitionLog) -> Vec<i64> {
     contents(log).into_iter().map(|(at, _)| at).collect()
 }
 
@@ -52,13 +53,13 @@ impl ImportFixture {
         fs::create_dir(&log.dir).unwrap();
         fs::create_dir(root.path().join("data")).unwrap();
         let site = Self { root, log };
-        for base in BASES {
-            fs::write(site.file("kafka", base), segment(base)).unwrap();
+        for base in SEGMENT_BASE_OFFSETS {
+            fs::write(site.segment_path("kafka", base), encode_segment(base)).unwrap();
         }
         site
     }
 
-    fn file(&self, dir: &str, base: u32) -> PathBuf {
+    fn segment_path(&self, dir: &str, base: u32) -> PathBuf {
         self.root.path().join(format!("{dir}/{base:020}.log"))
     }
 
@@ -88,12 +89,16 @@ impl ImportFixture {
     }
 
     fn hard_link_counts(&self) -> [u64; 3] {
-        BASES.map(|base| self.file("kafka", base).metadata().unwrap().nlink())
+        SEGMENT_BASE_OFFSETS
+            .map(|base| self.segment_path("kafka", base).metadata().unwrap().nlink())
     }
 
-    fn assert_unchanged(&self) {
-        for base in BASES {
-            assert_eq!(fs::read(self.file("kafka", base)).unwrap(), segment(base));
+    fn assert_kafka_files_unchanged(&self) {
+        for base in SEGMENT_BASE_OFFSETS {
+            assert_eq!(
+                fs::read(self.segment_path("kafka", base)).unwrap(),
+                encode_segment(base)
+            );
         }
     }
 }
@@ -111,7 +116,7 @@ fn only_sealed_synced_and_committed_segments_are_linked() {
 
 /// The import must fill an offset gap with an empty batch. Otherwise a recovery scan would mistake the gap for the end of the log.
 #[test]
-fn a_gap_survives_a_scan_of_the_whole_log() {
+fn records_after_an_offset_gap_survive_a_recovery_scan() {
     let site = ImportFixture::new();
     let state = site.import().unwrap().state.unwrap();
     let (_bench, log) = site.open(Some(LogState {
@@ -119,12 +124,12 @@ fn a_gap_survives_a_scan_of_the_whole_log() {
         is_dirty: true,
         ..state
     }));
-    assert_eq!(offsets(&log), [0, 1, 2, 3, 4, 5, 10, 11, 12]);
+    assert_eq!(record_offsets(&log), [0, 1, 2, 3, 4, 5, 10, 11, 12]);
     assert_eq!(site.hard_link_counts(), [2, 2, 1]);
 }
 
 #[test]
-fn the_log_starts_where_kafkas_did() {
+fn an_imported_log_keeps_kafkas_log_start_offset() {
     for (log_start, end, expected) in [
         (4, 13, &[4, 5, 10, 11, 12][..]),
         (8, 13, &[10, 11, 12]),
@@ -137,7 +142,7 @@ fn the_log_starts_where_kafkas_did() {
             (log.log_start(), log.log_end()),
             (offset(log_start), offset(end))
         );
-        assert_eq!(offsets(&log), expected);
+        assert_eq!(record_offsets(&log), expected);
     }
 }
 
@@ -148,9 +153,9 @@ fn a_truncation_leaves_kafkas_hard_linked_file_unchanged() {
     log.truncate_to(offset(4), WallMillis::ZERO).unwrap();
     bench.settle();
     append_values(&mut log, epoch(2), &["ottla"]);
-    assert_eq!(offsets(&log), [0, 1, 2, 3, 4]);
+    assert_eq!(record_offsets(&log), [0, 1, 2, 3, 4]);
     bench.close(log);
-    site.assert_unchanged();
+    site.assert_kafka_files_unchanged();
     assert_eq!(site.hard_link_counts(), [2, 1, 1]);
     drop(bench);
     assert_eq!(
@@ -173,7 +178,7 @@ fn a_delayed_truncation_of_a_deleted_segment_spares_kafkas_file() {
     assert_eq!(site.hard_link_counts(), [2, 1, 1]);
     drop(reader);
     bench.close(log);
-    site.assert_unchanged();
+    site.assert_kafka_files_unchanged();
 }
 
 /// After a crash during a truncation, a segment that is hard-linked to Kafka's file may be the log's last segment, or may overlap the next
@@ -184,10 +189,10 @@ fn recovery_copies_a_hard_linked_segment_before_changing_it() {
         let site = ImportFixture::new();
         let state = site.import().unwrap().state.unwrap();
         for base in [6, 10] {
-            fs::remove_file(site.file("data/orders-0", base)).unwrap();
+            fs::remove_file(site.segment_path("data/orders-0", base)).unwrap();
         }
         if end == 4 {
-            fs::write(site.file("data/orders-0", end), "").unwrap();
+            fs::write(site.segment_path("data/orders-0", end), "").unwrap();
         }
         let (bench, mut log) = site.open(Some(LogState {
             recovery_point: offset(end),
@@ -197,7 +202,7 @@ fn recovery_copies_a_hard_linked_segment_before_changing_it() {
         append_values(&mut log, epoch(2), &["ottla"]);
         assert_eq!(contents(&log).pop(), Some((end.into(), "ottla".to_owned())));
         bench.close(log);
-        site.assert_unchanged();
+        site.assert_kafka_files_unchanged();
     }
 }
 
@@ -207,8 +212,8 @@ fn a_torn_write_is_cut_off_only_where_kafka_had_not_synced() {
         let mut site = ImportFixture::new();
         site.log.is_clean = is_clean;
         fs::write(
-            site.file("kafka", base),
-            segment(base).split_last().unwrap().1,
+            site.segment_path("kafka", base),
+            encode_segment(base).split_last().unwrap().1,
         )
         .unwrap();
         match site.import() {
@@ -224,27 +229,31 @@ fn a_torn_write_is_cut_off_only_where_kafka_had_not_synced() {
 }
 
 #[test]
-fn preallocated_zeros_are_not_an_old_format() {
+fn preallocated_zeros_are_dropped_as_a_torn_tail() {
     let site = ImportFixture::new();
-    fs::write(site.file("kafka", 10), [segment(10), vec![0; 100]].concat()).unwrap();
+    fs::write(
+        site.segment_path("kafka", 10),
+        [encode_segment(10), vec![0; 100]].concat(),
+    )
+    .unwrap();
     assert_eq!(site.import().unwrap().torn_bytes, 100);
 }
 
 /// The first batches of a backup may lie below the log start offset. A backup may also have offset gaps too large for one segment.
 #[test]
-fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
-    const FAR: u32 = 3_000_000_000;
+fn a_restored_log_keeps_its_start_offset_and_offset_gaps_after_recovery() {
+    const OFFSET_BEYOND_31_BITS: u32 = 3_000_000_000;
     // A repair can replace lost offsets with an empty filler batch, which may overlap records that were already backed up. To get such a
     // batch, import a Kafka log and take the filler for its gap at offsets 6 to 9.
     let imported = ImportFixture::new();
     imported.import().unwrap();
-    let filler = fs::read(imported.file("data/orders-0", 6)).unwrap();
+    let filler = fs::read(imported.segment_path("data/orders-0", 6)).unwrap();
     for (log_start, segment_bytes) in [(1, 1), (4, 200), (11, 1 << 20)] {
         let site = ImportFixture::new();
         let options = RestoreOptions {
             topic: TOPIC.to_owned(),
             id: key(0).log,
-            offsets: offset(log_start)..offset(FAR + 3),
+            offsets: offset(log_start)..offset(OFFSET_BEYOND_31_BITS + 3),
             moment: WallMillis::ZERO,
             aborts_in: None,
             segment_bytes,
@@ -257,8 +266,8 @@ fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
         let mut log =
             RestoredLog::create(Some(&site.root.path().join("data/orders-0")), options).unwrap();
         let mut expected = Vec::new();
-        for base in [0, 5, 10, 20, FAR] {
-            log.append(&segment(base)).unwrap();
+        for base in [0, 5, 10, 20, OFFSET_BEYOND_31_BITS] {
+            log.append(&encode_segment(base)).unwrap();
             if base == 5 {
                 log.append(&filler).unwrap();
             }
@@ -270,7 +279,7 @@ fn a_restored_log_keeps_its_start_and_its_gaps_through_a_scan() {
             ..log.finish().unwrap().unwrap()
         }));
         assert_eq!(
-            (log.log_start(), offsets(&log)),
+            (log.log_start(), record_offsets(&log)),
             (offset(log_start), expected)
         );
     }

@@ -18,7 +18,7 @@ enum Step {
     Elect,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step_strategy() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => (1..5_usize).prop_map(|records| Step::Append { records }),
         2 => (0..30_u32).prop_map(|back| Step::Truncate { back }),
@@ -51,7 +51,7 @@ impl Model {
 
     /// The expected end offset of the leader epoch `epoch` (invariant R6, KIP-101). That is the base offset of the first batch with a later
     /// epoch, or the log end offset if there is no such batch.
-    fn end_of(&self, epoch: u16, latest: u16) -> i64 {
+    fn epoch_end_offset(&self, epoch: u16, latest: u16) -> i64 {
         let later = self.batches.iter().find(|(_, of, _)| *of > epoch);
         match later {
             Some((base, _, _)) if epoch < latest => *base,
@@ -64,7 +64,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn a_log_matches_its_model_under_random_appends_and_truncations(steps in prop::collection::vec(step(), 1..60)) {
+    fn a_log_matches_its_model_under_random_appends_and_truncations(steps in prop::collection::vec(step_strategy(), 1..60)) {
         let bench = start(Arc::new(SimDisk::new().mount()), Path::new("/data")).unwrap();
         let config = small_config();
         let mut log = bench.create(key(0), &config).unwrap();
@@ -104,7 +104,7 @@ proptest! {
         let latest = model.batches.last().map_or(0, |(_, epoch, _)| *epoch);
         for (_, of, _) in &model.batches {
             let found = log.view().end_offset_for(LeaderEpoch::from(*of)).unwrap();
-            prop_assert_eq!(found.end.get(), model.end_of(*of, latest));
+            prop_assert_eq!(found.end.get(), model.epoch_end_offset(*of, latest));
         }
     }
 }

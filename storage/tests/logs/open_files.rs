@@ -11,7 +11,9 @@ use ottla_storage::batch::BatchBuilder;
 use ottla_storage::fs::{Fs, StdFs};
 use ottla_storage::log::{FollowerAppendError, LogConfig, PartitionLog, SegmentConfig, WriteError};
 
-use crate::compaction::support::{clean_with, config, keyed, settle, tools};
+use crate::compaction::support::{
+    clean_with, cleaner_tools, commit_and_flush, config, keyed_batch,
+};
 use crate::support::*;
 
 const OPEN_FILES_MAX: usize = 6;
@@ -39,7 +41,7 @@ impl CrowdedDir {
         Self { bench, others }
     }
 
-    fn simulated(disk: &SimDisk) -> Self {
+    fn on_simulated_disk(disk: &SimDisk) -> Self {
         Self::new(Arc::new(disk.mount()), Path::new("/data"))
     }
 
@@ -61,10 +63,10 @@ fn open_segment_count(dir: &Path) -> usize {
 }
 
 /// Reads one batch at each offset of the log. Returns each read's `FileRange`, with a copy of its bytes for later comparison.
-fn hold_all(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
+fn read_range_at_each_offset(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
     let view = log.view();
     let hold = |at| {
-        let range = view.read(offset(at), limits(1)).unwrap();
+        let range = view.read(offset(at), read_limits(1)).unwrap();
         let bytes = range.read_to_vec().unwrap();
         (range, bytes)
     };
@@ -82,7 +84,11 @@ fn more_logs_than_descriptors_are_written_and_read_at_once() {
         assert!(open_segment_count(root.path()) <= OPEN_FILES_MAX);
         crowd.bench.dir.run_pending();
     }
-    let held: Vec<_> = crowd.others.iter().flat_map(hold_all).collect();
+    let held: Vec<_> = crowd
+        .others
+        .iter()
+        .flat_map(read_range_at_each_offset)
+        .collect();
     for (range, bytes) in &held {
         assert_eq!(&range.read_to_vec().unwrap(), bytes);
         assert!((1..=OPEN_FILES_MAX).contains(&open_segment_count(root.path())));
@@ -100,16 +106,16 @@ fn a_range_for_sendfile_keeps_its_descriptor() {
     let mut log = crowd.bench.create(key(0), &Arc::default()).unwrap();
     append_values(&mut log, epoch(1), &[&"x".repeat(64 << 10)]);
     crowd.bench.settle();
-    let range = log.view().read(offset(0), limits(1)).unwrap();
+    let range = log.view().read(offset(0), read_limits(1)).unwrap();
     crowd.evict_idle_files();
     assert!(range.file().unwrap().fd().is_some());
 }
 
 /// Invariant S7: a file must be synced through the same descriptor that wrote to it.
 #[test]
-fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
+fn an_unsynced_file_stays_open_so_that_a_sync_error_is_detected() {
     let disk = SimDisk::new();
-    let crowd = CrowdedDir::simulated(&disk);
+    let crowd = CrowdedDir::on_simulated_disk(&disk);
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     let written = append_many(&mut log, 1);
     crowd.evict_idle_files();
@@ -124,14 +130,14 @@ fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
 }
 
 #[test]
-fn at_the_limit_writers_are_slowed_and_refused_until_a_flush_has_ended() {
+fn at_the_open_file_limit_appends_to_closed_files_fail_until_a_flush() {
     let disk = SimDisk::new();
-    let mut crowd = CrowdedDir::simulated(&disk);
+    let mut crowd = CrowdedDir::on_simulated_disk(&disk);
     let (busy, waiting) = crowd.others.split_at_mut(OPEN_FILES_MAX);
     for log in busy.iter_mut() {
         append_many(log, 1);
     }
-    let records = placed_batch(offset(1), epoch(1), &["late"]);
+    let records = replicated_batch(offset(1), epoch(1), &["late"]);
     let late = &mut waiting[0];
     assert!(late.view().write_pause(1) > Duration::ZERO);
     assert!(matches!(
@@ -163,19 +169,19 @@ fn writers_are_not_slowed_while_the_disk_keeps_up() {
 }
 
 #[test]
-fn a_closed_file_that_finds_no_descriptor_is_not_taken_for_damaged() {
+fn failing_to_reopen_a_file_for_lack_of_descriptors_is_not_damage() {
     let disk = SimDisk::new();
-    let crowd = CrowdedDir::simulated(&disk);
+    let crowd = CrowdedDir::on_simulated_disk(&disk);
     let first = &crowd.others[0];
     disk.spend_descriptors(true);
-    first.view().read(offset(0), limits(1)).unwrap_err();
+    first.view().read(offset(0), read_limits(1)).unwrap_err();
     disk.spend_descriptors(false);
     assert!(!first.view().is_suspect());
     assert_eq!(contents(first).len(), 1);
 }
 
 #[test]
-fn another_file_under_the_name_of_a_closed_one_is_damage() {
+fn a_segment_file_replaced_while_closed_counts_as_damaged() {
     let root = tempfile::tempdir().unwrap();
     let crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     let path = root.path().join(format!("{TOPIC}-1/{:020}.log", 0));
@@ -183,15 +189,15 @@ fn another_file_under_the_name_of_a_closed_one_is_damage() {
     std::fs::copy(&path, &copy).unwrap();
     std::fs::rename(&copy, &path).unwrap();
     let view = crowd.others[0].view();
-    view.read(offset(0), limits(1)).unwrap_err();
+    view.read(offset(0), read_limits(1)).unwrap_err();
     assert!(view.is_suspect());
 }
 
 /// Invariant S5: the bytes of a `FileRange` do not change, even if its file is closed and then renamed or deleted.
 #[test]
-fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
+fn file_ranges_stay_readable_after_their_closed_file_is_replaced_or_deleted() {
     type Change = fn(PartitionLog, &Bench) -> Option<PartitionLog>;
-    fn write_anew(log: &mut PartitionLog, bench: &Bench) {
+    fn append_in_next_epoch(log: &mut PartitionLog, bench: &Bench) {
         for _ in 0..20 {
             bench.dir.run_pending();
             append_values(log, epoch(2), &["another history"]);
@@ -205,17 +211,17 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
         }),
         ("truncation", |mut log, bench| {
             log.truncate_to(offset(0), arrival().now).unwrap();
-            write_anew(&mut log, bench);
+            append_in_next_epoch(&mut log, bench);
             Some(log)
         }),
         ("setting aside", |mut log, bench| {
             log.truncate_and_set_aside(offset(2), arrival().now)
                 .unwrap();
-            write_anew(&mut log, bench);
+            append_in_next_epoch(&mut log, bench);
             Some(log)
         }),
         ("compaction", |mut log, bench| {
-            let report = clean_with(&mut log, bench, &tools(), |_, _, _| {}).unwrap();
+            let report = clean_with(&mut log, bench, &cleaner_tools(), |_, _, _| {}).unwrap();
             assert!(report.records_dropped > 0);
             Some(log)
         }),
@@ -238,16 +244,16 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
         ..LogConfig::clone(&config())
     });
     for (name, change) in changes {
-        let crowd = CrowdedDir::simulated(&SimDisk::new());
+        let crowd = CrowdedDir::on_simulated_disk(&SimDisk::new());
         let mut log = crowd.bench.create(key(0), &config).unwrap();
         for round in 0..12 {
             let value = format!("value {round}");
-            let batch = keyed(BatchBuilder::new(), &[("a", Some(&value))], 1_000_000);
+            let batch = keyed_batch(BatchBuilder::new(), &[("a", Some(&value))], 1_000_000);
             append(&mut log, epoch(1), batch).unwrap();
             crowd.bench.dir.run_pending();
         }
-        settle(&mut log, &crowd.bench);
-        let held = hold_all(&log);
+        commit_and_flush(&mut log, &crowd.bench);
+        let held = read_range_at_each_offset(&log);
         crowd.evict_idle_files();
         let log = change(log, &crowd.bench);
         crowd.bench.settle();
@@ -267,7 +273,7 @@ const FIRST_SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
 fn truncated_log_with_reader(crowd: &CrowdedDir) -> (PartitionLog, FileRange) {
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
-    let range = log.view().read(offset(0), limits(1)).unwrap();
+    let range = log.view().read(offset(0), read_limits(1)).unwrap();
     log.truncate_to(offset(1), arrival().now).unwrap();
     crowd.bench.dir.run_pending();
     (log, range)
@@ -284,7 +290,7 @@ fn assert_flushes(log: &mut PartitionLog, bench: &Bench) {
 #[test]
 fn a_truncated_file_is_shortened_even_after_its_segment_is_deleted() {
     let disk = SimDisk::new();
-    let crowd = CrowdedDir::simulated(&disk);
+    let crowd = CrowdedDir::on_simulated_disk(&disk);
     let (mut log, range) = truncated_log_with_reader(&crowd);
     let kept = range.read_to_vec().unwrap();
     log.truncate_to(offset(0), arrival().now).unwrap();
@@ -300,7 +306,7 @@ fn a_truncated_file_is_shortened_even_after_its_segment_is_deleted() {
 fn a_pending_truncation_of_a_missing_file_does_not_block_flushes() {
     for leaves_the_log in [false, true] {
         let disk = SimDisk::new();
-        let crowd = CrowdedDir::simulated(&disk);
+        let crowd = CrowdedDir::on_simulated_disk(&disk);
         let (mut log, range) = truncated_log_with_reader(&crowd);
         drop(range);
         crowd.evict_idle_files();
@@ -317,7 +323,7 @@ fn a_pending_truncation_of_a_missing_file_does_not_block_flushes() {
 #[test]
 fn a_file_lost_during_a_truncation_leaves_the_directory_online() {
     let disk = SimDisk::new();
-    let crowd = CrowdedDir::simulated(&disk);
+    let crowd = CrowdedDir::on_simulated_disk(&disk);
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
     crowd.bench.settle();
@@ -352,9 +358,9 @@ fn more_logs_than_descriptors_are_truncated_at_once() {
 
 #[test]
 fn deleted_logs_with_unsynced_writes_make_room_for_other_writers() {
-    let CrowdedDir { bench, others } = CrowdedDir::simulated(&SimDisk::new());
+    let CrowdedDir { bench, others } = CrowdedDir::on_simulated_disk(&SimDisk::new());
     for mut log in others {
-        let records = placed_batch(offset(1), epoch(1), &["unsynced"]);
+        let records = replicated_batch(offset(1), epoch(1), &["unsynced"]);
         log.append_as_follower(&records, arrival().now).unwrap();
         let done = Box::new(Result::unwrap);
         bench.dir.delete(log.key(), Some(log), Duration::ZERO, done);
@@ -363,7 +369,7 @@ fn deleted_logs_with_unsynced_writes_make_room_for_other_writers() {
 }
 
 #[test]
-fn a_small_log_among_many_is_closed_and_recovered_without_more_files() {
+fn a_small_log_among_many_gets_no_index_or_snapshot_files() {
     let disk = SimDisk::new();
     let config = small_config();
     let start = || {
@@ -424,7 +430,7 @@ fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
         log
     };
     let logs: Vec<_> = (0..40).map(create).collect();
-    let held: Vec<_> = logs.iter().flat_map(hold_all).collect();
+    let held: Vec<_> = logs.iter().flat_map(read_range_at_each_offset).collect();
     for log in logs {
         let done = Box::new(Result::unwrap);
         bench.dir.delete(log.key(), Some(log), Duration::ZERO, done);
@@ -451,7 +457,7 @@ fn a_closed_log_holds_no_descriptor() {
 }
 
 #[test]
-fn a_lower_limit_applies_to_a_running_directory() {
+fn the_open_file_limit_can_be_lowered_at_run_time() {
     let root = tempfile::tempdir().unwrap();
     let mut crowd = CrowdedDir::new(Arc::new(StdFs), root.path());
     let files = crowd.bench.dir.segment_files();

@@ -13,7 +13,7 @@ use crate::support::*;
 
 const DATA: &str = "/data";
 
-fn file(name: &str) -> PathBuf {
+fn path_in_log_dir(name: &str) -> PathBuf {
     Path::new(DATA).join(format!("{TOPIC}-0")).join(name)
 }
 
@@ -32,7 +32,7 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     let flushed = log.flushed_end().get();
     let base = log.view().active_base();
     let name = format!("{:020}.log", base.get());
-    let synced = disk.read(&file(&name)).unwrap().len();
+    let synced = disk.read(&path_in_log_dir(&name)).unwrap().len();
     append_many(&mut log, 3);
     append(
         &mut log,
@@ -43,7 +43,7 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     let expected = contents(&log);
     assert_eq!(log.view().active_base(), base, "all of it in one segment");
     disk.kill();
-    let whole = disk.read(&file(&name)).unwrap();
+    let whole = disk.read(&path_in_log_dir(&name)).unwrap();
     for cut in synced..=whole.len() {
         for filler in [None, Some(0_u8), Some(0xa5)] {
             let copy = disk.fork();
@@ -51,7 +51,7 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
             if let Some(filler) = filler {
                 bytes.resize(whole.len(), filler);
             }
-            copy.plant(&file(&name), bytes);
+            copy.plant(&path_in_log_dir(&name), bytes);
             let bench = start(Arc::new(copy.mount()), Path::new(DATA)).unwrap();
             assert!(matches!(
                 bench.create(key(0), &config),
@@ -83,8 +83,8 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
 /// A log whose tail recovery cuts off is *in doubt*: it may lack acknowledged records. Regression: a damaged last record was mistaken for
 /// an unfinished write. The replica then counted as complete, and became the leader without a comparison with other replicas.
 #[test]
-fn a_log_that_may_have_been_longer_stays_in_doubt() {
-    type Harm = fn(&mut Vec<u8>, usize);
+fn a_log_with_a_damaged_tail_stays_marked_as_possibly_incomplete() {
+    type Corruption = fn(&mut Vec<u8>, usize);
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     bench.dir.store_doubts();
@@ -99,7 +99,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
     let journal = Path::new(DATA).join("partition-journal");
     let outdated = disk.read(&journal).unwrap();
     append_many(&mut log, 16);
-    let segment = file(&format!("{:020}.log", log.view().active_base().get()));
+    let segment = path_in_log_dir(&format!("{:020}.log", log.view().active_base().get()));
     let last = disk.read(&segment).unwrap().len();
     append_many(&mut log, 1);
     flush(&mut log);
@@ -115,7 +115,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
         restarted.dir.is_in_doubt(key(0))
     };
     assert!(!is_in_doubt(&disk.fork()));
-    let harms: [(&str, Harm); 8] = [
+    let harms: [(&str, Corruption); 8] = [
         ("a record", |bytes, last| bytes[last + 65] ^= 1),
         ("the length", |bytes, last| bytes[last + 10] ^= 1),
         ("the magic", |bytes, last| bytes[last + 16] ^= 1),
@@ -140,7 +140,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
 
 /// Invariant S8: indexes and producer snapshots are derived from the segments, so losing them changes no result of a read or a lookup.
 #[test]
-fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
+fn losing_indexes_or_producer_snapshots_changes_no_query_result() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -165,7 +165,7 @@ fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
             .collect();
         let reads: Vec<_> = (0..52)
             .map(|at| {
-                view.read(offset(at), limits(200))
+                view.read(offset(at), read_limits(200))
                     .unwrap()
                     .read_to_vec()
                     .unwrap()
@@ -196,14 +196,14 @@ fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
         for damage in ["gone", "empty", "odd", "noise"] {
             let copy = disk.fork();
             let fs: Arc<dyn Fs> = Arc::new(copy.mount());
-            for entry in fs.list(&file("")).unwrap() {
+            for entry in fs.list(&path_in_log_dir("")).unwrap() {
                 let Some((_, extension)) = entry.name.rsplit_once('.') else {
                     continue;
                 };
                 if !kinds.contains(&extension) {
                     continue;
                 }
-                let path = file(&entry.name);
+                let path = path_in_log_dir(&entry.name);
                 match damage {
                     "gone" => fs.remove(&path).unwrap(),
                     "empty" => copy.plant(&path, Vec::new()),
@@ -220,7 +220,7 @@ fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
 }
 
 /// A producer snapshot in Kafka's format, with `count` producers that have each sent one record.
-fn snapshot(count: i32) -> Vec<u8> {
+fn encode_producer_snapshot(count: i32) -> Vec<u8> {
     let mut body = count.to_be_bytes().to_vec();
     for id in 0..i64::from(count) {
         body.extend(id.to_be_bytes());
@@ -239,7 +239,7 @@ fn snapshot(count: i32) -> Vec<u8> {
 /// Regression: a log whose producer snapshot exceeded 64 MiB could not be opened. With 17 new producers per second, a snapshot reaches that
 /// size in a day. The test also checks that a damaged snapshot of that size is skipped.
 #[test]
-fn a_snapshot_may_be_of_any_size() {
+fn a_producer_snapshot_larger_than_64_mib_is_loaded() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -247,10 +247,13 @@ fn a_snapshot_may_be_of_any_size() {
     append(&mut log, epoch(1), producer_batch(5, 0, &["p"], 1_000_000)).unwrap();
     append_many(&mut log, 20);
     bench.close(log);
-    let newest = file(&format!("{:020}.snapshot", 21));
+    let newest = path_in_log_dir(&format!("{:020}.snapshot", 21));
     let many = 1_458_889;
     for (bytes, known) in [
-        (snapshot(many), usize::try_from(many).unwrap()),
+        (
+            encode_producer_snapshot(many),
+            usize::try_from(many).unwrap(),
+        ),
         (vec![0; (64 << 20) + 1], 1),
     ] {
         disk.plant(&newest, bytes.clone());
@@ -286,7 +289,7 @@ fn old_snapshots_do_not_pile_up() {
 }
 
 #[test]
-fn leftovers_of_a_crash_are_finished_or_removed() {
+fn opening_a_log_installs_swap_files_and_removes_temporary_files() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
@@ -296,16 +299,19 @@ fn leftovers_of_a_crash_are_finished_or_removed() {
     drop(bench);
     disk.kill();
     let first = "00000000000000000000.log";
-    let bytes = disk.read(&file(first)).unwrap();
+    let bytes = disk.read(&path_in_log_dir(first)).unwrap();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
-    fs.rename(&file(first), &file("00000000000000000000.log.swap"))
-        .unwrap();
+    fs.rename(
+        &path_in_log_dir(first),
+        &path_in_log_dir("00000000000000000000.log.swap"),
+    )
+    .unwrap();
     for name in [
         "00000000000000000011.log.deleted",
         "00000000000000000011.log.cleaned",
         "x.index.tmp",
     ] {
-        disk.plant(&file(name), bytes.clone());
+        disk.plant(&path_in_log_dir(name), bytes.clone());
     }
     let bench = start(fs, Path::new(DATA)).unwrap();
     let log = bench.create(key(0), &config).unwrap();
@@ -329,7 +335,7 @@ fn a_log_that_lost_synced_records_keeps_its_end_and_reports_their_offsets() {
     bench.settle();
     append_many(&mut log, 1);
     disk.kill();
-    let name = file("00000000000000000000.log");
+    let name = path_in_log_dir("00000000000000000000.log");
     let mut bytes = disk.read(&name).unwrap();
     bytes[100] ^= 1;
     disk.plant(&name, bytes);
@@ -410,9 +416,9 @@ fn a_clean_log_with_more_bytes_than_the_journal_says_is_scanned() {
     let mut expected = append_many(&mut log, 4);
     bench.close(log);
     disk.kill();
-    let name = file("00000000000000000000.log");
+    let name = path_in_log_dir("00000000000000000000.log");
     let mut bytes = disk.read(&name).unwrap();
-    bytes.extend(placed_batch(offset(4), epoch(1), &["late"]));
+    bytes.extend(replicated_batch(offset(4), epoch(1), &["late"]));
     bytes.extend([0; 40]);
     disk.plant(&name, bytes);
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
@@ -424,10 +430,10 @@ fn a_clean_log_with_more_bytes_than_the_journal_says_is_scanned() {
     assert_eq!(size, log.view().size_bytes());
 }
 
-const EPOCHS: &str = "leader-epoch-checkpoint";
+const EPOCH_CHECKPOINT_FILE: &str = "leader-epoch-checkpoint";
 
 /// Appends 17 records in each of the leader epochs 1 to 3, so that the epoch changes in mid-segment. Calls `each` after every append.
-fn append_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut PartitionLog)) {
+fn append_in_three_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut PartitionLog)) {
     for leader in 1..=3 {
         for _ in 0..17 {
             append_values(log, epoch(leader), &["a value of some length"]);
@@ -446,12 +452,12 @@ fn epoch_ends(log: &PartitionLog) -> Vec<Option<EpochEnd>> {
 /// Regression (invariant R6): a recovery scan that began in the middle of a leader epoch, other than the last epoch, recorded its starting
 /// point as that epoch's start offset. The previous epoch then seemed to end too late, so a diverged follower was not told to truncate.
 #[test]
-fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
+fn a_recovery_scan_keeps_the_start_offsets_of_leader_epochs() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
     let mut log = bench.create(key(0), &config).unwrap();
-    append_epochs(&mut log, |log| {
+    append_in_three_epochs(&mut log, |log| {
         log.request_flush();
         bench.dir.run_pending();
         let expected = epoch_ends(log);
@@ -467,26 +473,26 @@ fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
 
 /// Invariants S8 and R6: if `leader-epoch-checkpoint` is missing or damaged, the log rebuilds its leader epochs from the batch headers.
 #[test]
-fn epochs_that_were_lost_are_found_in_the_batches() {
+fn a_lost_leader_epoch_checkpoint_is_rebuilt_from_the_batches() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = small_config();
     let mut log = bench.create(key(0), &config).unwrap();
-    append_epochs(&mut log, |_| {});
+    append_in_three_epochs(&mut log, |_| {});
     let expected = epoch_ends(&log);
     log.request_flush();
     bench.dir.run_pending();
     let crashed = disk.fork();
     bench.close(log);
-    let written = disk.read(&file(EPOCHS));
+    let written = disk.read(&path_in_log_dir(EPOCH_CHECKPOINT_FILE));
     for (from, is_clean) in [(&disk, true), (&crashed, false)] {
         from.kill();
         for damage in [None, Some(Vec::new()), Some(b"noise".to_vec())] {
             let copy = from.fork();
             let fs: Arc<dyn Fs> = Arc::new(copy.mount());
             match damage.clone() {
-                None => fs.remove(&file(EPOCHS)).unwrap(),
-                Some(bytes) => copy.plant(&file(EPOCHS), bytes),
+                None => fs.remove(&path_in_log_dir(EPOCH_CHECKPOINT_FILE)).unwrap(),
+                Some(bytes) => copy.plant(&path_in_log_dir(EPOCH_CHECKPOINT_FILE), bytes),
             }
             let bench = start(fs, Path::new(DATA)).unwrap();
             bench.recover(&config);
@@ -495,7 +501,11 @@ fn epochs_that_were_lost_are_found_in_the_batches() {
             // The checkpoint is rewritten, so the next start need not rebuild the epochs again.
             bench.close(log);
             copy.kill();
-            assert_eq!(copy.read(&file(EPOCHS)), written, "{is_clean} {damage:?}");
+            assert_eq!(
+                copy.read(&path_in_log_dir(EPOCH_CHECKPOINT_FILE)),
+                written,
+                "{is_clean} {damage:?}"
+            );
         }
     }
 }
@@ -520,7 +530,9 @@ fn the_leader_epoch_checkpoint_is_replaced_atomically() {
         disk.call_off_crash();
         crashes += disk.counts().crashes;
         disk.kill();
-        let bytes = disk.read(&file("leader-epoch-checkpoint")).unwrap();
+        let bytes = disk
+            .read(&path_in_log_dir("leader-epoch-checkpoint"))
+            .unwrap();
         let text = String::from_utf8(bytes).unwrap();
         assert!(
             ["0\n2\n1 0\n2 30\n", "0\n3\n1 0\n2 30\n3 31\n"].contains(&&*text),
@@ -549,12 +561,12 @@ fn a_segment_with_offsets_beyond_31_bits_opens() {
     let mut expected = append_many(&mut log, 4);
     bench.close(log);
     disk.kill();
-    let name = file("00000000000000000000.log");
+    let name = path_in_log_dir("00000000000000000000.log");
     let mut bytes = disk.read(&name).unwrap();
     let far = i64::from(i32::MAX) + 10;
     for at in far..far + 4 {
         let base = ottla_storage::Offset::from_wire(at).unwrap();
-        bytes.extend(placed_batch(base, epoch(1), &["far"]));
+        bytes.extend(replicated_batch(base, epoch(1), &["far"]));
         expected.push((at, "far".to_owned()));
     }
     disk.plant(&name, bytes);
@@ -613,7 +625,7 @@ fn a_log_with_another_topic_id_is_refused() {
         disk.kill();
         let other = ottla_storage::LogId::new(uuid::Uuid::from_u128(0xdef));
         let text = ottla_storage::partition_metadata::encode(other);
-        disk.plant(&file("partition.metadata"), text.into_bytes());
+        disk.plant(&path_in_log_dir("partition.metadata"), text.into_bytes());
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
         bench.recover(&config);
         let refused = bench.create(key(0), &config).map(drop).unwrap_err();

@@ -22,7 +22,7 @@ fn recreated_topic_key() -> LogKey {
 
 /// Invariant S11: two logs take turns using the same directory name. A crash at any step of the renames loses no record.
 #[test]
-fn a_kept_log_survives_a_crash_at_every_step_of_a_rename() {
+fn a_closed_log_survives_a_crash_at_any_step_of_renaming_its_directory() {
     let config = small_config();
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();

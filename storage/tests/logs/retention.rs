@@ -20,7 +20,7 @@ fn write_time() -> WallMillis {
     WallMillis::from_millis(1_000_000)
 }
 
-fn config(retention: RetentionConfig) -> Arc<LogConfig> {
+fn config_with_retention(retention: RetentionConfig) -> Arc<LogConfig> {
     Arc::new(LogConfig {
         retention,
         ..(*small_config()).clone()
@@ -64,7 +64,7 @@ fn empty_segment_at(end: u32) -> (String, u64) {
 fn retention_deletes_whole_segments_up_to_the_high_watermark() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
     let mut log = bench
-        .create(key(0), &config(retention_by_size(2500)))
+        .create(key(0), &config_with_retention(retention_by_size(2500)))
         .unwrap();
     append_many(&mut log, 100);
     bench.dir.run_pending();
@@ -82,7 +82,7 @@ fn retention_deletes_whole_segments_up_to_the_high_watermark() {
 #[test]
 fn an_idle_log_expires_completely_and_keeps_its_end_offset() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
-    let config = config(retention_by_age(Duration::from_secs(100)));
+    let config = config_with_retention(retention_by_age(Duration::from_secs(100)));
     let mut log = bench.create(key(0), &config).unwrap();
     append_many(&mut log, 30);
     bench.dir.run_pending();
@@ -112,12 +112,12 @@ fn retention_bytes_0_keeps_nothing_and_1_keeps_the_last_segment() {
             is_enabled: true,
             ..CompactionConfig::default()
         },
-        ..(*config(retention_by_size(0))).clone()
+        ..(*config_with_retention(retention_by_size(0))).clone()
     };
     for (config, is_kept) in [
-        (config(retention_by_size(0)), false),
+        (config_with_retention(retention_by_size(0)), false),
         (Arc::new(compacted), false),
-        (config(retention_by_size(1)), true),
+        (config_with_retention(retention_by_size(1)), true),
     ] {
         let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
         let mut log = bench.create(key(0), &config).unwrap();
@@ -134,7 +134,7 @@ fn a_closed_log_expires_and_stays_closed() {
     for is_killed in [false, true] {
         let disk = SimDisk::new();
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
-        let config = config(retention_by_age(Duration::from_secs(100)));
+        let config = config_with_retention(retention_by_age(Duration::from_secs(100)));
         for partition in 0..3 {
             let mut log = bench.create(key(partition), &config).unwrap();
             append_many(&mut log, 30);
@@ -186,7 +186,7 @@ fn a_closed_log_expires_and_stays_closed() {
 /// log restarted at offset 0, below the offsets that consumers had committed.
 #[test]
 fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
-    let config = config(retention_by_age(Duration::from_secs(100)));
+    let config = config_with_retention(retention_by_age(Duration::from_secs(100)));
     let late = write_time().saturating_add(Duration::from_secs(101));
     for (is_open, is_begun_anew) in [(true, false), (false, false), (true, true)] {
         let disk = SimDisk::new();
@@ -228,7 +228,7 @@ fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
 /// Regression: a retention check that ran out of descriptors concluded that the log never expires.
 #[test]
 fn a_failed_retention_check_is_retried() {
-    let config = config(retention_by_age(Duration::from_secs(100)));
+    let config = config_with_retention(retention_by_age(Duration::from_secs(100)));
     let mut refused = 0;
     for opens in 0..40 {
         let disk = SimDisk::new();
@@ -267,7 +267,7 @@ fn a_failed_retention_check_is_retried() {
 /// discarded the flushed records.
 #[test]
 fn records_flushed_after_an_expired_segment_survive_a_power_failure() {
-    let config = config(retention_by_age(Duration::from_secs(100)));
+    let config = config_with_retention(retention_by_age(Duration::from_secs(100)));
     let late = write_time().saturating_add(Duration::from_secs(101));
     let mut crashes = 0;
     for (changes, seed) in (0..25).flat_map(|changes| (0..8).map(move |seed| (changes, seed))) {

@@ -16,19 +16,23 @@ use crate::support::*;
 
 const PRODUCER: i64 = 9;
 
-fn started(disk: &SimDisk) -> (Bench, PartitionLog) {
+fn start_and_open_log(disk: &SimDisk) -> (Bench, PartitionLog) {
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
     bench.recover(&small_config());
     let log = bench.create(key(0), &small_config()).unwrap();
     (bench, log)
 }
 
-fn reopened(bench: &Bench, log: PartitionLog) -> PartitionLog {
+fn close_and_reopen(bench: &Bench, log: PartitionLog) -> PartitionLog {
     bench.close(log);
     bench.create(key(0), &small_config()).unwrap()
 }
 
-fn send(log: &mut PartitionLog, id: i64, number: i32) -> Result<Prepared, PrepareError> {
+fn send_numbered_batch(
+    log: &mut PartitionLog,
+    id: i64,
+    number: i32,
+) -> Result<Prepared, PrepareError> {
     let batch = producer_batch(id, 2 * number, &["a", "b"], 1_000_000);
     append(log, epoch(1), batch).map(|(prepared, _)| prepared)
 }
@@ -39,8 +43,8 @@ fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
     let mut offsets = Vec::new();
     for number in 0..7 {
         offsets.push(log.log_end().get());
-        send(log, PRODUCER, number).unwrap();
-        send(log, PRODUCER + 1, number).unwrap();
+        send_numbered_batch(log, PRODUCER, number).unwrap();
+        send_numbered_batch(log, PRODUCER + 1, number).unwrap();
         append_many(log, 4);
         bench.dir.run_pending();
     }
@@ -49,8 +53,8 @@ fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
 
 /// Sends batch number `number` of `PRODUCER` again. Returns the original batch's base offset if the log detects the duplicate, or `None`
 /// if the log rejects the sequence number as out of order.
-fn retry(log: &mut PartitionLog, number: i32) -> Option<i64> {
-    match send(log, PRODUCER, number) {
+fn retry_numbered_batch(log: &mut PartitionLog, number: i32) -> Option<i64> {
+    match send_numbered_batch(log, PRODUCER, number) {
         Ok(Prepared::Duplicate { at }) => Some(at.base_offset.get()),
         Err(PrepareError::Producer(ProducerError::OutOfOrderSequence { .. })) => None,
         other => panic!("batch {number}: {other:?}"),
@@ -58,45 +62,49 @@ fn retry(log: &mut PartitionLog, number: i32) -> Option<i64> {
 }
 
 #[track_caller]
-fn assert_knows_last_five(log: &mut PartitionLog, offsets: &[i64]) {
+fn assert_last_five_are_deduplicated(log: &mut PartitionLog, offsets: &[i64]) {
     for (number, offset) in (0..).zip(offsets) {
         let is_recent = offsets.last_chunk::<5>().unwrap().contains(offset);
-        assert_eq!(retry(log, number), is_recent.then_some(*offset), "{number}");
+        assert_eq!(
+            retry_numbered_batch(log, number),
+            is_recent.then_some(*offset),
+            "{number}"
+        );
     }
 }
 
 /// Regression: after a restart, only a retry of a producer's last batch was recognised. Earlier batches were rejected as out of order, so
 /// the client bumped its producer epoch and wrote them again as duplicates.
 #[test]
-fn five_batches_are_recognised_after_a_stop_or_a_kill() {
+fn retries_of_the_last_five_batches_are_recognised_after_a_close_or_a_kill() {
     let disk = SimDisk::new();
-    let (bench, mut log) = started(&disk);
+    let (bench, mut log) = start_and_open_log(&disk);
     let offsets = write_seven_batches(&bench, &mut log);
-    assert_knows_last_five(&mut log, &offsets);
+    assert_last_five_are_deduplicated(&mut log, &offsets);
     let killed = disk.fork();
     killed.kill();
-    assert_knows_last_five(&mut started(&killed).1, &offsets);
-    assert_knows_last_five(&mut reopened(&bench, log), &offsets);
+    assert_last_five_are_deduplicated(&mut start_and_open_log(&killed).1, &offsets);
+    assert_last_five_are_deduplicated(&mut close_and_reopen(&bench, log), &offsets);
 }
 
 #[test]
-fn batches_after_the_snapshot_count_towards_the_five() {
-    let (bench, mut log) = started(&SimDisk::new());
+fn the_deduplication_window_spans_batches_before_and_after_a_snapshot() {
+    let (bench, mut log) = start_and_open_log(&SimDisk::new());
     let mut offsets = write_seven_batches(&bench, &mut log);
-    let mut log = reopened(&bench, log);
+    let mut log = close_and_reopen(&bench, log);
     offsets.push(log.log_end().get());
-    send(&mut log, PRODUCER, 7).unwrap();
-    assert_knows_last_five(&mut log, &offsets);
+    send_numbered_batch(&mut log, PRODUCER, 7).unwrap();
+    assert_last_five_are_deduplicated(&mut log, &offsets);
 }
 
 #[test]
 fn retries_are_recognised_after_a_truncation_and_an_election() {
-    let (bench, mut leader) = started(&SimDisk::new());
+    let (bench, mut leader) = start_and_open_log(&SimDisk::new());
     let offsets = write_seven_batches(&bench, &mut leader);
-    let (bench, mut log) = started(&SimDisk::new());
+    let (bench, mut log) = start_and_open_log(&SimDisk::new());
     let now = WallMillis::from_millis(1_000_000);
     while log.log_end() < leader.log_end() {
-        let range = leader.view().read(log.log_end(), limits(200)).unwrap();
+        let range = leader.view().read(log.log_end(), read_limits(200)).unwrap();
         let records = range.read_to_vec().unwrap();
         log.append_as_follower(&records, now).unwrap();
         bench.dir.run_pending();
@@ -104,29 +112,29 @@ fn retries_are_recognised_after_a_truncation_and_an_election() {
     let last = offset(offsets[6].try_into().unwrap());
     log.truncate_to(last, now).unwrap();
     bench.dir.run_pending();
-    assert_knows_last_five(&mut log, &offsets[..6]);
+    assert_last_five_are_deduplicated(&mut log, &offsets[..6]);
 }
 
 #[test]
 fn the_duplicate_search_stops_at_the_log_start() {
-    let (bench, mut log) = started(&SimDisk::new());
+    let (bench, mut log) = start_and_open_log(&SimDisk::new());
     let offsets = write_seven_batches(&bench, &mut log);
     log.advance_log_start(offset(offsets[4].try_into().unwrap()));
-    let mut log = reopened(&bench, log);
-    assert_eq!(retry(&mut log, 3), None);
-    assert_eq!(retry(&mut log, 4), Some(offsets[4]));
+    let mut log = close_and_reopen(&bench, log);
+    assert_eq!(retry_numbered_batch(&mut log, 3), None);
+    assert_eq!(retry_numbered_batch(&mut log, 4), Some(offsets[4]));
 }
 
 /// Invariant X3: a local producer's batch is never treated as a retry of a batch that a mirror copied from another cluster. The two
 /// clusters may have assigned the same producer id to different producers.
 #[test]
 fn x3_the_duplicate_search_ignores_mirrored_batches() {
-    let (bench, mut log) = started(&SimDisk::new());
-    send(&mut log, PRODUCER, 0).unwrap();
+    let (bench, mut log) = start_and_open_log(&SimDisk::new());
+    send_numbered_batch(&mut log, PRODUCER, 0).unwrap();
     log.forget_foreign_producers(2, 100);
     let own = |number: i32| producer_batch(PRODUCER, 2 * number, &["c", "d"], 1_000_000);
     append(&mut log, epoch(2), own(1)).unwrap();
-    let mut log = reopened(&bench, log);
+    let mut log = close_and_reopen(&bench, log);
     log.forget_foreign_producers(2, 100);
     let answer = append(&mut log, epoch(2), own(0));
     assert!(
@@ -145,11 +153,11 @@ fn is_duplicate(log: &mut PartitionLog, batch: &[u8]) -> bool {
 /// Regression: a producer's state expired based on its record timestamps instead of the time of the append. A batch with old timestamps was
 /// therefore stored twice if an expiry check ran between the first attempt and the retry.
 #[test]
-fn a_producer_expires_by_when_the_broker_saw_it() {
+fn producer_state_expires_by_append_time_not_by_record_timestamp() {
     let now = arrival().now.saturating_add(3 * DAY);
     for timestamp in [arrival().now, now.saturating_add(300 * DAY)] {
         let mut batch = producer_batch(PRODUCER, 0, &["a"], timestamp.as_millis());
-        let (_bench, mut leader) = started(&SimDisk::new());
+        let (_bench, mut leader) = start_and_open_log(&SimDisk::new());
         let mut policy = Policy::default();
         policy.timestamps.after_ms_max = i64::MAX;
         let mut group = leader.begin();
@@ -164,13 +172,13 @@ fn a_producer_expires_by_when_the_broker_saw_it() {
         leader.prepare(&mut group, request).unwrap();
         leader.write(&group).unwrap();
         leader.commit(group);
-        let (_bench, mut follower) = started(&SimDisk::new());
+        let (_bench, mut follower) = start_and_open_log(&SimDisk::new());
         follower.append_as_follower(&batch, now).unwrap();
         for mut log in [leader, follower] {
             assert_eq!(log.expire_producers(now.saturating_add(DAY / 2)), 0);
             assert_eq!(log.expire_producers(now.saturating_add(DAY)), 1);
         }
-        let (_bench, mut copy) = started(&SimDisk::new());
+        let (_bench, mut copy) = start_and_open_log(&SimDisk::new());
         copy.append_history(&batch, now).unwrap();
         assert_eq!(copy.expire_producers(now), usize::from(timestamp < now));
     }
@@ -179,7 +187,7 @@ fn a_producer_expires_by_when_the_broker_saw_it() {
 /// After a restart, a producer's last activity is estimated from file modification times. Simulated files have no modification time, so
 /// this test uses real files.
 #[test]
-fn an_old_batch_is_recognised_for_an_hour_after_a_restart() {
+fn a_retry_with_old_timestamps_is_recognised_for_an_hour_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let bench = start(Arc::new(StdFs), dir.path()).unwrap();
     let mut log = bench.create(key(0), &small_config()).unwrap();

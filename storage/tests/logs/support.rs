@@ -58,12 +58,12 @@ impl Clock for TestClock {
 
 /// Records the events that a data directory and its logs emit, for tests to inspect.
 #[derive(Debug, Default)]
-pub struct Events {
+pub struct EventRecorder {
     pub partition: Mutex<Vec<(LogKey, LogEvent)>>,
     pub directory: Mutex<Vec<DirectoryEvent>>,
 }
 
-impl LogEvents for Events {
+impl LogEvents for EventRecorder {
     fn partition(&self, key: LogKey, event: LogEvent) {
         self.partition.lock().unwrap().push((key, event));
     }
@@ -73,7 +73,7 @@ impl LogEvents for Events {
     }
 }
 
-impl Events {
+impl EventRecorder {
     pub fn of(&self, key: LogKey) -> Vec<LogEvent> {
         let events = self.partition.lock().unwrap();
         events
@@ -89,7 +89,7 @@ impl Events {
 pub struct Bench {
     pub dir: LogDir,
     pub clock: Arc<TestClock>,
-    pub events: Arc<Events>,
+    pub events: Arc<EventRecorder>,
     pub fs: Arc<dyn Fs>,
 }
 
@@ -110,7 +110,7 @@ pub fn start_with(
     change: impl FnOnce(&mut LogDirOptions),
 ) -> Result<Bench, StartError> {
     let clock = Arc::new(TestClock::default());
-    let events = Arc::new(Events::default());
+    let events = Arc::new(EventRecorder::default());
     let (for_dir, for_events) = (Arc::clone(&clock), Arc::clone(&events));
     let mut options = LogDirOptions::new(path.to_owned(), Arc::clone(&fs), for_dir, for_events, 1);
     options.new_id = DirectoryId::new(Uuid::from_u128(77));
@@ -191,7 +191,7 @@ pub fn epoch(raw: u16) -> LeaderEpoch {
 
 /// A batch as a producer sends it.
 pub fn batch(values: &[&str], timestamp: i64) -> Vec<u8> {
-    fill(BatchBuilder::new(), values, timestamp)
+    build_with_values(BatchBuilder::new(), values, timestamp)
 }
 
 /// A batch of an idempotent producer.
@@ -201,19 +201,19 @@ pub fn producer_batch(id: i64, sequence: i32, values: &[&str], timestamp: i64) -
         epoch: ProducerEpoch::ZERO,
         base_sequence: Sequence::from_wire(sequence),
     };
-    fill(BatchBuilder::new().producer(stamp), values, timestamp)
+    build_with_values(BatchBuilder::new().producer(stamp), values, timestamp)
 }
 
 /// Builds a batch that already has its base offset and leader epoch, as a follower receives it from the leader.
-pub fn placed_batch(base: Offset, epoch: LeaderEpoch, values: &[&str]) -> Vec<u8> {
-    fill(
+pub fn replicated_batch(base: Offset, epoch: LeaderEpoch, values: &[&str]) -> Vec<u8> {
+    build_with_values(
         BatchBuilder::new().base_offset(base).leader_epoch(epoch),
         values,
         1_000_000,
     )
 }
 
-fn fill(mut builder: BatchBuilder, values: &[&str], timestamp: i64) -> Vec<u8> {
+fn build_with_values(mut builder: BatchBuilder, values: &[&str], timestamp: i64) -> Vec<u8> {
     for value in values {
         let record = NewRecord {
             timestamp: WallMillis::from_millis(timestamp),
@@ -273,7 +273,7 @@ pub fn append_values(log: &mut PartitionLog, leader: LeaderEpoch, values: &[&str
     append(log, leader, batch(values, 1_000_000)).unwrap();
 }
 
-pub fn limits(bytes_max: u64) -> ReadLimits {
+pub fn read_limits(bytes_max: u64) -> ReadLimits {
     ReadLimits {
         bytes_max,
         upper_bound: Offset::MAX,
@@ -297,14 +297,14 @@ pub fn contents(log: &PartitionLog) -> Vec<(i64, String)> {
     let mut found = Vec::new();
     let mut at = view.log_start();
     while at < view.log_end() {
-        let range = view.read(at, limits(1 << 20)).unwrap();
+        let range = view.read(at, read_limits(1 << 20)).unwrap();
         assert!(!range.is_empty(), "nothing at {at} of {}", view.log_end());
         let bytes = range.read_to_vec().unwrap();
         for batch in Batches::new(&bytes) {
             let batch = batch.unwrap();
             assert!(batch.is_crc_valid());
             at = batch.header().next_offset();
-            found.extend(values(&batch, view.log_start()));
+            found.extend(offsets_and_values(&batch, view.log_start()));
         }
     }
     found
@@ -316,7 +316,7 @@ pub fn batch_epochs(log: &PartitionLog) -> Vec<(Offset, LeaderEpoch)> {
     let mut found = Vec::new();
     let mut at = view.log_start();
     while at < view.log_end() {
-        let range = view.read(at, limits(1 << 20)).unwrap();
+        let range = view.read(at, read_limits(1 << 20)).unwrap();
         let bytes = range.read_to_vec().unwrap();
         for batch in Batches::new(&bytes) {
             let header = *batch.unwrap().header();
@@ -327,7 +327,7 @@ pub fn batch_epochs(log: &PartitionLog) -> Vec<(Offset, LeaderEpoch)> {
     found
 }
 
-fn values(batch: &BatchView<'_>, from: Offset) -> Vec<(i64, String)> {
+fn offsets_and_values(batch: &BatchView<'_>, from: Offset) -> Vec<(i64, String)> {
     let set = batch.records(1 << 20).unwrap();
     set.iter()
         .map(Result::unwrap)

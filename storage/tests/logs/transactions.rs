@@ -14,8 +14,10 @@ use ottla_storage::producer_state::TxnVersion::{self, V1, V2};
 use ottla_storage::producer_state::{AppendOrigin, ProducerError, TxnContext};
 use ottla_storage::{Offset, ProducerEpoch, ProducerId, ReadLimits, Sequence};
 
-use crate::age::{Opens, roll, started_on};
-use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
+use crate::age::{OpenCountingFs, append_segments, start_with_log_on_fs};
+use crate::compaction::support::{
+    DATA, clean_with, cleaner_tools, commit_and_flush, config, file, keyed_batch, open,
+};
 use crate::support::*;
 
 /// A batch that a test appends for a producer: records, or a transaction marker.
@@ -42,7 +44,7 @@ fn append_step(
         epoch: ProducerEpoch::from_wire(epoch).unwrap(),
         base_sequence: Sequence::from_wire(sequence),
     };
-    let records = |builder| keyed(builder, &[(key, Some("value"))], 1_000_000);
+    let records = |builder| keyed_batch(builder, &[(key, Some("value"))], 1_000_000);
     let (bytes, origin, version, verified_from) = match step {
         Step::Data(epoch, sequence, version, from) => {
             let builder = BatchBuilder::new()
@@ -147,7 +149,7 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
 /// A reopened log does not know the offsets of its transaction markers. It must therefore reject a batch whose transaction was verified at
 /// an earlier log end offset, because a marker may have ended the transaction since.
 #[test]
-fn a_verification_does_not_outlast_a_reopening() {
+fn a_transaction_verified_before_the_log_was_reopened_is_refused() {
     let (_disk, bench, mut log) = open(&small_config());
     append_step(&mut log, 1, Step::Marker(5, 0, V1, false), "k").unwrap();
     bench.close(log);
@@ -189,7 +191,7 @@ fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
                 at,
                 ReadLimits {
                     upper_bound,
-                    ..limits(bytes_max)
+                    ..read_limits(bytes_max)
                 },
             )
             .unwrap();
@@ -215,12 +217,12 @@ fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
 
 /// Computes the expected results by scanning the batches and markers, without the transaction index. Returns the offsets of the committed
 /// records below the last stable offset, and the last stable offset itself.
-fn committed_by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
+fn scan_committed_offsets(log: &PartitionLog) -> (Vec<Offset>, Offset) {
     let (view, mut open, mut committed) = (log.view(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
     let mut at = view.log_start();
     while at < view.log_end() {
         let bytes = view
-            .read(at, limits(1 << 20))
+            .read(at, read_limits(1 << 20))
             .unwrap()
             .read_to_vec()
             .unwrap();
@@ -247,7 +249,7 @@ fn committed_by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
     (committed, stable)
 }
 
-fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
+fn append_random_batch_or_marker(log: &mut PartitionLog, rng: &mut Rng) {
     let id = rng.below(3) as i64;
     let known = log.producers().get(ProducerId::from_wire(id).unwrap());
     let sequence = known
@@ -289,7 +291,7 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
         let mut committed = log.log_end();
         for _ in 0..40 {
             log.note_high_watermark(log.log_end());
-            let (expected, stable) = committed_by_markers(&log);
+            let (expected, stable) = scan_committed_offsets(&log);
             let told = log.view().last_stable_offset(log.log_end());
             // The last stable offset is the log start if the first records of an open transaction were deleted.
             assert!(
@@ -327,7 +329,7 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
                     log = bench.create(key(0), &config).unwrap();
                 }
                 4 if is_compacted => {
-                    settle(&mut log, &bench);
+                    commit_and_flush(&mut log, &bench);
                     committed = log.log_end();
                     // A small offset map fills up early, so that the cleaning round stops in the middle of a segment.
                     let map_bytes = if rng.chance(50) { 256 } else { 1 << 16 };
@@ -336,14 +338,15 @@ fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
                         &bench,
                         &CleanTools {
                             map_bytes,
-                            ..tools()
+                            ..cleaner_tools()
                         },
                         |_, _, _| {},
                     );
                     cleaned += usize::from(report.is_ok());
                 }
                 5 => bench.dir.run_pending(),
-                _ => (0..=rng.below(6)).for_each(|_| append_any(&mut log, &mut rng)),
+                _ => (0..=rng.below(6))
+                    .for_each(|_| append_random_batch_or_marker(&mut log, &mut rng)),
             }
         }
         if has_cheap_rolls {
@@ -374,7 +377,7 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
 /// Invariant S8: aborted transactions are still known after a restart. Regression: the I/O job of one roll ran out of descriptors, and was
 /// retried after the job of the next roll. The retry deleted the `has-aborted-transactions` file, so consumers received an aborted record.
 #[test]
-fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
+fn s8_aborted_transactions_survive_roll_jobs_that_finish_out_of_order() {
     let (disk, config) = (SimDisk::new(), config());
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &config).unwrap();
@@ -432,12 +435,12 @@ fn markers_and_aborted_batches_do_not_count_as_unread_records() {
 #[test]
 fn a_roll_reads_no_transaction_index_of_an_older_segment() {
     let disk = SimDisk::new();
-    let opens = Opens::of(&disk, ".txnindex");
-    let (bench, mut log) = started_on(opens.clone(), true);
+    let opens = OpenCountingFs::of(&disk, ".txnindex");
+    let (bench, mut log) = start_with_log_on_fs(opens.clone(), true);
     append_step(&mut log, 1, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
     append_step(&mut log, 1, Step::Marker(0, 0, V1, false), "k").unwrap();
     let [_, early, _, late] = [40, 5, 40, 5].map(|count| {
-        roll(&bench, &mut log, count);
+        append_segments(&bench, &mut log, count);
         opens.take()
     });
     assert_eq!(early, late);
@@ -462,7 +465,7 @@ fn short_retention_config() -> Arc<LogConfig> {
 /// had skipped, which deleted the `has-aborted-transactions` file before the new log start offset was durable. After a power failure, the
 /// aborted record was back in the log and looked committed.
 #[test]
-fn r7_a_power_cut_during_retention_forgets_no_abort_and_no_producer() {
+fn r7_aborts_and_producer_state_survive_a_power_failure_during_retention() {
     const PRODUCERS: usize = 150;
     let config = short_retention_config();
     let started = |disk: &SimDisk| {

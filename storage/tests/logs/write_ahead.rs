@@ -18,9 +18,9 @@ use crate::support::*;
 mod power;
 
 const DATA: &str = "/data";
-const FILE_BYTES: usize = 64 << 10;
+const WAL_FILE_BYTES: usize = 64 << 10;
 /// The number of records that each log has in its synced segment when a test begins.
-const SYNCED: u32 = 2;
+const SYNCED_RECORDS: u32 = 2;
 
 /// A data directory with the write-ahead log enabled. Its logs already have a synced segment, so their next small flushes go to
 /// the write-ahead log.
@@ -31,11 +31,11 @@ struct WalFixture {
     synced_segment: Vec<u8>,
 }
 
-fn tune(options: &mut LogDirOptions) {
-    options.tuning.write_ahead_file_bytes = FILE_BYTES as u64;
+fn use_small_wal_files(options: &mut LogDirOptions) {
+    options.tuning.write_ahead_file_bytes = WAL_FILE_BYTES as u64;
 }
 
-fn segment(partition: u32) -> PathBuf {
+fn first_segment_path(partition: u32) -> PathBuf {
     format!("{DATA}/{TOPIC}-{partition}/{:020}.log", 0).into()
 }
 
@@ -65,16 +65,17 @@ fn restart(disk: &SimDisk) -> (Bench, PartitionLog) {
     (bench, log)
 }
 
-/// The log's record values, without the first [`SYNCED`] records, which the fixture wrote.
-fn later_values(log: &PartitionLog) -> Vec<String> {
-    let records = contents(log).into_iter().skip(SYNCED as usize);
+/// The log's record values, without the first [`SYNCED_RECORDS`] records, which the fixture wrote.
+fn values_after_setup(log: &PartitionLog) -> Vec<String> {
+    let records = contents(log).into_iter().skip(SYNCED_RECORDS as usize);
     records.map(|(_, value)| value).collect()
 }
 
 impl WalFixture {
     fn with_logs(count: u32) -> Self {
         let disk = SimDisk::new();
-        let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), tune).unwrap();
+        let bench =
+            start_with(Arc::new(disk.mount()), Path::new(DATA), use_small_wal_files).unwrap();
         bench.dir.allow_write_ahead_log(true);
         let config = Arc::new(LogConfig::default());
         let logs = (0..count).map(|partition| bench.create(key(partition), &config).unwrap());
@@ -84,10 +85,10 @@ impl WalFixture {
             bench,
             synced_segment: Vec::new(),
         };
-        for _ in 0..SYNCED {
-            site.write("synced");
+        for _ in 0..SYNCED_RECORDS {
+            site.append_and_flush("synced");
         }
-        site.synced_segment = site.disk.read(&segment(0)).unwrap();
+        site.synced_segment = site.disk.read(&first_segment_path(0)).unwrap();
         site
     }
 
@@ -99,7 +100,7 @@ impl WalFixture {
     }
 
     /// Appends one record to each log and flushes all the logs. Returns the number of file syncs that this took.
-    fn write(&mut self, value: &str) -> u64 {
+    fn append_and_flush(&mut self, value: &str) -> u64 {
         let before = self.disk.counts().file_syncs;
         self.append(value);
         self.bench.dir.run_pending();
@@ -117,47 +118,47 @@ impl WalFixture {
 }
 
 /// Returns a disk after a power failure. Three flushed records of partition 0 are in the write-ahead log, but missing from the segment.
-fn after_power_failure() -> SimDisk {
+fn disk_needing_replay() -> SimDisk {
     let mut site = WalFixture::with_logs(1);
     for value in ["first", "second", "third"] {
-        site.write(value);
+        site.append_and_flush(value);
     }
     site.disk.crash(0);
-    site.disk.plant(&segment(0), site.synced_segment);
+    site.disk.plant(&first_segment_path(0), site.synced_segment);
     site.disk
 }
 
 #[test]
 fn small_appends_to_many_logs_share_one_sync_and_large_ones_are_written_once() {
     let mut site = WalFixture::with_logs(100);
-    assert_eq!(site.write("small"), 1);
+    assert_eq!(site.append_and_flush("small"), 1);
     assert!(site.wal_contains("small"));
     site.logs.truncate(3);
-    assert_eq!(site.write(&"large".repeat(20_000)), 3);
+    assert_eq!(site.append_and_flush(&"large".repeat(20_000)), 3);
     assert!(!site.wal_contains("large"));
 }
 
 #[test]
-fn a_start_at_any_level_replays_the_records_and_the_high_watermark() {
-    let disk = after_power_failure();
+fn startup_replays_records_and_high_watermark_even_with_the_wal_disabled() {
+    let disk = disk_needing_replay();
     assert!(!opens_in_earlier_releases(&disk));
     let (bench, log) = restart(&disk);
-    assert_eq!(later_values(&log), ["first", "second", "third"]);
+    assert_eq!(values_after_setup(&log), ["first", "second", "third"]);
     let state = bench.dir.log(key(0)).unwrap();
-    assert_eq!(state.high_watermark, offset(SYNCED + 2));
+    assert_eq!(state.high_watermark, offset(SYNCED_RECORDS + 2));
     assert!(!bench.dir.is_in_doubt(key(0)));
     assert!(wal_files(&disk).is_empty() && opens_in_earlier_releases(&disk));
 }
 
 #[test]
-fn the_files_are_bounded_in_size_and_in_age() {
+fn wal_files_are_bounded_in_size_and_in_age() {
     let mut site = WalFixture::with_logs(10);
     let mut syncs = 0;
     for _ in 0..200 {
-        syncs += site.write("recent");
+        syncs += site.append_and_flush("recent");
         let files = wal_files(&site.disk);
         let sizes = files.iter().map(|path| site.disk.read(path).unwrap().len());
-        assert!(sizes.sum::<usize>() <= FILE_BYTES);
+        assert!(sizes.sum::<usize>() <= WAL_FILE_BYTES);
     }
     assert!((220..300).contains(&syncs), "{syncs}");
     assert!(site.wal_contains("recent"));
@@ -166,7 +167,7 @@ fn the_files_are_bounded_in_size_and_in_age() {
 }
 
 #[test]
-fn a_clean_stop_and_a_lower_level_leave_a_directory_for_earlier_releases() {
+fn a_clean_stop_or_disabling_the_wal_lets_earlier_releases_open_the_directory() {
     let stop: fn(&mut WalFixture) = |site| {
         site.bench.close(site.logs.remove(0));
         site.bench.dir.stop(1).unwrap();
@@ -184,18 +185,18 @@ fn a_clean_stop_and_a_lower_level_leave_a_directory_for_earlier_releases() {
     };
     for end in [stop, stop_when_idle, lower] {
         let mut site = WalFixture::with_logs(1);
-        site.write("kept");
+        site.append_and_flush("kept");
         end(&mut site);
         site.disk.crash(0);
         assert!(wal_files(&site.disk).is_empty() && opens_in_earlier_releases(&site.disk));
-        assert_eq!(later_values(&restart(&site.disk).1), ["kept"]);
+        assert_eq!(values_after_setup(&restart(&site.disk).1), ["kept"]);
     }
 }
 
 #[test]
-fn a_purge_leaves_no_copy_even_if_a_shortage_delays_it() {
+fn a_purge_removes_wal_entries_that_a_failed_close_left_behind() {
     let mut site = WalFixture::with_logs(1);
-    site.write("secret");
+    site.append_and_flush("secret");
     site.disk.spend_descriptors(true);
     site.bench.dir.close(site.logs.remove(0), Box::new(drop));
     site.bench.dir.run_pending();
@@ -210,7 +211,7 @@ fn a_purge_leaves_no_copy_even_if_a_shortage_delays_it() {
 fn a_log_that_is_set_aside_keeps_its_flushed_records() {
     for seed in 0..10 {
         let mut site = WalFixture::with_logs(1);
-        site.write("kept");
+        site.append_and_flush("kept");
         let dir = &site.bench.dir;
         dir.set_aside(key(0), site.logs.pop(), Box::new(Result::unwrap));
         dir.run_pending();
@@ -224,10 +225,10 @@ fn a_log_that_is_set_aside_keeps_its_flushed_records() {
 /// Invariant S7: a failed sync takes the data directory offline, and the write-ahead file is kept. The test fails the sync of a write-ahead
 /// file, and the sync of a segment that has entries in a write-ahead file.
 #[test]
-fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
+fn after_a_failed_sync_no_flush_succeeds_and_the_wal_is_kept() {
     for is_retiring in [false, true] {
         let mut site = WalFixture::with_logs(1);
-        site.write("kept");
+        site.append_and_flush("kept");
         site.disk.fail_next_syncs(1);
         if is_retiring {
             site.bench.dir.allow_write_ahead_log(false);
@@ -240,7 +241,7 @@ fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
         }
         site.bench.settle();
         assert!(site.bench.dir.stop(1).is_err());
-        assert_eq!(site.logs[0].flushed_end(), offset(SYNCED + 1));
+        assert_eq!(site.logs[0].flushed_end(), offset(SYNCED_RECORDS + 1));
         assert!(site.wal_contains("kept"));
     }
 }
@@ -256,45 +257,45 @@ fn a_flush_succeeds_even_if_its_write_ahead_entry_does_not_fit() {
     site.disk.limit_space(None);
     site.bench.clock.advance(Duration::from_secs(2));
     site.bench.dir.run_pending();
-    site.write("asks for a file");
-    site.write("again");
+    site.append_and_flush("asks for a file");
+    site.append_and_flush("again");
     assert!(site.wal_contains("again"));
 }
 
 #[test]
-fn a_replay_that_finds_no_space_keeps_the_files() {
-    let disk = after_power_failure();
+fn a_replay_on_a_full_disk_fails_and_keeps_the_wal_files() {
+    let disk = disk_needing_replay();
     disk.limit_space(Some(0));
     let refused = start(Arc::new(disk.mount()), Path::new(DATA));
     assert!(matches!(refused, Err(StartError::Replay { .. })));
     disk.limit_space(None);
-    assert_eq!(later_values(&restart(&disk).1).len(), 3);
+    assert_eq!(values_after_setup(&restart(&disk).1).len(), 3);
 }
 
 /// Closing a log that has write-ahead entries removes all write-ahead files. Regression: the next flush then synced each log's segment,
 /// instead of creating a new write-ahead file and syncing that.
 #[test]
-fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
+fn a_flush_of_many_logs_creates_a_missing_wal_file_at_once() {
     let mut site = WalFixture::with_logs(100);
-    site.write("before");
+    site.append_and_flush("before");
     site.bench.close(site.logs.remove(0));
     assert!(wal_files(&site.disk).is_empty());
-    assert_eq!(site.write("after"), 2);
+    assert_eq!(site.append_and_flush("after"), 2);
 }
 
 /// Regression: the cleaner forced the removal of all write-ahead files if its log had any entries. That is unnecessary for entries of the
 /// active segment, which the cleaner does not modify.
 #[test]
-fn compacting_old_segments_needs_no_drain() {
+fn compaction_keeps_the_wal_entries_of_the_active_segment() {
     let mut site = WalFixture::with_logs(1);
     site.logs[0].set_config(compaction::config());
-    site.write(&"rolls".repeat(160));
-    site.write("active");
+    site.append_and_flush(&"rolls".repeat(160));
+    site.append_and_flush("active");
     assert!(site.wal_contains("active"));
     let log = &mut site.logs[0];
-    compaction::clean_with(log, &site.bench, &compaction::tools(), |_, _, _| {}).unwrap();
+    compaction::clean_with(log, &site.bench, &compaction::cleaner_tools(), |_, _, _| {}).unwrap();
     assert_ne!(
-        site.disk.read(&segment(0)),
+        site.disk.read(&first_segment_path(0)),
         Some(site.synced_segment.clone())
     );
     assert!(site.wal_contains("active"));
@@ -302,15 +303,15 @@ fn compacting_old_segments_needs_no_drain() {
 
 /// Under load, two write-ahead files exist at once: new entries go to the new file while the old file's segments are being synced.
 #[test]
-fn a_power_failure_with_two_files_loses_nothing() {
+fn a_power_failure_while_two_wal_files_exist_loses_nothing() {
     /// Copies of the disk taken while two write-ahead files existed. Each copy comes with the offset up to which the logs were flushed.
-    type Moments = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
+    type DiskSnapshots = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
     /// Appends to every log, and then queues itself as an I/O job. The flushes therefore interleave with the jobs that remove the old file.
     fn keep_writing(
         bench: Arc<Bench>,
         disk: SimDisk,
         mut logs: Vec<PartitionLog>,
-        moments: Moments,
+        moments: DiskSnapshots,
     ) {
         if wal_files(&disk).len() == 4 {
             let moment = (disk.fork(), logs[0].flushed_end());
@@ -329,7 +330,7 @@ fn a_power_failure_with_two_files_loses_nothing() {
     }
     let site = WalFixture::with_logs(70);
     let bench = Arc::new(site.bench);
-    let moments = Moments::default();
+    let moments = DiskSnapshots::default();
     keep_writing(bench.clone(), site.disk, site.logs, moments.clone());
     bench.dir.run_pending();
     let moments = moments.lock().unwrap();
@@ -348,47 +349,50 @@ fn a_power_failure_with_two_files_loses_nothing() {
 fn a_replay_may_use_the_space_of_the_ballast() {
     /// Lifts the disk's space limit once `.ballast`, the file that reserves emergency space, has been deleted. The simulated disk does not
     /// free the space of a removed file by itself.
-    fn free_with_ballast(disk: SimDisk) {
+    fn free_space_once_ballast_is_deleted(disk: SimDisk) {
         disk.clone().during_next_write(move || {
             if disk.read(&Path::new(DATA).join(".ballast")).is_some() {
-                free_with_ballast(disk);
+                free_space_once_ballast_is_deleted(disk);
             } else {
                 disk.limit_space(None);
             }
         });
     }
-    let disk = after_power_failure();
+    let disk = disk_needing_replay();
     disk.plant(&Path::new(DATA).join(".ballast"), vec![0; 1000]);
     disk.limit_space(Some(0));
-    free_with_ballast(disk.clone());
-    assert_eq!(later_values(&restart(&disk).1).len(), 3);
+    free_space_once_ballast_is_deleted(disk.clone());
+    assert_eq!(values_after_setup(&restart(&disk).1).len(), 3);
 }
 
 /// Invariant S10: a damaged write-ahead entry loses only its own batches, and their offsets are reported as lost.
 #[test]
 fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
-    let disk = after_power_failure();
+    let disk = disk_needing_replay();
     disk.corrupt(&wal_files(&disk)[1], |bytes| {
         let at = position_of("second", bytes).unwrap();
         bytes[at] ^= 1;
     });
     let (_bench, log) = restart(&disk);
-    let lost = offset(SYNCED + 1)..offset(SYNCED + 2);
+    let lost = offset(SYNCED_RECORDS + 1)..offset(SYNCED_RECORDS + 2);
     assert_eq!(log.view().holes().collect::<Vec<_>>(), [lost]);
-    assert_eq!(log.log_end(), offset(SYNCED + 3));
+    assert_eq!(log.log_end(), offset(SYNCED_RECORDS + 3));
 }
 
 /// Regression: if a segment file was missing, the replay discarded that segment's write-ahead entries, although they held the only
 /// remaining copy of some records.
 #[test]
-fn a_lost_segment_gets_the_records_of_its_entries_back() {
-    for lost in [segment(0).as_path(), segment(0).parent().unwrap()] {
-        let disk = after_power_failure();
+fn a_replay_restores_wal_records_into_a_missing_segment() {
+    for lost in [
+        first_segment_path(0).as_path(),
+        first_segment_path(0).parent().unwrap(),
+    ] {
+        let disk = disk_needing_replay();
         disk.lose(lost);
         let (_bench, log) = restart(&disk);
-        let hole = offset(0)..offset(SYNCED);
+        let hole = offset(0)..offset(SYNCED_RECORDS);
         assert_eq!(log.view().holes().collect::<Vec<_>>(), [hole]);
-        assert_eq!(log.log_end(), offset(SYNCED + 3));
+        assert_eq!(log.log_end(), offset(SYNCED_RECORDS + 3));
     }
 }
 
@@ -399,10 +403,10 @@ fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
     for seed in 0..10 {
         let mut site = WalFixture::with_logs(1);
         site.logs = vec![site.bench.create(key(1), &small_config()).unwrap()];
-        site.write("synced");
-        site.write("in an entry");
+        site.append_and_flush("synced");
+        site.append_and_flush("in an entry");
         site.disk.crash(seed);
-        site.disk.lose(&segment(1));
+        site.disk.lose(&first_segment_path(1));
         let state = restart(&site.disk).0.dir.log(key(1)).unwrap();
         assert_eq!(state.log_end, offset(2), "seed {seed}");
     }
@@ -411,29 +415,29 @@ fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
 #[test]
 fn a_replay_restores_no_expired_segment_even_with_an_outdated_journal() {
     let mut site = WalFixture::with_logs(1);
-    site.write("expired");
+    site.append_and_flush("expired");
     let journal = Path::new(DATA).join(journal::FILE_NAME);
     let outdated = site.disk.read(&journal).unwrap();
     let next_year = arrival().now.saturating_add(Duration::from_hours(365 * 24));
-    site.logs[0].apply_retention(next_year, offset(SYNCED + 1));
-    site.write("kept");
+    site.logs[0].apply_retention(next_year, offset(SYNCED_RECORDS + 1));
+    site.append_and_flush("kept");
     assert!(site.wal_contains("expired"));
     site.disk.kill();
     site.disk.plant(&journal, outdated);
-    let kept = (i64::from(SYNCED) + 1, "kept".to_owned());
+    let kept = (i64::from(SYNCED_RECORDS) + 1, "kept".to_owned());
     assert_eq!(contents(&restart(&site.disk).1), [kept]);
 }
 
 #[test]
-fn no_damage_to_a_file_loses_a_record_in_silence() {
-    let original = after_power_failure();
+fn wal_damage_that_loses_records_marks_the_log_as_possibly_incomplete() {
+    let original = disk_needing_replay();
     let [marker, file] = wal_files(&original).try_into().unwrap();
     let loses_records = |harm: &dyn Fn(&SimDisk)| {
         let disk = original.fork();
         harm(&disk);
         let (bench, log) = restart(&disk);
         let is_whole = log.view().holes().next().is_none()
-            && later_values(&log) == ["first", "second", "third"];
+            && values_after_setup(&log) == ["first", "second", "third"];
         assert!(is_whole || bench.dir.is_in_doubt(key(0)));
         !is_whole
     };
@@ -451,25 +455,25 @@ fn no_damage_to_a_file_loses_a_record_in_silence() {
 #[test]
 fn entries_are_replayed_even_if_the_journal_is_damaged() {
     let mut site = WalFixture::with_logs(1);
-    site.write("deleted");
-    site.write("kept");
-    site.logs[0].advance_log_start(offset(SYNCED + 1));
+    site.append_and_flush("deleted");
+    site.append_and_flush("kept");
+    site.logs[0].advance_log_start(offset(SYNCED_RECORDS + 1));
     site.bench.create(key(1), &small_config()).unwrap();
     site.bench.create(key(2), &small_config()).unwrap();
     site.disk.kill();
-    site.disk.plant(&segment(0), site.synced_segment);
+    site.disk.plant(&first_segment_path(0), site.synced_segment);
     let journal = Path::new(DATA).join(journal::FILE_NAME);
     site.disk.corrupt(&journal, |bytes| {
         let in_last_but_one_record = bytes.len() - 100;
         bytes[in_last_but_one_record] ^= 1;
     });
-    let kept = (i64::from(SYNCED) + 1, "kept".to_owned());
+    let kept = (i64::from(SYNCED_RECORDS) + 1, "kept".to_owned());
     assert_eq!(contents(&restart(&site.disk).1), [kept]);
 }
 
 #[test]
 fn offline_verification_requires_a_replay_first() {
-    let disk = after_power_failure();
+    let disk = disk_needing_replay();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     let findings = || {
         let mut paths = Vec::new();
@@ -482,5 +486,5 @@ fn offline_verification_requires_a_replay_first() {
     let file = wal_files(&disk).remove(1);
     disk.lose(&file);
     assert_eq!(findings().unwrap(), [file]);
-    assert_eq!(later_values(&restart(&disk).1).len(), 3);
+    assert_eq!(values_after_setup(&restart(&disk).1).len(), 3);
 }

@@ -18,27 +18,27 @@ use super::support::*;
 /// says that these offsets are already compacted.
 fn write_one_key_repeatedly(log: &mut PartitionLog, bench: &Bench) {
     for round in 0..40 {
-        put(log, &[("a", Some(&format!("value {round}")))]);
+        append_keyed(log, &[("a", Some(&format!("value {round}")))]);
     }
-    fill(log);
-    settle(log, bench);
+    fill_active_segment(log);
+    commit_and_flush(log, bench);
 }
 
-fn restarted(disk: &SimDisk) -> Bench {
+fn kill_and_restart(disk: &SimDisk) -> Bench {
     disk.kill();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     bench.recover(&config());
     bench
 }
 
-fn delete(bench: &Bench, log: PartitionLog) {
+fn delete_log(bench: &Bench, log: PartitionLog) {
     let done = Box::new(|result: Result<(), _>| result.unwrap());
     let delay = std::time::Duration::ZERO;
     bench.dir.delete(log.key(), Some(log), delay, done);
     bench.dir.run_pending();
 }
 
-fn checkpoint(disk: &SimDisk) -> String {
+fn read_cleaner_checkpoint(disk: &SimDisk) -> String {
     let text = disk.read(&Path::new(DATA).join("cleaner-offset-checkpoint"));
     String::from_utf8(text.unwrap()).unwrap()
 }
@@ -50,8 +50,8 @@ fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     let (disk, bench, mut log) = open(&config());
     write_one_key_repeatedly(&mut log, &bench);
     clean(&mut log, &bench);
-    delete(&bench, log);
-    assert_eq!(checkpoint(&disk), "0\n0\n");
+    delete_log(&bench, log);
+    assert_eq!(read_cleaner_checkpoint(&disk), "0\n0\n");
     let new = LogKey {
         log: LogId::new(Uuid::from_u128(0xdef)),
         partition: 0,
@@ -59,38 +59,41 @@ fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     let mut log = bench.create(new, &config()).unwrap();
     write_one_key_repeatedly(&mut log, &bench);
     drop((log, bench));
-    let bench = restarted(&disk);
+    let bench = kill_and_restart(&disk);
     let mut log = bench.create(new, &config()).unwrap();
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
-    assert_eq!(offsets_of(&records(&log), "a"), [39]);
+    assert_eq!(offsets_of_key(&records(&log), "a"), [39]);
 }
 
 /// A replica that is reassigned to another broker and back gets a new log with the same `LogKey`. The cleaner's checkpoint for the deleted
 /// log must not apply to the new log.
 #[test]
-fn a_replica_that_returns_is_compacted_from_its_start() {
+fn a_log_recreated_with_the_same_key_is_compacted_from_its_start() {
     let (_disk, bench, mut log) = open(&config());
     write_one_key_repeatedly(&mut log, &bench);
     clean(&mut log, &bench);
-    delete(&bench, log);
+    delete_log(&bench, log);
     let mut log = bench.create(key(0), &config()).unwrap();
     write_one_key_repeatedly(&mut log, &bench);
     clean(&mut log, &bench);
-    assert_eq!(offsets_of(&records(&log), "a"), [39]);
+    assert_eq!(offsets_of_key(&records(&log), "a"), [39]);
 }
 
 /// At startup, the cleaner's checkpoint drops the entry of any log that the partition journal does not list, such as a log that was lost.
 #[test]
-fn the_entry_of_an_unknown_log_is_dropped() {
+fn the_checkpoint_entry_of_an_unknown_log_is_dropped_at_startup() {
     let (disk, bench, log) = open(&config());
     bench.close(log);
     drop(bench);
     let path = Path::new(DATA).join("cleaner-offset-checkpoint");
     let text = format!("0\n2\n{TOPIC} 0 0\n{TOPIC} 1 30\n");
     disk.plant(&path, text.into_bytes());
-    drop(restarted(&disk));
-    assert_eq!(checkpoint(&disk), format!("0\n1\n{TOPIC} 0 0\n"));
+    drop(kill_and_restart(&disk));
+    assert_eq!(
+        read_cleaner_checkpoint(&disk),
+        format!("0\n1\n{TOPIC} 0 0\n")
+    );
 }
 
 /// Regression: a truncation updates the partition journal before the cleaner's checkpoint. A crash between the two updates left the
@@ -106,20 +109,20 @@ fn a_crash_during_truncation_marks_no_dirty_range_as_clean() {
         let _ = log.truncate_to(offset(10), arrival().now);
         bench.dir.run_pending();
         drop((log, bench));
-        let bench = restarted(&disk);
+        let bench = kill_and_restart(&disk);
         let mut log = bench.create(key(0), &config()).unwrap();
         cuts += u32::from(log.log_end() < cleaned_up_to);
         for _ in 0..5 {
-            put(&mut log, &[("a", Some("again"))]);
+            append_keyed(&mut log, &[("a", Some("again"))]);
         }
         let last = log.log_end().get() - 1;
         while log.log_end() <= cleaned_up_to {
-            fill(&mut log);
+            fill_active_segment(&mut log);
         }
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         clean(&mut log, &bench);
-        let found = offsets_of(&records(&log), "a");
+        let found = offsets_of_key(&records(&log), "a");
         assert_eq!(found, [last], "{changes} changes");
     }
     assert!(cuts > 5, "{cuts} of them cut what was clean");

@@ -57,7 +57,7 @@ fn start_cleaner(bench: Bench) -> RunningCleaner {
 impl RunningCleaner {
     /// Answers the cleaner's requests to `logs` and runs the directory's I/O jobs, as a broker would, until `is_done` returns true. Returns
     /// false if that has not happened after about 20 seconds.
-    fn serve(
+    fn serve_cleaner_until(
         &self,
         logs: &mut [&mut PartitionLog],
         is_done: impl Fn(&CleanerCounters) -> bool,
@@ -100,27 +100,27 @@ fn a_log_too_large_to_copy_does_not_starve_the_others() {
     let mut second = bench.create(key(1), &config()).unwrap();
     for log in [&mut first, &mut second] {
         for round in 0..20 {
-            put(log, &[("a", Some(&format!("value {round}")))]);
+            append_keyed(log, &[("a", Some(&format!("value {round}")))]);
         }
-        fill(log);
-        settle(log, &bench);
+        fill_active_segment(log);
+        commit_and_flush(log, &bench);
     }
     // Clean part of the second log, so that the first log is the dirtiest.
     clean(&mut second, &bench);
-    put(&mut second, &[("a", Some("last"))]);
+    append_keyed(&mut second, &[("a", Some("last"))]);
     let last = second.log_end().get() - 1;
-    fill(&mut second);
-    settle(&mut second, &bench);
+    fill_active_segment(&mut second);
+    commit_and_flush(&mut second, &bench);
     disk.limit_space(Some(2 * BALLAST_BYTES + 5000));
     let writes = disk.counts().writes;
-    let refused = clean_with(&mut first, &bench, &tools(), |_, _, _| {}).unwrap_err();
+    let refused = clean_with(&mut first, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::DiskFull), "{refused}");
     assert_eq!(disk.counts().writes, writes, "nothing is begun");
 
     let running = start_cleaner(bench);
     let mut logs = [&mut first, &mut second];
-    assert!(running.serve(&mut logs, |counters| counters.rounds() > 0));
-    assert_eq!(offsets_of(&records(&second), "a"), [last]);
+    assert!(running.serve_cleaner_until(&mut logs, |counters| counters.rounds() > 0));
+    assert_eq!(offsets_of_key(&records(&second), "a"), [last]);
     assert!(!running.dir.is_disk_full());
     running.cleaner.stop();
 }
@@ -130,10 +130,10 @@ fn the_cleaner_skips_a_full_disk() {
     let (disk, bench) = open_with_ballast();
     let mut log = bench.create(key(0), &config()).unwrap();
     for _ in 0..40 {
-        put(&mut log, &[("a", Some("value"))]);
+        append_keyed(&mut log, &[("a", Some("value"))]);
     }
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     disk.limit_space(Some(0));
     // A failed write makes the directory notice that its disk is full.
     assert!(bench.create(key(1), &config()).is_err());
@@ -183,17 +183,17 @@ fn a_hung_disk_does_not_block_the_cleaner() {
     for goes_offline in [false, true] {
         let (_disk, bench, mut log) = open(&config());
         for round in 0..40 {
-            put(&mut log, &[("a", Some(&format!("value {round}")))]);
+            append_keyed(&mut log, &[("a", Some(&format!("value {round}")))]);
         }
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         let mut hanging = HungDisk {
             log: &mut log,
             bench: &bench,
             pauses: 0,
             goes_offline,
         };
-        let result = compacted(&bench, key(0)).clean(&tools(), &mut hanging);
+        let result = compacted_log(&bench, key(0)).clean(&cleaner_tools(), &mut hanging);
         assert!(matches!(result, Err(CleanError::Aborted)), "{result:?}");
         if goes_offline {
             assert!(hanging.pauses <= 2, "{} pauses", hanging.pauses);
@@ -201,7 +201,7 @@ fn a_hung_disk_does_not_block_the_cleaner() {
             // The disk recovers and the pending renames complete. The next cleaning round compacts the rest of the log.
             bench.dir.run_pending();
             clean(&mut log, &bench);
-            assert_eq!(offsets_of(&records(&log), "a"), [39]);
+            assert_eq!(offsets_of_key(&records(&log), "a"), [39]);
         }
     }
 }

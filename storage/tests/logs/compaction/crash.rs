@@ -16,7 +16,7 @@ use super::support::*;
 /// Invariant S6: after a power failure or a process kill at any disk operation of the cleaner, the log still has the latest value of each
 /// key. Every record in the recovered log was also in the log before the crash.
 #[test]
-fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
+fn a_crash_at_any_step_of_cleaning_keeps_each_keys_latest_value() {
     // A larger segment size makes the cleaner merge small segments, so that one compacted segment replaces several files.
     let larger = SegmentConfig {
         bytes: 3000,
@@ -33,20 +33,20 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
                 let (disk, bench, mut log) = open(&config());
                 for round in 0..30 {
                     let value = format!("value {round}");
-                    put(
+                    append_keyed(
                         &mut log,
                         &[("a", Some(&value)), ("b", Some(&value)), ("c", Some("x"))],
                     );
                 }
-                put(&mut log, &[("c", None), ("d", Some("once"))]);
-                fill(&mut log);
-                fill(&mut log);
-                settle(&mut log, &bench);
+                append_keyed(&mut log, &[("c", None), ("d", Some("once"))]);
+                fill_active_segment(&mut log);
+                fill_active_segment(&mut log);
+                commit_and_flush(&mut log, &bench);
                 let before = records(&log);
                 let end = log.log_end();
                 log.set_config(larger.clone());
                 disk.crash_in(changes, seed * 1000 + changes);
-                let result = clean_with(&mut log, &bench, &tools(), |_, _, _| {});
+                let result = clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {});
                 let is_over = result.is_ok() && bench.dir.failure().is_none();
                 if is_kill || is_over {
                     disk.kill();
@@ -58,7 +58,7 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
                 let after = records(&log);
                 let at = format!("{changes} changes, seed {seed}, {:?}", bench.files());
                 assert_eq!(log.log_end(), end, "{at}");
-                assert_eq!(latest(&after), latest(&before), "{at}");
+                assert_eq!(latest_values(&after), latest_values(&before), "{at}");
                 assert!(after.iter().all(|found| before.contains(found)), "{at}");
                 let odd = |name: &String| {
                     [".swap", ".cleaned", ".tmp", ".deleted"]
@@ -67,11 +67,11 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
                 };
                 assert!(!bench.files().iter().any(odd), "{at}");
                 // The next round completes the interrupted work.
-                fill(&mut log);
-                settle(&mut log, &bench);
+                fill_active_segment(&mut log);
+                commit_and_flush(&mut log, &bench);
                 clean(&mut log, &bench);
                 let cleaned = records(&log);
-                assert_eq!(offsets_of(&cleaned, "a").len(), 1, "{at}");
+                assert_eq!(offsets_of_key(&cleaned, "a").len(), 1, "{at}");
                 steps += 1;
                 if is_over {
                     assert!(changes > 15, "a round changes the disk more often");
@@ -86,7 +86,7 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
 /// The expected contents of the log without compaction. For each key, the real log must have the same latest value as `appended`.
 #[derive(Debug, Default)]
 struct Model {
-    appended: Vec<Found>,
+    appended: Vec<StoredRecord>,
     flushed: i64,
 }
 
@@ -100,15 +100,15 @@ impl Model {
         );
         self.appended.retain(|found| found.offset < end);
         let found = records(log);
-        assert_eq!(latest(&found), latest(&self.appended), "{at}");
-        let is_known = |found: &Found| self.appended.contains(found);
+        assert_eq!(latest_values(&found), latest_values(&self.appended), "{at}");
+        let is_known = |found: &StoredRecord| self.appended.contains(found);
         assert!(found.iter().all(is_known), "{at}");
         self.flushed = self.flushed.max(log.flushed_end().get());
     }
 }
 
 /// Simulates one run of the broker. It recovers the log, then appends, compacts and reopens at random, and ends without a clean shutdown.
-fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
+fn run_random_operations_until_crash(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = Arc::new(LogConfig {
         compaction: CompactionConfig {
@@ -127,20 +127,20 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
                 let base = log.log_end().get();
                 let new: Vec<_> = (base..)
                     .take(usize::try_from(count).unwrap())
-                    .map(|offset| Found {
+                    .map(|offset| StoredRecord {
                         offset,
                         key: Some(format!("key {}", rng.below(12))),
                         value: rng.chance(80).then(|| format!("value {offset}")),
                     })
                     .collect();
-                let of: Vec<Keyed<'_>> = new
+                let of: Vec<KeyValue<'_>> = new
                     .iter()
                     .map(|found| (found.key.as_deref().unwrap(), found.value.as_deref()))
                     .collect();
-                put(&mut log, &of);
+                append_keyed(&mut log, &of);
                 model.appended.extend(new);
             }
-            6 => settle(&mut log, &bench),
+            6 => commit_and_flush(&mut log, &bench),
             7 => bench.clock.advance(Duration::from_secs(rng.below(100))),
             8 if rng.chance(30) => {
                 bench.close(log);
@@ -149,7 +149,7 @@ fn run_one_process(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
             _ => {
                 let tools = CleanTools {
                     map_bytes: 24 * (6 + rng.below(40)),
-                    ..tools()
+                    ..cleaner_tools()
                 };
                 let cut = rng.chance(20).then(|| rng.below(40));
                 if let Some(changes) = cut {
@@ -178,7 +178,7 @@ fn random_histories_keep_every_latest_value() {
         let disk = SimDisk::new();
         let mut model = Model::default();
         for life in 0..5 {
-            run_one_process(
+            run_random_operations_until_crash(
                 &disk,
                 &mut model,
                 &mut rng,

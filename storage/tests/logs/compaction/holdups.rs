@@ -9,13 +9,13 @@ use super::support::*;
 use crate::support::*;
 
 #[test]
-fn failed_rounds_are_counted_until_one_succeeds_and_a_round_shows_its_progress() {
+fn the_cleaner_reports_consecutive_failures_and_its_progress() {
     let (disk, bench, mut log) = open(&config());
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     disk.limit_space(Some(0));
     for _ in 0..3 {
-        clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
+        clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     }
     let holdups = bench.dir.holdups();
     let [
@@ -33,7 +33,7 @@ fn failed_rounds_are_counted_until_one_succeeds_and_a_round_shows_its_progress()
 
     disk.limit_space(None);
     let mut looks = 0;
-    clean_with(&mut log, &bench, &tools(), |_, bench, _| {
+    clean_with(&mut log, &bench, &cleaner_tools(), |_, bench, _| {
         let advanced_at = bench.clock.mono();
         assert!(
             bench

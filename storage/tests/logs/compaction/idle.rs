@@ -12,8 +12,8 @@ use super::transactions::{end_txn, markers, txn_batch};
 use crate::support::*;
 
 /// Runs cleaning rounds until the log is no longer due for compaction. Returns the number of rounds.
-fn run_cleaner(log: &mut PartitionLog, bench: &Bench) -> usize {
-    let compacted = compacted(bench, log.key());
+fn clean_while_due(log: &mut PartitionLog, bench: &Bench) -> usize {
+    let compacted = compacted_log(bench, log.key());
     for rounds in 0..5 {
         if !compacted.is_due(&compacted.dirtiness().unwrap()) {
             return rounds;
@@ -24,39 +24,43 @@ fn run_cleaner(log: &mut PartitionLog, bench: &Bench) -> usize {
 }
 
 fn write_tombstone_and_clean(log: &mut PartitionLog, bench: &Bench) {
-    put(log, &[("gone", Some("value")), ("kept", Some("value"))]);
-    put(log, &[("gone", None), ("other", Some("x"))]);
-    fill(log);
-    settle(log, bench);
-    assert_eq!(run_cleaner(log, bench), 1);
+    append_keyed(log, &[("gone", Some("value")), ("kept", Some("value"))]);
+    append_keyed(log, &[("gone", None), ("other", Some("x"))]);
+    fill_active_segment(log);
+    commit_and_flush(log, bench);
+    assert_eq!(clean_while_due(log, bench), 1);
 }
 
 /// Regression: only uncompacted records triggered a cleaning round, so an expired tombstone stayed until more records were appended.
 #[test]
-fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
+fn an_expired_tombstone_triggers_cleaning_even_after_the_log_is_reopened() {
     for is_reopened in [false, true] {
         let (_disk, bench, mut log) = open(&config());
         write_tombstone_and_clean(&mut log, &bench);
         if is_reopened {
             bench.close(log);
             log = bench.create(key(0), &config()).unwrap();
-            assert_eq!(run_cleaner(&mut log, &bench), 0, "nothing is stable yet");
+            assert_eq!(
+                clean_while_due(&mut log, &bench),
+                0,
+                "nothing is stable yet"
+            );
             log.note_high_watermark(log.log_end());
         }
-        assert_eq!(run_cleaner(&mut log, &bench), usize::from(is_reopened));
-        assert_eq!(offsets_of(&records(&log), "gone"), [2]);
+        assert_eq!(clean_while_due(&mut log, &bench), usize::from(is_reopened));
+        assert_eq!(offsets_of_key(&records(&log), "gone"), [2]);
         bench.clock.advance(DELETE_RETENTION);
-        assert_eq!(run_cleaner(&mut log, &bench), 1);
-        assert!(offsets_of(&records(&log), "gone").is_empty());
-        assert_eq!(offsets_of(&records(&log), "other"), [3]);
+        assert_eq!(clean_while_due(&mut log, &bench), 1);
+        assert!(offsets_of_key(&records(&log), "gone").is_empty());
+        assert_eq!(offsets_of_key(&records(&log), "other"), [3]);
         bench.clock.advance(DELETE_RETENTION);
-        assert_eq!(run_cleaner(&mut log, &bench), 0);
+        assert_eq!(clean_while_due(&mut log, &bench), 0);
     }
 }
 
 /// Regression: the cleaner read the whole log again after each leader change that truncated a record.
 #[test]
-fn a_truncation_above_the_clean_part_causes_no_round() {
+fn a_truncation_above_the_compacted_offsets_does_not_trigger_cleaning() {
     let (_disk, bench, mut log) = open(&config());
     write_tombstone_and_clean(&mut log, &bench);
     let end = log.view().active_base();
@@ -64,26 +68,26 @@ fn a_truncation_above_the_clean_part_causes_no_round() {
     log.truncate_to(end, arrival().now).unwrap();
     bench.dir.run_pending();
     assert!(log.is_ready());
-    settle(&mut log, &bench);
-    assert_eq!(run_cleaner(&mut log, &bench), 0);
+    commit_and_flush(&mut log, &bench);
+    assert_eq!(clean_while_due(&mut log, &bench), 0);
 }
 
 /// Invariant R10: a tombstone is kept until every replica has compacted its own log beyond the tombstone's offset.
 #[test]
-fn a_tombstone_that_another_replica_needs_causes_no_round() {
+fn a_tombstone_that_another_replica_needs_does_not_trigger_cleaning() {
     let (_disk, bench, mut log) = open(&config());
     log.hold_deletes();
     write_tombstone_and_clean(&mut log, &bench);
     bench.clock.advance(DELETE_RETENTION);
-    assert_eq!(run_cleaner(&mut log, &bench), 0);
+    assert_eq!(clean_while_due(&mut log, &bench), 0);
     assert!(matches!(
         bench.dir.holdups()[..],
         [(_, Holdup::Deletes { .. })]
     ));
-    compacted(&bench, key(0)).allow_deletes_below(Offset::MAX);
-    assert_eq!(run_cleaner(&mut log, &bench), 1);
+    compacted_log(&bench, key(0)).allow_deletes_below(Offset::MAX);
+    assert_eq!(clean_while_due(&mut log, &bench), 1);
     assert_eq!(bench.dir.holdups(), []);
-    assert!(offsets_of(&records(&log), "gone").is_empty());
+    assert!(offsets_of_key(&records(&log), "gone").is_empty());
 }
 
 #[test]
@@ -96,7 +100,7 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
         ..LogConfig::clone(&config())
     });
     let (_disk, bench, mut log) = open(&config);
-    put(&mut log, &[("gone", Some("value"))]);
+    append_keyed(&mut log, &[("gone", Some("value"))]);
     for id in [1, 2] {
         append(
             &mut log,
@@ -106,15 +110,15 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
         .unwrap();
         end_txn(&mut log, id, false);
     }
-    put(&mut log, &[("gone", None)]);
-    put(&mut log, &[("kept", Some("value"))]);
-    settle(&mut log, &bench);
+    append_keyed(&mut log, &[("gone", None)]);
+    append_keyed(&mut log, &[("kept", Some("value"))]);
+    commit_and_flush(&mut log, &bench);
     let mut rounds_after = |wait: Duration| {
         bench.clock.advance(wait);
         log.expire_producers(bench.clock.wall());
         log.remove_passed(bench.clock.wall());
         bench.dir.run_pending();
-        run_cleaner(&mut log, &bench)
+        clean_while_due(&mut log, &bench)
     };
     let day = Duration::from_hours(24);
     let week = config.segment.age;
@@ -142,10 +146,10 @@ fn a_steady_churn_of_keys_and_transactions_does_not_grow_the_log() {
         )
         .unwrap();
         end_txn(&mut log, id, id % 2 == 0);
-        put(&mut log, &[(&name, None)]);
+        append_keyed(&mut log, &[(&name, None)]);
         log.expire_producers(bench.clock.wall().saturating_add(Duration::from_hours(48)));
-        settle(&mut log, &bench);
-        run_cleaner(&mut log, &bench);
+        commit_and_flush(&mut log, &bench);
+        clean_while_due(&mut log, &bench);
         sizes.push(log.view().size_bytes());
     }
     let (early, late) = sizes.split_at(100);

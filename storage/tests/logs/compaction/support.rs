@@ -33,10 +33,10 @@ pub fn config() -> Arc<LogConfig> {
     })
 }
 
-pub type Keyed<'a> = (&'a str, Option<&'a str>);
+pub type KeyValue<'a> = (&'a str, Option<&'a str>);
 
 /// A batch of keyed records as a producer sends it.
-pub fn keyed(builder: BatchBuilder, records: &[Keyed<'_>], timestamp: i64) -> Vec<u8> {
+pub fn keyed_batch(builder: BatchBuilder, records: &[KeyValue<'_>], timestamp: i64) -> Vec<u8> {
     let mut builder = builder;
     for (at, (key, value)) in (0..).zip(records) {
         let record = NewRecord {
@@ -50,20 +50,20 @@ pub fn keyed(builder: BatchBuilder, records: &[Keyed<'_>], timestamp: i64) -> Ve
     builder.build().unwrap()
 }
 
-pub(super) fn put(log: &mut PartitionLog, records: &[Keyed<'_>]) {
+pub(super) fn append_keyed(log: &mut PartitionLog, records: &[KeyValue<'_>]) {
     append(
         log,
         epoch(1),
-        keyed(BatchBuilder::new(), records, 1_000_000),
+        keyed_batch(BatchBuilder::new(), records, 1_000_000),
     )
     .unwrap();
 }
 
 /// Appends records until the log rolls, so that all earlier records are in sealed segments.
-pub(super) fn fill(log: &mut PartitionLog) {
+pub(super) fn fill_active_segment(log: &mut PartitionLog) {
     let base = log.view().active_base();
     while log.view().active_base() == base {
-        put(
+        append_keyed(
             log,
             &[("filler", Some("0123456789012345678901234567890123456789"))],
         );
@@ -72,14 +72,14 @@ pub(super) fn fill(log: &mut PartitionLog) {
 
 /// Makes the sealed segments eligible for compaction. Raises the high watermark to the log end, flushes the log, and lets the partition
 /// journal record the new recovery point.
-pub fn settle(log: &mut PartitionLog, bench: &Bench) {
+pub fn commit_and_flush(log: &mut PartitionLog, bench: &Bench) {
     log.note_high_watermark(log.log_end());
     log.request_flush();
     bench.dir.run_pending();
     bench.settle();
 }
 
-pub fn tools() -> CleanTools {
+pub fn cleaner_tools() -> CleanTools {
     CleanTools {
         map_bytes: 1 << 20,
         map_load_percent: 90,
@@ -90,7 +90,7 @@ pub fn tools() -> CleanTools {
     }
 }
 
-pub(super) type Before<'a> = dyn FnMut(&mut PartitionLog, &Bench, u32) + 'a;
+pub(super) type CleanerWaitHook<'a> = dyn FnMut(&mut PartitionLog, &Bench, u32) + 'a;
 
 /// Stands in for the broker's other threads. Whenever the cleaner waits, this answers the cleaner's requests to `log` and runs the data
 /// directory's pending I/O jobs.
@@ -98,7 +98,7 @@ pub(super) struct Serving<'a> {
     pub(super) log: &'a mut PartitionLog,
     pub(super) bench: &'a Bench,
     /// A hook that runs each time the cleaner waits, before the log answers the cleaner. Its last argument counts the waits, from 1.
-    pub(super) before: Box<Before<'a>>,
+    pub(super) before: Box<CleanerWaitHook<'a>>,
     pub(super) count: u32,
 }
 
@@ -121,7 +121,7 @@ impl Waiting for Serving<'_> {
     }
 }
 
-pub(super) fn compacted(bench: &Bench, key: LogKey) -> CompactedLog {
+pub(super) fn compacted_log(bench: &Bench, key: LogKey) -> CompactedLog {
     let mut logs = bench.dir.compacted().into_iter();
     logs.find(|log| log.key() == key).unwrap()
 }
@@ -132,7 +132,7 @@ pub fn clean_with<'a>(
     tools: &CleanTools,
     before: impl FnMut(&mut PartitionLog, &Bench, u32) + 'a,
 ) -> Result<CleanReport, CleanError> {
-    let compacted = compacted(bench, log.key());
+    let compacted = compacted_log(bench, log.key());
     let mut serving = Serving {
         log,
         bench,
@@ -143,11 +143,11 @@ pub fn clean_with<'a>(
 }
 
 pub(super) fn clean(log: &mut PartitionLog, bench: &Bench) -> CleanReport {
-    clean_with(log, bench, &tools(), |_, _, _| {}).unwrap()
+    clean_with(log, bench, &cleaner_tools(), |_, _, _| {}).unwrap()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct StoredRecord {
     pub(super) offset: i64,
     pub(super) key: Option<String>,
     pub(super) value: Option<String>,
@@ -159,7 +159,7 @@ pub(super) fn batches(log: &PartitionLog) -> Vec<(BatchHeader, Vec<u8>)> {
     let mut found = Vec::new();
     let mut at = view.log_start();
     while at < view.log_end() {
-        let range = view.read(at, limits(1 << 20)).unwrap();
+        let range = view.read(at, read_limits(1 << 20)).unwrap();
         assert!(!range.is_empty(), "nothing at {at} of {}", view.log_end());
         let bytes = range.read_to_vec().unwrap();
         for batch in Batches::new(&bytes) {
@@ -174,7 +174,7 @@ pub(super) fn batches(log: &PartitionLog) -> Vec<(BatchHeader, Vec<u8>)> {
     found
 }
 
-pub(super) fn records(log: &PartitionLog) -> Vec<Found> {
+pub(super) fn records(log: &PartitionLog) -> Vec<StoredRecord> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut found = Vec::new();
     for (header, bytes) in batches(log) {
@@ -184,7 +184,7 @@ pub(super) fn records(log: &PartitionLog) -> Vec<Found> {
         let batch = BatchView::parse(&bytes).unwrap();
         for record in &batch.records(1 << 20).unwrap() {
             let record = record.unwrap();
-            found.push(Found {
+            found.push(StoredRecord {
                 offset: record.offset.get(),
                 key: record.key.map(text),
                 value: record.value.map(text),
@@ -195,9 +195,9 @@ pub(super) fn records(log: &PartitionLog) -> Vec<Found> {
 }
 
 /// Maps each key to the offset and value of its last record. A key whose last record is a tombstone is left out.
-pub(super) fn latest(records: &[Found]) -> BTreeMap<String, (i64, String)> {
+pub(super) fn latest_values(records: &[StoredRecord]) -> BTreeMap<String, (i64, String)> {
     let mut latest = BTreeMap::new();
-    for Found { offset, key, value } in records {
+    for StoredRecord { offset, key, value } in records {
         let Some(key) = key.clone() else { continue };
         match value {
             Some(value) => drop(latest.insert(key, (*offset, value.clone()))),
@@ -207,8 +207,8 @@ pub(super) fn latest(records: &[Found]) -> BTreeMap<String, (i64, String)> {
     latest
 }
 
-pub(super) fn offsets_of(records: &[Found], key: &str) -> Vec<i64> {
-    let of = |found: &&Found| found.key.as_deref() == Some(key);
+pub(super) fn offsets_of_key(records: &[StoredRecord], key: &str) -> Vec<i64> {
+    let of = |found: &&StoredRecord| found.key.as_deref() == Some(key);
     records
         .iter()
         .filter(of)
@@ -227,7 +227,7 @@ pub fn file(name: &str) -> PathBuf {
     Path::new(DATA).join(format!("{TOPIC}-0")).join(name)
 }
 
-pub(super) fn segment_bases(bench: &Bench) -> Vec<String> {
+pub(super) fn segment_file_names(bench: &Bench) -> Vec<String> {
     let files = bench.files().into_iter();
     files.filter(|name| name.ends_with(".log")).collect()
 }

@@ -13,13 +13,13 @@ use crate::support::*;
 
 use super::support::*;
 
-pub(super) fn txn_batch(id: i64, sequence: i32, records: &[Keyed<'_>]) -> Vec<u8> {
+pub(super) fn txn_batch(id: i64, sequence: i32, records: &[KeyValue<'_>]) -> Vec<u8> {
     let stamp = ProducerStamp {
         id: ProducerId::from_wire(id).unwrap(),
         epoch: ProducerEpoch::ZERO,
         base_sequence: Sequence::from_wire(sequence),
     };
-    keyed(
+    keyed_batch(
         BatchBuilder::new().producer(stamp).transactional(true),
         records,
         1_000_000,
@@ -66,7 +66,7 @@ pub(super) fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
 #[test]
 fn aborted_records_are_removed_first_and_their_marker_later() {
     let (_disk, bench, mut log) = open(&config());
-    put(
+    append_keyed(
         &mut log,
         &[("a", Some("committed before")), ("b", Some("b"))],
     );
@@ -97,12 +97,12 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
         txn_batch(3, 0, &[("a", Some("aborted later"))]),
     )
     .unwrap();
-    fill(&mut log);
+    fill_active_segment(&mut log);
     end_txn(&mut log, 3, false);
     // A transaction that stays open.
     append(&mut log, epoch(1), txn_batch(4, 0, &[("a", Some("open"))])).unwrap();
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     let opened = log.producers().first_open_transaction().unwrap();
     let report = clean(&mut log, &bench);
     assert!(
@@ -110,8 +110,10 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
         "never past the last stable offset"
     );
     let found = records(&log);
-    let values = |found: &[Found], key: &str| -> Vec<String> {
-        let of = |found: &&Found| found.key.as_deref() == Some(key) && found.offset < opened.get();
+    let values = |found: &[StoredRecord], key: &str| -> Vec<String> {
+        let of = |found: &&StoredRecord| {
+            found.key.as_deref() == Some(key) && found.offset < opened.get()
+        };
         found
             .iter()
             .filter(of)
@@ -139,8 +141,8 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     assert!(log.producers().is_empty());
     let mut seen = Vec::new();
     for _ in 0..4 {
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         clean(&mut log, &bench);
         bench.clock.advance(DELETE_RETENTION);
         let of_1: Vec<_> = markers(&log)
@@ -176,7 +178,7 @@ fn records_committed_after_an_abort_supersede_older_values() {
     )
     .unwrap();
     end_txn(&mut log, 1, false);
-    put(&mut log, &[("a", Some("first"))]);
+    append_keyed(&mut log, &[("a", Some("first"))]);
     for round in 1..3 {
         append(
             &mut log,
@@ -186,10 +188,10 @@ fn records_committed_after_an_abort_supersede_older_values() {
         .unwrap();
         let at = log.log_end().get() - 1;
         end_txn(&mut log, 1, true);
-        fill(&mut log);
-        settle(&mut log, &bench);
+        fill_active_segment(&mut log);
+        commit_and_flush(&mut log, &bench);
         clean(&mut log, &bench);
-        assert_eq!(offsets_of(&records(&log), "a"), [at], "round {round}");
+        assert_eq!(offsets_of_key(&records(&log), "a"), [at], "round {round}");
     }
 }
 
@@ -198,8 +200,8 @@ fn records_committed_after_an_abort_supersede_older_values() {
 #[test]
 fn cleaning_stops_at_an_undecided_transaction() {
     let (_disk, bench, mut log) = open(&config());
-    put(&mut log, &[("b", Some("old"))]);
-    put(&mut log, &[("b", Some("new")), ("a", Some("committed"))]);
+    append_keyed(&mut log, &[("b", Some("old"))]);
+    append_keyed(&mut log, &[("b", Some("new")), ("a", Some("committed"))]);
     let began = log.log_end();
     append(
         &mut log,
@@ -207,22 +209,22 @@ fn cleaning_stops_at_an_undecided_transaction() {
         txn_batch(1, 0, &[("a", Some("aborted"))]),
     )
     .unwrap();
-    fill(&mut log);
-    fill(&mut log);
+    fill_active_segment(&mut log);
+    fill_active_segment(&mut log);
     // Producer 2's open transaction holds the last stable offset below producer 1's abort marker.
     append(&mut log, epoch(1), txn_batch(2, 0, &[("c", Some("open"))])).unwrap();
     end_txn(&mut log, 1, false);
-    settle(&mut log, &bench);
+    commit_and_flush(&mut log, &bench);
     let report = clean(&mut log, &bench);
     assert_eq!(report.first_dirty, began);
-    assert_eq!(offsets_of(&records(&log), "a"), [2, 3]);
-    assert_eq!(offsets_of(&records(&log), "b"), [1]);
+    assert_eq!(offsets_of_key(&records(&log), "a"), [2, 3]);
+    assert_eq!(offsets_of_key(&records(&log), "b"), [1]);
     // Another cleaning round makes no progress until the last stable offset has passed producer 1's abort marker.
-    let refused = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
+    let refused = clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::Aborted), "{refused}");
     end_txn(&mut log, 2, true);
-    fill(&mut log);
-    settle(&mut log, &bench);
+    fill_active_segment(&mut log);
+    commit_and_flush(&mut log, &bench);
     clean(&mut log, &bench);
-    assert_eq!(offsets_of(&records(&log), "a"), [2]);
+    assert_eq!(offsets_of_key(&records(&log), "a"), [2]);
 }

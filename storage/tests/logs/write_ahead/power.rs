@@ -16,7 +16,7 @@ use ottla_storage::log_dir::Repair;
 use ottla_storage::{DirectoryId, LogId};
 use uuid::Uuid;
 
-use crate::compaction::support::{clean_with, config, keyed, tools};
+use crate::compaction::support::{clean_with, cleaner_tools, config, keyed_batch};
 use crate::support::*;
 
 /// A record's offset and value. Values are unique, so a truncated record differs from a later record at the same offset.
@@ -34,9 +34,9 @@ struct Workload {
     dirs: Vec<Bench>,
     /// Each open log, with the position of its data directory in `dirs`.
     logs: BTreeMap<LogKey, (PartitionLog, usize)>,
-    promises: BTreeMap<LogKey, ExpectedRecords>,
+    expected_records: BTreeMap<LogKey, ExpectedRecords>,
     epoch: u16,
-    written: u32,
+    records_written: u32,
 }
 
 fn start_dirs(disk: &SimDisk) -> Option<Vec<Bench>> {
@@ -59,9 +59,9 @@ impl Workload {
             dirs: start_dirs(disk).unwrap(),
             disk: disk.clone(),
             logs: BTreeMap::new(),
-            promises: BTreeMap::new(),
+            expected_records: BTreeMap::new(),
             epoch: 1,
-            written: 0,
+            records_written: 0,
         }
     }
 
@@ -73,37 +73,37 @@ impl Workload {
         for partition in 0..3 {
             self.open(key(partition), 0)?;
         }
-        self.write(5)?;
+        self.append_and_flush(5)?;
         self.truncate(key(0), 2)?;
         self.epoch += 1;
-        self.write(4)?;
+        self.append_and_flush(4)?;
         // This truncation removes a whole segment, and the new active segment reuses its file name.
         self.truncate(key(0), 4)?;
-        self.write(12)?;
+        self.append_and_flush(12)?;
         self.delete(key(1))?;
         self.open(recreated, 0)?;
-        self.write(4)?;
+        self.append_and_flush(4)?;
         // The replica leaves this broker and comes back empty.
         self.delete(recreated)?;
         self.open(recreated, 0)?;
-        self.write(3)?;
+        self.append_and_flush(3)?;
         self.move_to(key(2), 1)?;
         self.truncate(key(2), 2)?;
-        self.write(3)?;
+        self.append_and_flush(3)?;
         self.move_to(key(2), 0)?;
         self.write_until_roll(key(0))?;
         self.compact(key(0))?;
         self.write_until_roll(key(2))?;
-        self.expire(key(2))?;
-        self.write(3)?;
+        self.expire_sealed_segments(key(2))?;
+        self.append_and_flush(3)?;
         self.repair(key(0))?;
-        self.write(3)?;
+        self.append_and_flush(3)?;
         self.fill_disk()?;
-        self.write(3)?;
+        self.append_and_flush(3)?;
         self.dirs[0].dir.allow_write_ahead_log(false);
-        self.write(1)?;
+        self.append_and_flush(1)?;
         self.dirs[0].dir.allow_write_ahead_log(true);
-        self.write(3)?;
+        self.append_and_flush(3)?;
         self.append()?;
         self.disk.fail_next_syncs(1);
         self.run_pending_work()?;
@@ -121,7 +121,7 @@ impl Workload {
         let before = ends(&self.logs);
         self.dirs.iter().for_each(|bench| bench.dir.run_pending());
         for ((key, from), to) in self.logs.keys().zip(before).zip(ends(&self.logs)) {
-            let ExpectedRecords { required, allowed } = self.promises.get_mut(key).unwrap();
+            let ExpectedRecords { required, allowed } = self.expected_records.get_mut(key).unwrap();
             let flushed = allowed.iter().filter(|(at, _)| (from..to).contains(at));
             required.extend(flushed.cloned());
         }
@@ -129,7 +129,7 @@ impl Workload {
     }
 
     fn open(&mut self, key: LogKey, dir: usize) -> Option<()> {
-        self.promises.entry(key).or_default();
+        self.expected_records.entry(key).or_default();
         let log = self.dirs[dir].create(key, &config()).ok()?;
         self.logs.insert(key, (log, dir));
         self.run_pending_work()
@@ -138,21 +138,21 @@ impl Workload {
     /// Appends one record to each log, and requests a flush. All records have the same key, so that compaction has records to remove.
     fn append(&mut self) -> Option<()> {
         for (key, (log, _)) in &mut self.logs {
-            self.written += 1;
-            let value = format!("value {}", self.written);
+            self.records_written += 1;
+            let value = format!("value {}", self.records_written);
             let builder = BatchBuilder::new()
                 .base_offset(log.log_end())
                 .leader_epoch(epoch(self.epoch));
-            let batch = keyed(builder, &[("key", Some(&value))], 1_000_000);
-            let promise = self.promises.get_mut(key).unwrap();
-            promise.allowed.insert((log.log_end().get(), value));
+            let batch = keyed_batch(builder, &[("key", Some(&value))], 1_000_000);
+            let expected = self.expected_records.get_mut(key).unwrap();
+            expected.allowed.insert((log.log_end().get(), value));
             log.append_as_follower(&batch, arrival().now).ok()?;
             log.request_flush();
         }
         Some(())
     }
 
-    fn write(&mut self, rounds: u32) -> Option<()> {
+    fn append_and_flush(&mut self, rounds: u32) -> Option<()> {
         for _ in 0..rounds {
             self.append()?;
             self.run_pending_work()?;
@@ -162,10 +162,10 @@ impl Workload {
 
     /// Writes until the log rolls, which seals a segment that has records in the write-ahead log.
     fn write_until_roll(&mut self, key: LogKey) -> Option<()> {
-        self.write(3)?;
+        self.append_and_flush(3)?;
         let base = self.log(key).view().active_base();
         while self.log(key).view().active_base() == base {
-            self.write(1)?;
+            self.append_and_flush(1)?;
         }
         Some(())
     }
@@ -176,25 +176,25 @@ impl Workload {
 
     /// Runs `removal`, which removes the records whose offsets fail `is_kept`. Those records are no longer `required` once the removal
     /// begins, and no longer `allowed` once its I/O jobs have finished.
-    fn remove(
+    fn remove_records(
         &mut self,
         key: LogKey,
         is_kept: impl Fn(i64) -> bool,
         removal: impl FnOnce(&mut Self) -> Option<()>,
     ) -> Option<()> {
-        let promise = self.promises.get_mut(&key).unwrap();
-        promise.required.retain(|(at, _)| is_kept(*at));
+        let expected = self.expected_records.get_mut(&key).unwrap();
+        expected.required.retain(|(at, _)| is_kept(*at));
         removal(self)?;
         self.run_pending_work()?;
-        let promise = self.promises.get_mut(&key).unwrap();
-        promise.allowed.retain(|(at, _)| is_kept(*at));
+        let expected = self.expected_records.get_mut(&key).unwrap();
+        expected.allowed.retain(|(at, _)| is_kept(*at));
         Some(())
     }
 
     fn truncate(&mut self, key: LogKey, records: u64) -> Option<()> {
         let end = self.log(key).log_end().saturating_sub(records);
         let cut = |it: &mut Self| it.log(key).truncate_to(end, arrival().now).ok().map(drop);
-        self.remove(key, |at| at < end.get(), cut)
+        self.remove_records(key, |at| at < end.get(), cut)
     }
 
     fn delete(&mut self, key: LogKey) -> Option<()> {
@@ -204,17 +204,17 @@ impl Workload {
             dir.delete(key, Some(log), Duration::ZERO, Box::new(drop));
             Some(())
         };
-        self.remove(key, |_| false, delete)
+        self.remove_records(key, |_| false, delete)
     }
 
-    fn expire(&mut self, key: LogKey) -> Option<()> {
+    fn expire_sealed_segments(&mut self, key: LogKey) -> Option<()> {
         let start = self.log(key).view().active_base();
         let expire = |it: &mut Self| {
             it.log(key).advance_log_start(start);
             it.log(key).apply_retention(arrival().now, start);
             Some(())
         };
-        self.remove(key, |at| at >= start.get(), expire)
+        self.remove_records(key, |at| at >= start.get(), expire)
     }
 
     fn compact(&mut self, key: LogKey) -> Option<()> {
@@ -222,10 +222,10 @@ impl Workload {
         let clean = |it: &mut Self| {
             let (log, dir) = it.logs.get_mut(&key).unwrap();
             log.note_high_watermark(log.log_end());
-            let cleaned = clean_with(log, &it.dirs[*dir], &tools(), |_, _, _| {});
+            let cleaned = clean_with(log, &it.dirs[*dir], &cleaner_tools(), |_, _, _| {});
             cleaned.ok().map(drop)
         };
-        self.remove(key, |at| at >= last_sealed, clean)
+        self.remove_records(key, |at| at >= last_sealed, clean)
     }
 
     fn move_to(&mut self, key: LogKey, to: usize) -> Option<()> {
@@ -265,22 +265,22 @@ impl Workload {
 
     /// Runs recovery on `disk`, and asserts that each log has all `required` records and only `allowed` records. If a move has left a log
     /// in both data directories, both copies are checked.
-    fn check(&self, disk: &SimDisk, case: &str) {
+    fn recover_and_check(&self, disk: &SimDisk, case: &str) {
         let dirs = start_dirs(disk).unwrap();
-        for (key, promise) in &self.promises {
+        for (key, expected) in &self.expected_records {
             let homes: Vec<_> = dirs
                 .iter()
                 .filter(|it| it.dir.log(*key).is_some())
                 .collect();
-            let may_be_gone = promise.required.is_empty();
+            let may_be_gone = expected.required.is_empty();
             assert!(may_be_gone || !homes.is_empty(), "{case}: {key} is gone");
             for home in homes {
                 let log = home.create(*key, &config()).unwrap();
                 assert_eq!(log.view().holes().next(), None, "{case}: {key}");
                 let found: BTreeSet<Record> = contents(&log).into_iter().collect();
-                let lost = promise.required.difference(&found).next();
+                let lost = expected.required.difference(&found).next();
                 assert_eq!(lost, None, "{case}: {key} has lost a record");
-                let returned = found.difference(&promise.allowed).next();
+                let returned = found.difference(&expected.allowed).next();
                 assert_eq!(returned, None, "{case}: a record has returned to {key}");
                 home.close(log);
             }
@@ -289,7 +289,7 @@ impl Workload {
 }
 
 #[test]
-fn a_power_failure_at_any_call_loses_nothing_and_brings_nothing_back() {
+fn a_power_failure_at_any_step_neither_loses_nor_resurrects_records() {
     let rounds = std::env::var("OTTLA_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
     for round in 0..rounds {
         for call in 0.. {
@@ -301,11 +301,11 @@ fn a_power_failure_at_any_call_loses_nothing_and_brings_nothing_back() {
             let has_finished = workload.run().is_some();
             assert_eq!(has_finished, disk.counts().crashes == 0, "{case}");
             disk.crash(seed);
-            workload.check(&disk.fork(), &case);
+            workload.recover_and_check(&disk.fork(), &case);
             disk.crash_in(seed % 41, seed);
             drop(start_dirs(&disk));
             disk.crash(seed);
-            workload.check(&disk, &format!("{case}, and during the recovery"));
+            workload.recover_and_check(&disk, &format!("{case}, and during the recovery"));
             if has_finished {
                 assert!(call > 500, "{case}");
                 break;
