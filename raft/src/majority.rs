@@ -1,4 +1,4 @@
-//! Determines whether a majority of the voters still answers the leader. Pure.
+//! Determines whether a majority of the voters still answers the leader. Pure: it uses no I/O and no clock.
 //!
 //! A partitioned leader still considers itself the leader, because it can learn of a newer term only from another node. Health reports
 //! therefore count a leader only while a majority of the voters keeps answering it.

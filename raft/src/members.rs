@@ -1,5 +1,5 @@
 //! Decides the next membership change. The leader compares the stored membership with the nodes that answer, and with the directory ids
-//! that they report. Pure.
+//! that they report. Pure: it uses no I/O and no clock.
 //!
 //! - A voter is identified by its node id *and its directory id*. When a disk is replaced, the leader removes the old voter, adds the node
 //!   as a learner, and promotes it once it has caught up.

@@ -1,4 +1,4 @@
-//! The commands that the controller accepts, with their results and errors. Pure.
+//! The commands that the controller accepts, with their results and errors. Pure: it uses no I/O and no clock.
 //!
 //! The quorum's log never contains commands, only the metadata records that they produce. Each error carries the details for its
 //! message. `broker/admin_error.rs` maps the errors to Kafka error codes.

@@ -1,4 +1,5 @@
-//! Schedules the delayed commands that move leaderships back to preferred replicas and remove the throttles of finished moves. Pure.
+//! Schedules the delayed commands that move leaderships back to preferred replicas and remove the throttles of finished moves. Pure: it
+//! uses no I/O and no clock.
 //!
 //! The timers exist only in the controller's memory, so they restart after a controller failover.
 

@@ -1,4 +1,5 @@
-//! Tracks leaderless partitions and collects reports on their replicas' logs, so that the most complete replica can be elected. Pure.
+//! Tracks leaderless partitions and collects reports on their replicas' logs, so that the most complete replica can be elected. Pure: it
+//! uses no I/O and no clock.
 //!
 //! The caller sends the requests to the brokers, passes in their reports, and submits the resulting command. Only the first image is
 //! scanned in full. After that, the cost depends only on the changes and on the number of leaderless partitions.

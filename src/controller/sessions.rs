@@ -1,4 +1,4 @@
-//! Tracks the brokers' sessions, which exist only in the controller's memory. Pure.
+//! Tracks the brokers' sessions, which exist only in the controller's memory. Pure: it uses no I/O and no clock.
 //!
 //! Each heartbeat renews its broker's session. When a session expires, the controller fences the broker.
 //!

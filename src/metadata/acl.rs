@@ -1,4 +1,4 @@
-//! ACLs and the filters that select them. Names and codes are the same as in Kafka. Pure.
+//! ACLs and the filters that select them. Names and codes are the same as in Kafka. Pure: it uses no I/O and no clock.
 //!
 //! These types are part of metadata format version 4, so their variants must keep their order.
 

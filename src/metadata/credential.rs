@@ -1,4 +1,5 @@
-//! Stored SCRAM credentials (RFC 5802). They suffice to verify a user's password, but not to log in as that user. Pure.
+//! Stored SCRAM credentials (RFC 5802). They suffice to verify a user's password, but not to log in as that user. Pure: it uses no I/O and
+//! no clock.
 //!
 //! These types are part of metadata format version 4, so their variants must keep their order.
 

@@ -1,4 +1,4 @@
-//! Computes the difference between two images, which tells a broker what it has to update. Pure.
+//! Computes the difference between two images, which tells a broker what it has to update. Pure: it uses no I/O and no clock.
 //!
 //! A delta comes from comparing the two images rather than from tracking records. The delta is therefore correct even if many Raft log
 //! entries, or a snapshot, lie between the images. The comparison skips the parts that both images share.

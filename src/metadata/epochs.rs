@@ -1,4 +1,5 @@
-//! Computes every new leader epoch (invariant M2), and derives a partition's history from the value of its epoch. Pure.
+//! Computes every new leader epoch (invariant M2), and derives a partition's history from the value of its epoch. Pure: it uses no I/O and
+//! no clock.
 //!
 //! An election raises the epoch by one. After an import, a restore or a recovery of the quorum, the epoch instead jumps over all values
 //! that the previous cluster may have used. A jump that would overflow returns -1, which the image rejects.

@@ -1,4 +1,5 @@
-//! The table of feature levels, which lists the level that each feature needs and the conditions that block a downgrade. Pure.
+//! The table of feature levels, which lists the level that each feature needs and the conditions that block a downgrade. Pure: it uses no
+//! I/O and no clock.
 //!
 //! - The meaning of a released level never changes. A new feature gets a new row at the end, with the next level.
 //! - Code asks [`MetadataImage::supports`] before it uses a feature, and refuses with [`Feature::refusal`].

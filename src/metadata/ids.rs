@@ -1,4 +1,4 @@
-//! Distinct types for the ids and epochs in the metadata. Pure.
+//! Distinct types for the ids and epochs in the metadata. Pure: it uses no I/O and no clock.
 //!
 //! A value of these types is always in its valid range. Where the wire protocol uses a negative number for "none", the code uses an
 //! `Option`.

@@ -1,4 +1,4 @@
-//! The image: the cluster's complete metadata at one version. Pure.
+//! The image: the cluster's complete metadata at one version. Pure: it uses no I/O and no clock.
 //!
 //! Applying an entry of the quorum's log to an image produces a new image. This is cheap, because the maps consist of chunks that clones
 //! share, so a change copies only a few small chunks.

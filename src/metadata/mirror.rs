@@ -1,4 +1,4 @@
-//! The metadata of mirrors, which copy topics from other clusters (decision 0037). Pure.
+//! The metadata of mirrors, which copy topics from other clusters (decision 0037). Pure: it uses no I/O and no clock.
 //!
 //! A `Mirror` holds a mirror's configuration, and a `MirroredTopic` holds the state of one copied topic. Brokers change both by sending a
 //! `MirrorChange` to the controller.

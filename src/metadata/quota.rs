@@ -1,4 +1,4 @@
-//! The entities, keys and values of client quotas. The names are the same as in Kafka. Pure.
+//! The entities, keys and values of client quotas. The names are the same as in Kafka. Pure: it uses no I/O and no clock.
 //!
 //! These types are part of metadata format version 4, so their variants must keep their order.
 

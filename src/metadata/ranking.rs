@@ -1,4 +1,5 @@
-//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`. Pure.
+//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`. Pure: it uses no
+//! I/O and no clock.
 //!
 //! Logs are ranked by their last leader epoch, and then by their end offset. Among equal logs, intact ones come first.
 //!

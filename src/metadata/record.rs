@@ -1,4 +1,4 @@
-//! Metadata records, and the encoding of the entries that carry them in the quorum's log. Pure.
+//! Metadata records, and the encoding of the entries that carry them in the quorum's log. Pure: it uses no I/O and no clock.
 //!
 //! A record, also called a *fact*, states the result of a decision rather than the command behind it, so every release replays it
 //! identically. An entry consists of a 16-byte header (magic, format version, checksum, length) and an rkyv archive. The archive holds the

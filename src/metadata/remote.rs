@@ -1,4 +1,4 @@
-//! The metadata of tiered storage and backups (decisions 0039 and 0040). Pure.
+//! The metadata of tiered storage and backups (decisions 0039 and 0040). Pure: it uses no I/O and no clock.
 //!
 //! The metadata holds one object reference for each tiered partition and each backup. Lists that grow with the data are in
 //! the object store.

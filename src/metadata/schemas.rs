@@ -1,4 +1,5 @@
-//! The schema registry's rules in the metadata: whether it manages its topic, and which ACLs cover a subject (decision 0050). Pure.
+//! The schema registry's rules in the metadata: whether it manages its topic, and which ACLs cover a subject (decision 0050). Pure: it uses
+//! no I/O and no clock.
 
 use crate::acl::{Acl, ResourceType};
 use crate::{MetadataImage, Overrides};

@@ -1,4 +1,4 @@
-//! Encodes and decodes a whole image for the quorum's snapshots. Pure.
+//! Encodes and decodes a whole image for the quorum's snapshots. Pure: it uses no I/O and no clock.
 //!
 //! A snapshot has the same header as an entry, with a different magic. It contains the image's counters, and the records that rebuild the
 //! image from an empty one.

@@ -1,4 +1,4 @@
-//! A token bucket for quotas. Pure.
+//! A token bucket for quotas. Pure: it uses no I/O and no clock.
 //!
 //! One token is the amount that the quota allows in one second, so tokens are counted in seconds. For example, a request of 5 MB under a
 //! quota of 10 MB/s costs 0.5 seconds. The bucket refills by one token per second, and therefore stays valid when the quota changes.

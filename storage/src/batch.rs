@@ -1,4 +1,4 @@
-//! Reads, checks and builds record batches (magic 2). Pure.
+//! Reads, checks and builds record batches (magic 2). Pure: it uses no I/O and no clock.
 //!
 //! The broker stores a batch as raw bytes, without converting it into objects first. Most callers read only its header. The records are
 //! decoded only when a caller needs them.

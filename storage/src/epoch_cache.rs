@@ -1,4 +1,4 @@
-//! The leader epoch cache, which records the offset at which each leader epoch of a log starts. Pure.
+//! The leader epoch cache, which records the offset at which each leader epoch of a log starts. Pure: it uses no I/O and no clock.
 //!
 //! Invariant R6: a follower compares its epochs with the leader's epochs to find the offset at which the logs diverge, and truncates there.
 //!

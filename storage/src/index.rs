@@ -1,4 +1,4 @@
-//! The sparse offset index and time index of a segment, in Kafka's layout. Pure.
+//! The sparse offset index and time index of a segment, in Kafka's layout. Pure: it uses no I/O and no clock.
 //!
 //! - Invariant S8: an index is only a cache. Requests return the same results if an index is lost, rebuilt or rejected. A lookup may return
 //!   a position before the wanted batch, but never after that batch.

@@ -1,5 +1,5 @@
 //! Exponential back-off and a token bucket. Like [`crate::time`], this module is in the storage crate so that every component of the
-//! broker can use it. Pure.
+//! broker can use it. Pure: it uses no I/O and no clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The state of a partition's idempotent producers, which lets the leader recognise retries instead of appending them again. Pure.
+//! The state of a partition's idempotent producers, which lets the leader recognise retries instead of appending them again. Pure: it uses
+//! no I/O and no clock.
 //!
 //! The invariant is that each (producer, epoch, sequence) appears at most once in the log, and in sequence order.
 //!

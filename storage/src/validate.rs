@@ -1,4 +1,4 @@
-//! Validates a client's batch before the leader appends it. Pure.
+//! Validates a client's batch before the leader appends it. Pure: it uses no I/O and no clock.
 //!
 //! - A batch is accepted or rejected as a whole. A rejected batch may already have been modified, so its bytes must not be used.
 //! - The cost of checking a compressed batch is not known in advance. [`check`] therefore decompresses incrementally, and stops when the

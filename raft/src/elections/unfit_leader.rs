@@ -1,4 +1,5 @@
-//! Decides when a leader pauses its heartbeats to let another voter lead, because its disk is full or it is leaving the quorum. Pure.
+//! Decides when a leader pauses its heartbeats to let another voter lead, because its disk is full or it is leaving the quorum. Pure: it
+//! uses no I/O and no clock.
 
 use std::time::Duration;
 

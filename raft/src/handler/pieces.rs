@@ -1,4 +1,4 @@
-//! Reassembles a snapshot from the pieces that the leader sends. Pure.
+//! Reassembles a snapshot from the pieces that the leader sends. Pure: it uses no I/O and no clock.
 
 /// The maximum size of a received snapshot, which is buffered in memory. Real metadata is far smaller, so only a faulty sender exceeds this
 /// limit.

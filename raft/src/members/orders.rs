@@ -1,4 +1,5 @@
-//! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure.
+//! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure: it uses no I/O and
+//! no clock.
 
 use super::seats::voters;
 use super::{Seating, has_majority_before_and_after, is_caught_up, is_healthy};

@@ -1,4 +1,5 @@
-//! Decides which members are voters, given the members' roles and racks and the operator's requests (*orders*). Pure.
+//! Decides which members are voters, given the members' roles and racks and the operator's requests (*orders*). Pure: it uses no I/O and no
+//! clock.
 //!
 //! Before the leader promotes a particular node, it can store a *promise* in the metadata. The promise reserves a vote for that node until
 //! it has caught up. A node has *joined* if it is not listed in its own `--peers`.

@@ -1,4 +1,5 @@
-//! The client instances that a node knows, and Kafka's rules for how often each may request its subscription and push metrics. Pure.
+//! The client instances that a node knows, and Kafka's rules for how often each may request its subscription and push metrics. Pure: it
+//! uses no I/O and no clock.
 //!
 //! - There are at most [`COUNT_MAX`] instances, and their series use at most [`SIZE_MAX`] bytes in total.
 //! - A client's metric series is kept only while a subscription that matches the client requests the metric.

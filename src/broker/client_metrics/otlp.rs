@@ -1,4 +1,5 @@
-//! Decodes the payload of a push, which is a `MetricsData` message of OTLP version 1. Only the needed fields are declared. Pure.
+//! Decodes the payload of a push, which is a `MetricsData` message of OTLP version 1. Only the needed fields are declared. Pure: it uses no
+//! I/O and no clock.
 //!
 //! - Gauges and sums are read. Histograms and summaries, which neither the Java client nor librdkafka sends, are skipped.
 //! - No message type is recursive and the payload's size is limited, so the decoded size is limited too.

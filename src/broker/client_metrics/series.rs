@@ -1,4 +1,4 @@
-//! The series of one client instance: the values of its last push, and the sums of its deltas. Pure.
+//! The series of one client instance: the values of its last push, and the sums of its deltas. Pure: it uses no I/O and no clock.
 //!
 //! - The number of series and their total size are limited. The size of a series is an estimate of the bytes that the series takes in
 //!   memory or on the metrics page.

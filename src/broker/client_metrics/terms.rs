@@ -1,4 +1,5 @@
-//! Combines the subscriptions that match a client into its *terms*: which metrics it must push, and how often. Pure.
+//! Combines the subscriptions that match a client into its *terms*: which metrics it must push, and how often. Pure: it uses no I/O and no
+//! clock.
 //!
 //! Every node computes the same terms, so a client can switch nodes without sending `GetTelemetrySubscriptions` again.
 

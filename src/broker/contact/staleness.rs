@@ -1,4 +1,4 @@
-//! Decides whether other nodes have shown that this broker's metadata are out of date. Pure.
+//! Decides whether other nodes have shown that this broker's metadata are out of date. Pure: it uses no I/O and no clock.
 //!
 //! Only answers from other nodes count as evidence, so a broker that reaches no other node keeps serving (decision 0016).
 

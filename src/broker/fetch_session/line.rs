@@ -1,4 +1,5 @@
-//! The queue of one session's pending fetches, and the flow-control window that limits their responses (decision 0013). Pure.
+//! The queue of one session's pending fetches, and the flow-control window that limits their responses (decision 0013). Pure: it uses no
+//! I/O and no clock.
 //!
 //! A follower's fetches are answered in arrival order, and each response continues where the previous response ended. A fetch without a
 //! [`Grant`], such as a consumer's fetch, supersedes all earlier fetches of its session.

@@ -1,4 +1,4 @@
-//! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and evicts. Pure.
+//! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and evicts. Pure: it uses no I/O and no clock.
 //!
 //! A reader that needs a chunk leaves a request, called a *wish*. The tiering thread collects the wishes, reserves room with `begin`,
 //! downloads the chunk, and calls `finish`, which wakes the waiting readers.

@@ -1,4 +1,4 @@
-//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap. Pure.
+//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap. Pure: it uses no I/O and no clock.
 
 use std::ops::Range;
 

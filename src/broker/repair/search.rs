@@ -1,4 +1,5 @@
-//! Plans the repair of a *hole*, an offset range that a damaged log lacks, from the partition's other replicas, the *donors*. Pure.
+//! Plans the repair of a *hole*, an offset range that a damaged log lacks, from the partition's other replicas, the *donors*. Pure: it uses
+//! no I/O and no clock.
 //!
 //! - The search moves from the start of the hole to its end. At each offset, the donors are asked in order until a donor has the
 //!   batches. Several donors that are damaged themselves can thus each supply a part.

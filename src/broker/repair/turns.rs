@@ -1,4 +1,4 @@
-//! Schedules the next repair attempt of each damaged replica. Pure.
+//! Schedules the next repair attempt of each damaged replica. Pure: it uses no I/O and no clock.
 //!
 //! At most one attempt per replica runs at a time. The pause doubles after each attempt that repairs nothing, up to a maximum.
 //! The pause is reset when an attempt makes progress, or when the replica's missing offset ranges change.

@@ -1,4 +1,4 @@
-//! Decides when a scheduled pass starts and how fast it reads. Pure.
+//! Decides when a scheduled pass starts and how fast it reads. Pure: it uses no I/O and no clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Decides whether it is this broker's turn to deliver records to a member of a share group. Pure.
+//! Decides whether it is this broker's turn to deliver records to a member of a share group. Pure: it uses no I/O and no clock.
 //!
 //! Some clients fetch from all leaders at once and merge the responses. Lock timeouts then run while the records wait in the client, and a
 //! record that must be delivered alone ends up in one poll with other records. So before a broker delivers, it asks the other brokers

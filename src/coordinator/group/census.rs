@@ -1,4 +1,4 @@
-//! Decides which groups get their lag measured when a node has too many to measure them all. Pure.
+//! Decides which groups get their lag measured when a node has too many to measure them all. Pure: it uses no I/O and no clock.
 //!
 //! Groups with members, empty groups and empty share groups have separate limits, so abandoned groups never displace a group with members.
 //! Within each class, the most recently active groups come first, because lag alerts matter most for a consumer that has just died.

@@ -1,4 +1,4 @@
-//! Decides which committed offsets expire (KIP-211), and reports them in the node's log. Pure.
+//! Decides which committed offsets expire (KIP-211), and reports them in the node's log. Pure: it uses no I/O and no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Divides a node's file descriptors among segment files and the different kinds of connections. Pure.
+//! Divides a node's file descriptors among segment files and the different kinds of connections. Pure: it uses no I/O and no clock.
 //!
 //! Small fixed shares are reserved for the node's own files, and for connections from other nodes, HTTP clients and the `ottla` CLI.
 //! Segment files and Kafka clients compete for the rest, so a node with few partitions can give most of its descriptors to clients.

@@ -1,4 +1,5 @@
-//! Decides whether a node without a quorum joins one, creates one or waits, based on its peers' `Hello` responses. Pure.
+//! Decides whether a node without a quorum joins one, creates one or waits, based on its peers' `Hello` responses. Pure: it uses no I/O and
+//! no clock.
 //!
 //! - A second cluster is never created. A node creates a cluster only if *every* peer has answered, has the same `--peers`, and knows of no
 //!   quorum. Only the node with the lowest id does so.

@@ -1,4 +1,4 @@
-//! The `Hello` message, with which nodes identify themselves even before they share a quorum. Pure.
+//! The `Hello` message, with which nodes identify themselves even before they share a quorum. Pure: it uses no I/O and no clock.
 //!
 //! It uses Kafka's framing and big-endian field encoding, as described in docs/formats/hello.md. A request holds the caller's own `Hello`,
 //! its node id, or nothing. The response is the recipient's `Hello`.

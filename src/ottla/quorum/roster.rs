@@ -1,4 +1,4 @@
-//! Distinguishes the nodes of this cluster from those of a restored copy. Pure.
+//! Distinguishes the nodes of this cluster from those of a restored copy. Pure: it uses no I/O and no clock.
 //!
 //! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's addresses.
 //! Only the nodes' own addresses and `--peers` differ. Before using a connection, the caller therefore asks which address the called node

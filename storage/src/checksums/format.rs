@@ -1,4 +1,4 @@
-//! The format of the `checksums` file. Pure.
+//! The format of the `checksums` file. Pure: it uses no I/O and no clock.
 //!
 //! The file starts with a table of file names and their CRCs. One checksum protects the whole table. Later changes may follow as appended
 //! lines, and each appended line has its own checksum.

@@ -1,4 +1,5 @@
-//! Decides when the compacted part of a log needs another cleaner pass just to remove expired tombstones or transaction markers. Pure.
+//! Decides when the compacted part of a log needs another cleaner pass just to remove expired tombstones or transaction markers. Pure: it
+//! uses no I/O and no clock.
 //!
 //! - Each pass computes when the next tombstone or marker expires. If none is waiting to expire, no extra pass is scheduled.
 //! - The expiry time is not persisted. After a log is opened, one pass is needed to compute the time again.

@@ -1,4 +1,5 @@
-//! Decides which adjacent segments compaction merges into one segment. Each such run of segments is a *group*. Pure.
+//! Decides which adjacent segments compaction merges into one segment. Each such run of segments is a *group*. Pure: it uses no I/O and no
+//! clock.
 //!
 //! - A group spans at most `i32::MAX` offsets, which is the most that one segment can cover.
 //! - The merged segment may be slightly larger than the originals if batches are recompressed. The segment size limit of a compacted log

@@ -1,4 +1,5 @@
-//! A fixed-size hash table from each record key to its latest offset. It stores only the hashes of the keys. Pure.
+//! A fixed-size hash table from each record key to its latest offset. It stores only the hashes of the keys. Pure: it uses no I/O and no
+//! clock.
 //!
 //! - Memory is bounded. An entry takes 24 bytes, and the load factor limits the number of entries. A full map rejects new keys, but still
 //!   updates the offsets of existing keys.

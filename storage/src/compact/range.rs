@@ -1,4 +1,4 @@
-//! Decides which part of a log may be compacted, and whether compacting it is worthwhile. Pure.
+//! Decides which part of a log may be compacted, and whether compacting it is worthwhile. Pure: it uses no I/O and no clock.
 //!
 //! - The *clean* part has already been compacted. The *dirty* part follows, and ends at the first segment that must not be compacted. Such
 //!   a segment is the active segment, is younger than `min.compaction.lag.ms`, or has records that are not yet committed and synced.

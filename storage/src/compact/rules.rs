@@ -1,4 +1,4 @@
-//! Decides which records of each batch compaction keeps. Pure.
+//! Decides which records of each batch compaction keeps. Pure: it uses no I/O and no clock.
 //!
 //! - For each key, the record with the highest offset is kept.
 //! - A tombstone is kept until its *delete horizon*. The cleaner writes this expiry time into the batch when it first processes the

@@ -1,4 +1,4 @@
-//! Computes the pauses that enforce `log.cleaner.io.max.bytes.per.second`. Pure.
+//! Computes the pauses that enforce `log.cleaner.io.max.bytes.per.second`. Pure: it uses no I/O and no clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tracks transactions during compaction, to find aborted batches and obsolete markers. Pure.
+//! Tracks transactions during compaction, to find aborted batches and obsolete markers. Pure: it uses no I/O and no clock.
 //!
 //! Only the marker at the end of a transaction shows whether the transaction was aborted. The cleaner therefore collects the aborted
 //! transactions in a first scan, before it decides which batches to keep.

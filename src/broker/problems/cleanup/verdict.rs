@@ -1,4 +1,5 @@
-//! Decides whether a log's retention or compaction has been blocked for too long, and tells the operator how to unblock it. Pure.
+//! Decides whether a log's retention or compaction has been blocked for too long, and tells the operator how to unblock it. Pure: it uses
+//! no I/O and no clock.
 //!
 //! Each threshold is derived from the setting that limits the normal delay, so that normal operation raises no problem.
 

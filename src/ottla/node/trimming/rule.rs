@@ -1,4 +1,4 @@
-//! Decides when to *trim* the heap, which returns the allocator's free memory to the operating system. Pure.
+//! Decides when to *trim* the heap, which returns the allocator's free memory to the operating system. Pure: it uses no I/O and no clock.
 //!
 //! A busy node soon reuses its free memory. Its heap is therefore measured less often, and trimmed only if two consecutive measurements
 //! both find enough free memory.
