@@ -506,7 +506,7 @@ impl<S: Service> Connection<S> {
                 WriteOutcome::Blocked => {}
                 // Encrypted bytes are still unsent. The next iteration waits for the socket to become writable.
                 WriteOutcome::Done if self.stream.has_unsent() => {
-                    self.last_active_at = Instant::now()
+                    self.last_active_at = Instant::now();
                 }
                 progress => {
                     self.last_active_at = Instant::now();

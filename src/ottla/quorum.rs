@@ -486,7 +486,7 @@ impl QuorumStartup {
             let (asked, step) = self.next_step().await;
             match step {
                 BootstrapStep::Initialize { .. } if is_early => {
-                    tokio::time::sleep(PEER_POLL_INTERVAL).await
+                    tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
                 BootstrapStep::Wait(waiting) => {
                     said.warn(waiting.to_string());

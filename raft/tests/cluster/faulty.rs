@@ -56,7 +56,7 @@ pub(crate) async fn simulate_fault(world: Rc<World>, fault: usize) {
         "slow disks" => {
             world
                 .restart_with_write_delay(node, SLOW_WRITE_DELAY_MAX)
-                .await
+                .await;
         }
         _ => {
             (within, keeps_leader) = (Duration::from_secs(50), false);

@@ -52,7 +52,7 @@ pub(super) async fn entries(
                         &with_topic_status(&image, sum_partitions(topic, rows)),
                     ),
                     _ => rows.iter().for_each(|row| {
-                        entries.push(topic, &with_topic_status(&image, row.clone()))
+                        entries.push(topic, &with_topic_status(&image, row.clone()));
                     }),
                 }
             }

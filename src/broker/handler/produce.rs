@@ -128,7 +128,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
             let version = cx.broker.metadata.load().version();
             partitions::catch_up(&cx.broker, version).await;
         }
-        match self::decode_plan(&cx, &body) {
+        match decode_plan(&cx, &body) {
             Ok(plan) => validate_and_append(cx, body.frame, plan),
             Err(error) => cx.undecodable(error),
         }

@@ -78,7 +78,7 @@ impl Attempt<'_> {
                     }));
                 }
                 Step::Deleted(donor, offsets) => {
-                    self.drop_deleted_range(donor, need(offsets)).await
+                    self.drop_deleted_range(donor, need(offsets)).await;
                 }
                 Step::Lost(offsets) => {
                     let rest = self.repair_from_remote_log(need(offsets)).await;

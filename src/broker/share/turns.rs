@@ -296,11 +296,11 @@ mod tests {
                 match (bids[at], answers[at]) {
                     (None, _) => bids[at] = brokers[at].bid(at.try_into().unwrap(), false),
                     (Some(bid), None) => {
-                        answers[at] = Some(brokers[1 - at].answer(bid, Holding::Nothing))
+                        answers[at] = Some(brokers[1 - at].answer(bid, Holding::Nothing));
                     }
                     (_, answer) => {
                         winners +=
-                            u32::from(brokers[at].conclude_bid(answer != Some(Answer::Agreed)))
+                            u32::from(brokers[at].conclude_bid(answer != Some(Answer::Agreed)));
                     }
                 }
             }

@@ -151,7 +151,7 @@ fn remove_failed_directories(
             .filter(|dir| !failed.contains(dir));
         let left = left.map(|dir| dir.uuid().into_bytes()).collect();
         records.push(broker_change_record(broker, |change| {
-            change.directories = Some(left)
+            change.directories = Some(left);
         }));
     }
     records

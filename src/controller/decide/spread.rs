@@ -54,7 +54,7 @@ pub(super) fn start_automatic_moves(
         && spreads_replicas(settings, image)
         && is_ready_for_balancing(image)
     {
-        moves = self::plan_moves(image, Extent::Even, sizes).unwrap_or_default();
+        moves = plan_moves(image, Extent::Even, sizes).unwrap_or_default();
         // A move that changes only the preferred leader copies no data, so it does not count towards `CONCURRENT_MOVES_MAX`.
         let mut copied = 0;
         moves.retain(|(_, _, partition, replicas)| {
@@ -135,7 +135,7 @@ fn plan_moves<'a>(
         });
     let movable: Vec<_> = movable.collect();
     // If the brokers with free space are too few, also use brokers with full disks. Such a move waits until space is freed.
-    let with_full = || self::brokers_for_planner(image, &[Vacancy::Open, Vacancy::Full]);
+    let with_full = || brokers_for_planner(image, &[Vacancy::Open, Vacancy::Full]);
     let planned =
         plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
     let planned = planned.map_err(|error| {

@@ -282,7 +282,7 @@ impl Groups {
             (Fact::Classic(None), kind @ Kind::Classic(_))
             | (Fact::Share(ShareFact::Group(None)), kind @ Kind::Share(_))
             | (Fact::ConsumerEpoch(None), kind @ Kind::Consumer(_)) => {
-                *kind = Kind::empty_classic(&id)
+                *kind = Kind::empty_classic(&id);
             }
             (Fact::Classic(None), Kind::Consumer(_)) => {}
             (Fact::Share(fact), Kind::Share(share)) => share.replay(fact),

@@ -350,7 +350,7 @@ impl Shard {
                 // Bypass `ask`, which would make a fetch of stable offsets wait again for newer offset commits. In a busy group, the
                 // fetch would never be answered.
                 CommitWaiter::DeferredRequest(request) => {
-                    self.dispatch_to_groups(cx, ask, request, actions)
+                    self.dispatch_to_groups(cx, ask, request, actions);
                 }
             }
         }
@@ -384,7 +384,7 @@ impl Shard {
             for (ask, response) in answers {
                 match rests_on {
                     Some(id) => {
-                        self.hold_until_committed(cx, id, ask, CommitWaiter::Answer(response))
+                        self.hold_until_committed(cx, id, ask, CommitWaiter::Answer(response));
                     }
                     None => actions.push(Action::Answer(ask, response)),
                 }

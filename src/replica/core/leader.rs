@@ -76,7 +76,7 @@ pub(crate) struct Leader {
     is_handing_over: bool,
     /// The end offset of the last `acks=1` write that did not wait for replication. The followers must reach this offset before the
     /// leadership is handed over.
-    leader_only_acked_end: Offset,
+    acks_one_end: Offset,
     awaiting_high_watermark: PendingRequests,
     awaiting_flush: PendingRequests,
     awaiting_log_start: PendingRequests,
@@ -111,7 +111,7 @@ impl Leader {
             bounds,
             flush_in_flight: false,
             is_handing_over: leadership.is_handing_over,
-            leader_only_acked_end: Offset::ZERO,
+            acks_one_end: Offset::ZERO,
             awaiting_high_watermark: PendingRequests::default(),
             awaiting_flush: PendingRequests::default(),
             awaiting_log_start: PendingRequests::default(),
@@ -128,7 +128,7 @@ impl Leader {
         let high_watermark = self.high_watermark();
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.flush_in_flight = self.flush_in_flight;
-        next.leader_only_acked_end = self.leader_only_acked_end.min(bounds.end);
+        next.acks_one_end = self.acks_one_end.min(bounds.end);
         // Keep the followers' progress only if the new epoch directly follows the old epoch. During an epoch that this broker has
         // missed, a follower may have truncated its log.
         let is_next = self.epoch.next() == Some(next.epoch);
@@ -401,7 +401,7 @@ impl Leader {
             asked => asked,
         };
         if acks == Acks::Leader {
-            self.leader_only_acked_end = self.leader_only_acked_end.max(end);
+            self.acks_one_end = self.acks_one_end.max(end);
         }
         match acks {
             Acks::All => self.awaiting_high_watermark.add(end, ticket, deadline),
@@ -453,7 +453,7 @@ impl Leader {
         self.epoch_start = bounds.end;
         self.bounds = bounds;
         self.flush_in_flight = false;
-        self.leader_only_acked_end = Offset::ZERO;
+        self.acks_one_end = Offset::ZERO;
         for (id, progress) in &mut self.followers {
             **progress = Progress::at_start(now, self.isr.may_contain(*id));
         }

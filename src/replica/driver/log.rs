@@ -182,7 +182,7 @@ impl Driver {
                 self.apply_pending_role(now);
             }
             Err(OpenFailure::Offline) => {
-                self.stop_replica(now, effect::Event::Offline, Disposal::Keep)
+                self.stop_replica(now, effect::Event::Offline, Disposal::Keep);
             }
             // The thread that moves logs between directories retries after these failures, and reports them when the node shuts down.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
@@ -315,7 +315,7 @@ impl Driver {
             Log::Doomed(earlier) => self.log = Log::Doomed(prevailing_disposal(earlier, disposal)),
             // An offline log must still be removed when its replica is deleted.
             Log::Gone if matches!(disposal, Disposal::Evict(_)) => {
-                self.dispose_of_log(None, disposal)
+                self.dispose_of_log(None, disposal);
             }
             Log::Gone => {}
         }

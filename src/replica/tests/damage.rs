@@ -269,11 +269,11 @@ fn retention_spares_a_closed_log_that_breaks_an_invariant() {
     );
 }
 
+/// Invariant R1: a replica stops if its reopened log ends below the high watermark.
 #[test]
 #[expect(
     clippy::disallowed_methods,
     reason = "the test shortens the log behind the judge's back"
-/// Invariant R1: a replica stops if its reopened log ends below the high watermark.
 )]
 fn r1_a_log_that_returns_without_committed_records_stops_its_replica() {
     let world = World::with_three_records();

@@ -159,7 +159,7 @@ fn flush_group(
             }
             Err(SyncFailure::Temporary) => log.request_flush_later(),
             Err(SyncFailure::Permanent) => {
-                directory.events.partition(log.key, LogEvent::FlushFailed)
+                directory.events.partition(log.key, LogEvent::FlushFailed);
             }
         }
     }

@@ -260,7 +260,7 @@ impl RestoredLog {
         match header.last_offset().since(self.replay.order.next_offset()) {
             Some(span) if span <= OFFSET_SPAN_MAX => {}
             Some(span) if span <= OFFSET_GAP_MAX => {
-                self.replay.record_gap_up_to(header.base_offset())
+                self.replay.record_gap_up_to(header.base_offset());
             }
             _ => return Err(self.invalid_batch_error()),
         }

@@ -338,7 +338,7 @@ fn remove_segment_files(
         Err(fault) => {
             if fault.is_passing() {
                 log.post_retry(move |directory, log| {
-                    remove_segment_files(directory, log, removed, delay)
+                    remove_segment_files(directory, log, removed, delay);
                 });
             }
             directory.handle(fault);

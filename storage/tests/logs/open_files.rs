@@ -27,7 +27,7 @@ struct CrowdedDir {
 impl CrowdedDir {
     fn new(fs: Arc<dyn Fs>, path: &Path) -> Self {
         let bench = start_with(fs, path, |options| {
-            options.tuning.open_files = OPEN_FILES_MAX
+            options.tuning.open_files = OPEN_FILES_MAX;
         })
         .unwrap();
         let create = |partition| {

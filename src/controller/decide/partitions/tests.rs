@@ -127,7 +127,7 @@ fn the_current_leader_stays_although_another_is_preferred() {
 fn the_first_in_sync_replica_in_assignment_order_is_elected() {
     let image = image(partition_state(&[3, 2, 1], &[1, 2, 3], 3), &[1, 2]);
     let after = apply_update(&image, &CLEAN_ELECTIONS, |update| {
-        update.leave_isr(broker(3))
+        update.leave_isr(broker(3));
     })
     .unwrap();
     assert_eq!(after.leader, Some(broker(2)));
@@ -148,7 +148,7 @@ fn a_replica_on_an_offline_directory_is_not_elected() {
     };
     let image = image(with, &[2, 3]);
     let after = apply_update(&image, &CLEAN_ELECTIONS, |update| {
-        update.leave_isr(broker(1))
+        update.leave_isr(broker(1));
     })
     .unwrap();
     assert_eq!(after.leader, Some(broker(3)));
@@ -158,7 +158,7 @@ fn a_replica_on_an_offline_directory_is_not_elected() {
 fn an_out_of_sync_replica_is_elected_only_if_unclean_elections_are_allowed() {
     let image = image(partition_state(&[1, 2], &[1], 1), &[2]);
     let after = apply_update(&image, &CLEAN_ELECTIONS, |update| {
-        update.leave_isr(broker(1))
+        update.leave_isr(broker(1));
     })
     .unwrap();
     assert_eq!((after.leader, after.isr.as_slice()), (None, [].as_slice()));

@@ -41,10 +41,9 @@ impl Leader {
             return;
         }
         // If no follower is in sync, the next leader is one of the eligible leader replicas (ELR), which may lack uncommitted records.
-        let is_committed = self.leader_only_acked_end <= self.high_watermark();
+        let is_committed = self.acks_one_end <= self.high_watermark();
         let is_copied = self.successors().next().is_some()
-            && self
-                .all_isr_followers_satisfy(|it| it.log_end() >= Some(self.leader_only_acked_end));
+            && self.all_isr_followers_satisfy(|it| it.log_end() >= Some(self.acks_one_end));
         if is_committed || is_copied {
             self.propose_isr(self.successors().collect(), effects);
         }

@@ -293,7 +293,7 @@ impl History {
                     self.clients[client].member.clear();
                 }
                 Response::Sync(Ok(synced)) => {
-                    self.check_delivered_assignment(client, &synced.assignment)
+                    self.check_delivered_assignment(client, &synced.assignment);
                 }
                 _ => {}
             }
