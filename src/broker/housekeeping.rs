@@ -1,8 +1,8 @@
 //! The periodic work of the replicas: retention, the expiry of producers, and the removal of lagging followers from the ISR. Idle
 //! fetch sessions and clients' metrics expire here too.
 //!
-//! One task does this work for all partitions. The task runs on the thread that applies metadata, not on a thread that serves requests.
-//! Each kind of work visits only the replicas that have registered for it, so an idle partition costs nothing.
+//! One task, on the thread that applies metadata, starts this work for all partitions.
+//! Each kind of work visits only the replicas that have registered for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const CLIENT_EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(broker: &Arc<Broker>) {
     let storage = &broker.config.storage;
-    // With this interval, a lagging follower leaves the ISR after at most 1.5 times replica.lag.time.max.ms.
+    // With this interval, the leader notices a lagging follower within about 1.5 times replica.lag.time.max.ms.
     let isr_check_interval = broker.config.replica.lag_max / 2;
     let retention_interval = storage.retention_check_interval;
     let first_retention = retention_interval.min(FIRST_RETENTION_DELAY_MAX);

@@ -29,10 +29,10 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MARKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How often free disk space is checked. The interval leaves time to remove the files of topics that the previous check has purged.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the controller may take to purge a topic.
+/// How long the controller may take to alter a deleted or restored topic.
 const CONTROLLER_TIMEOUT_MS: i32 = 5000;
 
-/// Purges deleted topics that have expired or whose space is needed, until the node stops. It must run inside a `LocalSet`.
+/// Runs the tasks of this module, purging deleted topics and writing missing markers, until the node stops. Requires a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     tokio::join!(
         expire_and_write_markers(&broker),

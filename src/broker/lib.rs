@@ -1,7 +1,7 @@
 //! The broker, which serves the Kafka requests of clients and of other nodes.
 //!
 //! `net` passes in a request frame, `dispatch` finds the handler, and the handler calls a replica, a coordinator or the controller.
-//! A request that has to wait stays on the thread (data core) that received the request. Every wait has a time limit.
+//! A request that has to wait normally stays on the thread (data core) that received it.
 //!
 //! The public items of this crate are meant only for ottla's other crates and for tests.
 
@@ -140,7 +140,7 @@ pub struct Broker {
     pub activity: OnceLock<Weak<dyn Activity>>,
     /// The channel to the task that runs mirrors. The node sets this during startup.
     pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
-    /// The channel through which the repair of a damaged mirrored log requests the lost records from the mirror's source cluster.
+    /// The channel for requesting the lost records of a damaged mirrored log from the mirror's source cluster.
     loans: OnceLock<tokio::sync::mpsc::Sender<repair::Loan>>,
     /// Access to the records that are only in the object store.
     pub remote: Arc<remote::Remote>,
@@ -166,7 +166,7 @@ pub struct Broker {
     losses: repair::Losses,
     scrubber: scrub::Scrubber,
     survey: Mutex<problems::Survey>,
-    /// The internal topics whose creation has failed.
+    /// The problem to report for each internal topic whose creation has failed.
     missing_topics: Mutex<BTreeMap<&'static str, Problem>>,
 }
 

@@ -25,7 +25,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// If the controller does not answer for this long during a controlled shutdown, the broker stops without waiting any longer.
 const CONTROLLER_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The shutdown timeout is divided by this number to get a final period, such as the last 3 s of 30 s.
+/// The last tenth of the shutdown timeout is reserved for fencing, such as the last 3 s of 30 s.
 /// In that period the broker asks to be fenced, so that its remaining partitions get new leaders before the broker exits.
 const FENCE_PERIOD_DIVISOR: u32 = 10;
 
@@ -66,7 +66,7 @@ pub enum Event {
     Beaten(Standing),
     /// The controller does not recognize the heartbeat's broker epoch, so the broker must register again.
     Stale,
-    /// A call got no answer, or a retriable error.
+    /// A call got no answer, an undecodable answer, or an error that is not fatal.
     Failed,
     /// The broker is ready to serve clients. Logs that were not closed cleanly may still be waiting for recovery.
     Ready,
@@ -76,7 +76,7 @@ pub enum Event {
     Urgent,
     /// The node is shutting down.
     Stop {
-        /// The timeout of the controlled shutdown. It is zero if no other broker could take over this broker's leaderships.
+        /// The timeout of the controlled shutdown. Zero skips the controlled shutdown.
         patience: Duration,
     },
 }
@@ -125,7 +125,7 @@ pub struct Life {
     shutdown_deadline: Option<MonoMillis>,
     /// When a stopping broker gives up waiting for its leaderships to be handed over, and asks to be fenced instead.
     handover_deadline: Option<MonoMillis>,
-    /// The time of the controller's last answer, or of the start of the shutdown if that is later.
+    /// The time of the last answer other than `Event::Failed`. The start of a controlled shutdown also resets it.
     heard: MonoMillis,
 }
 

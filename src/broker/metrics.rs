@@ -133,7 +133,7 @@ impl Metrics {
             .or_default() += count;
     }
 
-    /// Counts a finished request, and logs it if it was slow.
+    /// Counts a finished request. A slow request is also logged, subject to a rate limit.
     pub(super) fn count(
         &self,
         kind: RequestKind,

@@ -117,7 +117,7 @@ pub(crate) fn find_follower(
 }
 
 /// Selects an in-sync follower in the consumer's `rack` as the preferred read replica (KIP-392).
-/// Any in-sync follower will do, because each has all committed records. No follower is selected if the leader is in `rack`.
+/// No follower is selected if there is no leader, or if the consumer can reach the leader in `rack`.
 pub(crate) fn find_replica_in_rack(
     cx: &Context,
     image: &MetadataImage,
@@ -175,7 +175,7 @@ pub(crate) async fn find_led_replica(
 }
 
 /// Returns the replica and a snapshot of a partition that this broker follows, after waiting for the log to open.
-/// Returns `None` if this broker is not a follower of the partition.
+/// Returns `None` if this broker is not a follower of the partition, or if the partition has no leader.
 pub(crate) async fn find_followed(
     cx: &Context,
     named: Named<'_>,

@@ -1,8 +1,8 @@
 //! Finds a node's health problems by inspecting the node's state, in a pass called the *survey*.
 //! The survey writes to the node's list of problems. Background tasks also report their own failures to that list.
 //!
-//! A survey runs whenever the list is read, so that a fixed problem disappears at once. It also runs periodically, so that the age
-//! of a problem is accurate even if nobody reads the list.
+//! A survey runs on each call of `Broker::problems`, so that a fixed problem disappears at once. It also runs periodically, so that
+//! the age of a problem is accurate even if nobody reads the list.
 
 mod cleanup;
 mod cluster;

@@ -1,8 +1,8 @@
 //! Enforces client quotas on this broker (KIP-13, 55, 124, 599).
 //! Each quota is a token bucket. A client is throttled while its bucket is overdrawn, that is, has a negative balance.
 //!
-//! - A request is served even if it exceeds the quota. Its response carries the throttle time, during which the connection starts no
-//!   further request (KIP-219).
+//! - A request is normally served even if it exceeds the quota. Its response carries the throttle time, during which the connection
+//!   starts no further request (KIP-219).
 //! - All connections of a quota entity share one bucket. A default quota gives each user or client id its own bucket.
 //! - Requests from other nodes of the cluster have no quotas, and follower fetches are not charged.
 
@@ -63,7 +63,7 @@ struct Limit {
 #[derive(Debug, Default)]
 pub struct Allowance {
     found: Mutex<CachedLimits>,
-    /// The end of the throttle in microseconds of uptime, or 0 if the connection is not throttled.
+    /// The end of the latest throttle in microseconds of uptime, or 0 for none. `wait` resets an expired value to 0.
     until: AtomicU64,
 }
 
@@ -231,7 +231,7 @@ impl Meter<'_> {
         self.limit(key).map_or(Duration::ZERO, take)
     }
 
-    /// Deducts `amount` from the client's quota, throttles the connection if the quota is exceeded, and returns the throttle time.
+    /// Deducts `amount` from the client's quota. Passes the resulting throttle time to `Allowance::throttle`, and returns it.
     pub(super) fn charge(self, key: QuotaKey, amount: f64) -> Duration {
         let wait = self.record(key, amount);
         if !wait.is_zero() {
@@ -264,7 +264,7 @@ impl Context {
             .charge(QuotaKey::ConsumerByteRate, amount(bytes));
     }
 
-    /// Whether the client has exceeded its fetch quota. If so, this also throttles the connection.
+    /// Whether the client exceeds its fetch quota by enough to be throttled. If so, this also throttles the connection.
     pub(super) fn is_fetch_quota_overdrawn(&self) -> bool {
         self.meter().charge(QuotaKey::ConsumerByteRate, 0.0) >= THROTTLE_MIN
     }

@@ -1,5 +1,5 @@
-//! Invariant X7: clients cannot change a standby (a mirrored copy of another cluster), or a cluster that was made read-only
-//! (decision 0052).
+//! Invariant X7: rejects clients' changes to a standby (a mirrored copy of another cluster), or to a cluster that was made read-only
+//! (decision 0052). `refuses_api` lists the affected APIs.
 //!
 //! This module does not check topic settings or schemas. The controller checks topic settings, because some of them can be changed on
 //! a standby. The schema registry rejects schema changes with its own error message.

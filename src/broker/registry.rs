@@ -153,7 +153,7 @@ impl Broker {
         })
     }
 
-    /// Installs `selects`, then keeps storing the schema registry's latest status for `registry_summary`, until the future is dropped.
+    /// Stores `selects`, which tells whether a mirror copies `_schemas`. Then keeps `registry_summary` current until the future is dropped.
     pub async fn attend_registry(&self, selects: Selects) {
         self.schemas.selects.get_or_init(|| selects);
         let Some(mut summaries) = self.schemas.machine.take_jobs() else {
@@ -237,7 +237,7 @@ pub(crate) fn is_created_by_registry(broker: &Broker, image: &MetadataImage, nam
     name == TOPIC && check_enabled(broker, image).is_ok()
 }
 
-/// Reports the topics that require valid schema ids, if the schema registry is turned off or `_schemas` has been deleted.
+/// Reports the topics that require valid schema ids, if `check_enabled` fails or `_schemas` has been deleted.
 pub(crate) fn unverifiable_topics_problem(
     broker: &Broker,
     image: &MetadataImage,

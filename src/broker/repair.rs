@@ -4,7 +4,7 @@
 //! - The repair task sleeps while no replica is damaged.
 //! - A repair is retried with back-off for as long as the replica is damaged. Even lost offsets are retried, because an operator may
 //!   restore a copy.
-//! - Lost offsets are abandoned only by [`skip`], at an operator's request.
+//! - The repair task never skips lost offsets. An operator can request that: see [`skip`].
 
 mod attempt;
 pub(crate) mod lending;
@@ -47,7 +47,7 @@ pub struct Troubled {
     pub lost: Vec<Range<Offset>>,
 }
 
-/// For each damaged replica, the missing offsets for which the repair task has established that no other replica has them.
+/// For each damaged replica, the missing offsets that the repair task has declared lost because no other replica has them.
 #[derive(Debug, Default)]
 pub(super) struct Losses(Mutex<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>);
 

@@ -26,7 +26,7 @@ const CONSUMER_REPLICA_ID: i32 = -1;
 const DEBUGGING_REPLICA_ID: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
-/// The maximum number of partitions that one request looks up concurrently. Each lookup may wait for the disk or the object store.
+/// The maximum number of partitions that one request looks up concurrently. A lookup may wait for the disk or the object store.
 const CONCURRENT_LOOKUPS_MAX: usize = 16;
 /// The first version whose clients understand `OFFSET_NOT_AVAILABLE`.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;

@@ -2,7 +2,7 @@
 //!
 //! If the client and the cluster allow it, the handler first creates missing topics, so that the response already includes them.
 //!
-//! Many clients ask for all topics, so that response is encoded once for each version of the metadata and then cached.
+//! Many clients ask for all topics, so that response is cached in encoded form until the metadata change.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -225,7 +225,6 @@ enum TopicSelection<'r> {
     Illegal(Vec<MetadataResponseTopic<'r>>),
 }
 
-/// A requested topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RequestedTopic<'r> {
     Name(Cow<'r, str>),
@@ -272,7 +271,8 @@ fn select_topics(
     TopicSelection::Some(wanted.filter(|topic| seen.insert(topic.clone())).collect())
 }
 
-/// Creates the missing topics if the client and the cluster both allow it. Returns the errors of the topics whose creation was rejected.
+/// Creates the missing topics if the client and the cluster both allow it. Returns creation and authorization errors by topic name.
+/// Invalid names, internal topics and topics that the client may not describe are skipped, as is the schema registry's own topic.
 async fn create_missing_topics(
     cx: &Context,
     wanted: &[RequestedTopic<'_>],

@@ -125,7 +125,7 @@ async fn fetch_group_offsets<'r>(
         of
     });
     let wants_all = of.is_none();
-    // A request with a member id or a member epoch comes from a group member. Any other request comes from an admin tool.
+    // The coordinator validates group membership only if the request has a member id or a member epoch.
     let member = asked.member_id.as_deref().unwrap_or_default();
     let is_member = !member.is_empty() || asked.member_epoch >= 0;
     let by = is_member.then(|| group::identity(member, None, asked.member_epoch));

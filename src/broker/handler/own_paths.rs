@@ -22,7 +22,7 @@ const SUBTRACT_OP: i8 = 3;
 struct ResourceChanges {
     kind: i8,
     name: String,
-    /// The keys and their new values. `None` means that the request deletes the key, or removes items from its list.
+    /// The keys and their values in the request. The value is `None` if it is null, or if the operation is a delete or a subtract.
     values: Vec<(String, Option<String>)>,
 }
 
@@ -46,8 +46,8 @@ pub(crate) async fn reject_unusable_paths(cx: &Context, body: &Body) -> Option<R
     None
 }
 
-/// If the request changes this broker's cordoned log directories, waits until the controller has recorded the new set of directories.
-/// A topic that is created after the response then avoids the cordoned directories. Returns an error response if the wait times out.
+/// If the request changes this broker's cordoned log directories, waits until the controller has recorded them, so that topics created
+/// after the response avoid these directories. Returns an error response if the wait times out.
 pub(crate) fn wait_for_cordon_change(
     cx: &Context,
     body: &Body,

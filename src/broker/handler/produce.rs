@@ -6,7 +6,7 @@
 //! - A batch is not copied unless validation rewrites it. The request's buffer is split into one piece per partition, and the leader writes
 //!   the offset and the leader epoch into that piece.
 //! - A batch is validated before it enters the queue, so that the partition's other producers do not wait for the validation.
-//! - Each partition succeeds or fails independently. The response is sent when every partition has a result, or at the deadline.
+//! - Each partition has its own result. The response is sent when all results are known, or at the deadline.
 //!   A batch that still waits for its log to open at the deadline is dropped, so that the client's retry creates no duplicate.
 //! - A broker that knows its metadata to be outdated appends nothing. If the broker's process was paused, the broker waits to hear from
 //!   the controller before appending: see [`contact`](crate::contact).
@@ -69,7 +69,7 @@ const APPEND_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The first version that allows zstd compression.
 const ZSTD_SINCE: i16 = 7;
 const TOPIC_IDS_SINCE: i16 = 13;
-/// The client id of Kafka's admin tools. Only clients with this id may produce to the internal topics.
+/// The client id of Kafka's admin tools. Clients with any other id may not produce to the internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// A decoded produce request, with the replica or the error for each batch. A plan does not borrow from the request's buffer.
@@ -594,7 +594,7 @@ fn record_error(record: &RejectedRecord) -> BatchIndexAndErrorMessage<'static> {
     }
 }
 
-/// Returns the partition's current leader as a hint for the client, and adds that leader's endpoint to `leaders`.
+/// Returns the partition's current leader as a hint for the client, and adds that leader's endpoint, if known, to `leaders`.
 fn current_leader_hint(
     cx: &Context,
     image: &MetadataImage,

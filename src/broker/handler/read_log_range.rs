@@ -43,7 +43,7 @@ async fn read_range(
         .clamp(1, RANGE_RESPONSE_BYTES_MAX)
         .unsigned_abs();
     let lender = replica.clone();
-    // The read may block on the disk, so it must run on a worker thread for long jobs. Only such a thread passes `usize::MAX`.
+    // The read may block on the disk. Return `None` until the job has moved to a worker for long jobs, which passes `usize::MAX`.
     let read =
         move |work_max| (work_max == usize::MAX).then(|| lender.lend(&need, bytes_max.into()));
     let lent = cx.broker.workers.finish(read).await;

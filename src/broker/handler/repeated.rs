@@ -1,5 +1,4 @@
 //! Finds duplicates in a request, such as a topic that is named twice.
-//! Handlers report one error per duplicated item, and neither authorize the item nor charge it to a quota.
 
 use std::collections::BTreeMap;
 

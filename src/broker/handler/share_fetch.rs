@@ -1,5 +1,5 @@
 //! `ShareFetch`: a member of a share group acknowledges records and acquires more records.
-//! The group coordinator saves the acknowledgements and the acquisitions in one write.
+//! The group coordinator saves the acknowledgements and the acquisitions.
 //!
 //! The response lists each partition that is new in the share session, has acknowledgements in the request, or has records or an error.
 
@@ -24,7 +24,7 @@ use crate::share::gather::{Gathering, Limits};
 use crate::share::session::{self, CLOSE, OPEN, Session};
 use crate::share::{self, Key, Refusal};
 
-/// This constant and `RECORD_LIMIT` are the two values of the request's `share_acquire_mode` field.
+/// A value of the request's `share_acquire_mode` field. The other value is `RECORD_LIMIT`.
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 

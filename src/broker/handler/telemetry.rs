@@ -1,4 +1,4 @@
-//! Helpers for `GetTelemetrySubscriptions` and `PushTelemetry`, which identify the client and map errors to error codes.
+//! Identifies the client and maps errors to error codes, for `GetTelemetrySubscriptions` and `PushTelemetry`.
 //! As in Kafka, these APIs need no permission.
 
 use std::sync::Arc;

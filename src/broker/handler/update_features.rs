@@ -50,7 +50,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Whether this broker's own metadata show the request to be invalid. Such a request is rejected locally instead of being forwarded,
+/// Whether the request is malformed, or invalid according to this broker's metadata. Such a request is rejected here and not forwarded,
 /// because a controller that runs an older release might not be able to explain the rejection.
 pub(crate) fn is_refused_here(cx: &Context, body: &Body) -> bool {
     let request = UpdateFeaturesRequest::decode(&mut body.reader(), cx.version);

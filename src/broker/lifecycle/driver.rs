@@ -252,8 +252,7 @@ impl Driver {
     /// Handles the failure of a data directory, normally by sending an urgent heartbeat. The node exits instead in two cases:
     ///
     /// - All directories have failed, so the broker could not serve any partition.
-    /// - The directory with the Raft log hangs. No other check reports this hang, and if this node led the quorum, the hang would block
-    ///   all metadata changes.
+    /// - The directory with the Raft log hangs. If this node led the quorum, the hang would block all metadata changes.
     fn on_directory_failure(&self) -> DriverInput {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {

@@ -51,7 +51,7 @@ impl Harness {
     }
 }
 
-/// A broker with a hung disk must not keep its leaderships. While it is fenced, it sends heartbeats at the normal interval.
+/// An unhealthy broker must not keep its leaderships. Until it recovers, it sends heartbeats at the normal interval.
 #[test]
 fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
     let mut story = Harness::running();
@@ -136,7 +136,7 @@ fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
     );
 }
 
-/// In a single-node cluster, the broker is ready before a heartbeat response reports it as caught up.
+/// A broker can be ready before a heartbeat response reports it as caught up, for example in a single-node cluster.
 /// That one response must then be enough to reach `State::Running`.
 #[test]
 fn a_broker_that_is_ready_early_runs_after_one_answer() {

@@ -75,7 +75,8 @@ fn disabled_cleaner_problem(broker: &Broker) -> Option<Problem> {
 }
 
 impl Broker {
-    /// For each partition that this broker leads, measures how long the first open transaction has been the first. Returns the maximum.
+    /// The longest time for which a transaction that is still open has blocked `read_committed` consumers of a partition.
+    /// Only partitions that this broker leads and that are not mirrored count.
     pub fn oldest_transaction_age(&self) -> Duration {
         let image = self.metadata.image();
         let ages =

@@ -1,6 +1,6 @@
 //! Thread pools that parse and compare schemas, so that this work does not block the schema registry's own thread.
 //!
-//! Small and large schemas have separate pools, and calls share a pool in time slices. A slow call therefore does not block other calls.
+//! Small and large schemas have separate pools, and calls share a pool in time slices. This limits how much a slow call delays others.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ const SMALL_SCHEMA_BYTES_MAX: usize = 32 << 10;
 const THREADS_PER_POOL: usize = 2;
 const LARGE_POOL_NICENESS: i32 = 5;
 const SMALL_POOL_CALLS_MAX: usize = 1024;
-/// The maximum number of pending registry calls with large schemas. Each forwarded call of this kind occupies one of the forwarding
-/// broker's `ALONE_MAX` exclusive connections, so the limit leaves half of these connections for other calls.
+/// The maximum number of pending registry calls with large schemas. A broker that forwards such a call uses one of its `ALONE_MAX`
+/// exclusive connections, so this limit leaves half of them for other calls.
 const LARGE_POOL_CALLS_MAX: usize = ALONE_MAX / 2;
 /// How long a registry call runs on a parser thread before the call goes to the back of the queue.
 const TIME_SLICE: Duration = Duration::from_millis(10);

@@ -209,7 +209,7 @@ async fn ask_local_registry(
         check_metadata_is_current(broker)?;
     }
     // A broker that may have lost the leadership of `_schemas` must not claim that a schema does not exist.
-    // If this check fails, its error replaces a rejection by the registry below.
+    // So if this check fails, report its error in place of a definite rejection by the registry.
     let currency = check_contact_and_metadata(broker);
     schemas.start()?;
     let reply = schemas

@@ -1,6 +1,6 @@
 //! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and evicts. Pure: it uses no I/O and no clock.
 //!
-//! A reader that needs a chunk leaves a request, called a *wish*. The tiering thread collects the wishes, reserves room with `begin`,
+//! A reader that needs a chunk adds a request to `wishes`. The tiering thread collects the requests, reserves room with `begin`,
 //! downloads the chunk, and calls `finish`, which wakes the waiting readers.
 //!
 //! - The total size of the chunks, including running downloads, stays within the capacity, unless a single chunk exceeds the capacity.
@@ -85,7 +85,7 @@ struct Entry {
 #[derive(Debug)]
 pub enum Need {
     Nothing,
-    /// The chunk cannot be downloaded now, because the cache's space is needed for other chunks.
+    /// The chunk is not downloaded now: the cache has no room, or read-ahead is skipped because room was scarce recently.
     Room,
     /// The caller must download the chunk, and drop these evicted chunks to close their files.
     Download(Vec<Stored>),
@@ -97,7 +97,7 @@ pub struct Cache {
     entries: BTreeMap<Place, Entry>,
     /// The offsets that readers want, each with the number of chunks to read ahead.
     wishes: BTreeMap<Place, usize>,
-    /// The entries of chunks that were evicted before a reader had finished them. Their files are gone.
+    /// The entries of chunks that were evicted unread or partly read. Their files are gone.
     evicted: BTreeMap<Place, Entry>,
     /// `(duration, set at)`: how long chunks are protected from eviction for slow readers, and when `extend_protection` set the duration.
     patience: Option<(Duration, MonoMillis)>,
@@ -217,7 +217,7 @@ impl Cache {
         std::mem::take(&mut self.wishes)
     }
 
-    /// Decides whether a chunk must be downloaded or verified, and reserves room for it. Call [`Self::finish`] after that work.
+    /// Decides whether a chunk must be downloaded or verified, and reserves room for a download. Call [`Self::finish`] after either task.
     pub fn begin(
         &mut self,
         now: MonoMillis,

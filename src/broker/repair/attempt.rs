@@ -56,7 +56,7 @@ struct Attempt<'a> {
     lost: Vec<Range<Offset>>,
     /// Why the request to another replica has failed, by that replica's broker id. The reasons are logged if the repair stays stuck.
     obstacles: BTreeMap<BrokerId, String>,
-    /// Why the source of a mirrored topic gave no usable answer.
+    /// Why the repair from the source cluster of a mirrored topic has failed.
     source_obstacle: Option<String>,
 }
 

@@ -103,7 +103,7 @@ pub(crate) async fn skip_lost_ranges(
     Ok(skipped)
 }
 
-/// Fails if another replica has any offset of the missing range `hole`. Without `force`, also fails if a replica does not answer.
+/// Fails if another replica returns records for the missing range `hole`. Without `force`, also fails if a replica does not answer.
 async fn confirm_lost(
     broker: &Broker,
     replica: &Replica,

@@ -35,6 +35,7 @@ impl Broker {
     }
 
     /// Asks the source cluster of a mirrored topic for the first records of the missing range `hole`. See [`Loan`] for the result.
+    /// Also returns `None` if `hole` is empty or the topic has no source cluster.
     pub(super) async fn fetch_from_mirror_source(
         &self,
         key: ReplicaKey,

@@ -1,6 +1,6 @@
 //! Times the sync of a small file in a data directory.
 //!
-//! - A probe reports the fastest of several syncs, so a disk that is only busy for a moment does not look slow.
+//! - A probe reports the fastest of up to `SYNCS_MAX` syncs, so a disk that is only busy for a moment does not look slow.
 //! - One probe runs at a time, on a thread of its own. A hanging disk therefore blocks only one thread, however many requests arrive.
 
 use std::fs::{self, File};
@@ -36,7 +36,7 @@ pub(super) async fn measure_sync_time(directory: &Path) -> Result<Duration, Stri
     match timeout(PROBE_TIMEOUT, receiver).await {
         Ok(Ok(timed)) => timed.map_err(|error| error.to_string()),
         Ok(Err(error)) => Err(error.to_string()),
-        // The probe has not finished, so report the timeout as a lower bound of the sync time.
+        // The probe has not finished, so report the timeout as the sync time.
         Err(_) => Ok(PROBE_TIMEOUT),
     }
 }

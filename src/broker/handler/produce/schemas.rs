@@ -192,8 +192,8 @@ async fn check_schema_ids(
     Ok(())
 }
 
-/// Returns the schema ids that a batch uses. Returns `None` if the records could not be read within a limit of `work_max` bytes.
-/// The caller then retries with a higher limit.
+/// Returns the schema ids that a batch uses, or the reason for rejecting it. Returns `None` if the caller must retry with a higher
+/// `work_max`, which limits the bytes that are read.
 fn find_schema_uses(
     bytes: &[u8],
     required: RequiredStrategies,

@@ -195,8 +195,8 @@ pub(super) fn note_batch_submitted(cx: &Context, part: &Part, request: &Arc<Wait
     }
 }
 
-/// Called when a batch is answered with `code`. After a success or a fatal error, forgets the batch that opens the transaction in this
-/// partition, so that later batches are no longer held back.
+/// Called when a batch is answered with `code`. If the batch is transactional and its append has succeeded or failed permanently,
+/// stops holding back this connection's later batches for the partition.
 pub(super) fn note_batch_answered(cx: &Context, part: &Part, code: ErrorCode) {
     if let Some((replica, _)) = transactional_target(part).filter(|_| !code.is_retriable()) {
         let first_unsent = &cx.connection.learned.first_unsent;

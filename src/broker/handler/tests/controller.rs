@@ -192,7 +192,7 @@ fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     });
 }
 
-/// Invariant M1: a node must stop if its metadata image differs from the controller's image of the same version.
+/// Invariant M1: the controller rejects a node whose metadata image differs from the controller's image of the same version.
 #[test]
 fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_world(&[], |world| async move {

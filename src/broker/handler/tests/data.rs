@@ -152,7 +152,7 @@ fn decoded<R: Request>(bytes: &Bytes, version: i16) -> R::Response<'_> {
     response
 }
 
-/// A batch of `count` records of `size` bytes each.
+/// A batch of `count` records, each with a value of `size` bytes.
 fn batch_of(count: usize, size: usize) -> Vec<u8> {
     build_batch(BatchBuilder::new(), count, size)
 }

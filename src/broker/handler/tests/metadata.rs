@@ -212,7 +212,7 @@ fn a_broker_lists_itself_when_all_brokers_are_fenced() {
     });
 }
 
-/// KAFKA-15220 and KAFKA-15390: a fenced broker must not appear as a broker, a leader or the controller, or in a leader hint.
+/// KAFKA-15220 and KAFKA-15390: while another broker is live, a fenced broker is not listed, named as a leader, or used in a leader hint.
 #[test]
 fn fenced_brokers_are_not_advertised_to_clients() {
     with_world(&[], |world| async move {

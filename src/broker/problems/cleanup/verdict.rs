@@ -9,7 +9,7 @@ use ottla_metadata::{BrokerId, PartitionIndex};
 use ottla_storage::holdup::{Holdup, Postdated};
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-/// The extra time after the maximum transaction timeout in which a coordinator must abort a transaction. It allows for a failover.
+/// How long a transaction may exceed the maximum transaction timeout before it is reported. This allows for a coordinator failover.
 const ABORT_GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// Compaction counts as stalled after this many `log.cleaner.backoff.ms` periods without progress, but not before `STALL_TIMEOUT_MIN`.
 const STALL_TIMEOUT_BACKOFFS: u32 = 20;
@@ -25,7 +25,7 @@ pub(super) struct PartitionFacts<'a> {
     pub(super) partition: PartitionIndex,
     pub(super) now: MonoMillis,
     pub(super) wall: WallMillis,
-    /// Whether this broker leads the partition. Only the leader reports a cause that affects all replicas alike.
+    /// Whether this broker leads the partition. Some causes are reported only by the leader, to avoid duplicate reports.
     pub(super) is_leader: bool,
     /// Whether the topic is mirrored. If so, open transactions are not reported, because only the source cluster can end them.
     pub(super) is_mirrored: bool,

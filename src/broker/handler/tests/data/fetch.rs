@@ -73,7 +73,7 @@ fn every_version_returns_what_was_produced() {
             produce(&world, &client, 9, &sent).await.error_code,
             ErrorCode::None
         );
-        // The leader writes its epoch into bytes 12 to 16 of the batch.
+        // The leader writes its epoch into these four bytes of the batch.
         sent[12..16].copy_from_slice(&0_i32.to_be_bytes());
         for version in 4..=18 {
             let ask = request(&world, vec![partition(0, 0)]);
@@ -187,7 +187,6 @@ fn unknown_topics_and_partitions_are_answered_at_once() {
     });
 }
 
-/// A fetch keeps waiting until `min_bytes` are available.
 #[test]
 fn a_fetch_waits_for_min_bytes() {
     with_world(&[], |world| async move {
@@ -356,7 +355,7 @@ fn a_waiting_fetch_is_answered_when_the_node_stops() {
     });
 }
 
-/// A waiting fetch is answered at once when its topic is deleted.
+/// Simulates the topic's deletion by deleting its only replica.
 #[test]
 fn deleting_a_topic_completes_a_waiting_fetch() {
     with_world(&[], |world| async move {
@@ -491,7 +490,7 @@ fn a_broker_without_a_replica_cannot_fetch_as_a_follower() {
     });
 }
 
-/// KIP-903: a fetch with an old broker epoch comes from an earlier process of the follower. The follower's log may have changed since.
+/// KIP-903: a fetch with an old broker epoch was sent before the follower restarted, so it may no longer describe the follower's log.
 #[test]
 fn a_fetch_with_a_stale_broker_epoch_is_refused() {
     with_world(&[], |world| async move {

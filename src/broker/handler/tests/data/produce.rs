@@ -426,7 +426,7 @@ fn a_failed_flush_is_answered_as_a_storage_error() {
     });
 }
 
-/// If the disk hangs, the request gets `REQUEST_TIMED_OUT` at its deadline. That error means that the batch may still be appended.
+/// A timeout of zero expires before the flush has finished. `REQUEST_TIMED_OUT` means that the batch may or may not be in the log.
 #[test]
 fn a_produce_times_out_if_its_flush_misses_the_deadline() {
     with_world(&[("flush.on.ack", "true")], |world| async move {

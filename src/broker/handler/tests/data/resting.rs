@@ -1,5 +1,5 @@
-//! Tests of resting partitions: partitions that the client has read to the end, and that have not changed since.
-//! A fetch must skip a resting partition, but must notice when the partition changes.
+//! Tests of resting partitions, which have not changed after the client read them to the end.
+//! A fetch must not read a resting partition again until the partition changes.
 
 use std::pin::pin;
 
