@@ -3,7 +3,7 @@
 //! The partition's leader keeps a [`Window`], and stores its [`Progress`] with the group's coordinator.
 //!
 //! - Invariant C5: a record is lent to one member at a time, and is never lent again once its acceptance has been confirmed.
-//! - Invariant C6: a record that is in the log is finished only by an acknowledgement or by the delivery limit.
+//! - Invariant C6: a deliverable record that is still in the log is finished only by an acknowledgement or by the delivery limit.
 
 mod acknowledgements;
 mod progress;

@@ -22,7 +22,7 @@ impl Era {
         Self(epoch / ERA_LENGTH)
     }
 
-    /// Whether `epoch` is the first of its era, so that no election has taken place in the era.
+    /// Whether `epoch` is the first of its era.
     pub fn begins_at(epoch: i32) -> bool {
         Self::of(epoch).first_epoch() == epoch
     }
@@ -119,7 +119,7 @@ pub fn raise_topic(topic: &TopicImage, least: i32) -> Result<(i32, Vec<Record>),
 
 impl PartitionImage {
     /// Whether the partition's history may have forked after `epoch`, so that another log has records that this partition lacks. This is
-    /// the case after an unclean election, a promotion, an import, a restore or a recovery of the quorum.
+    /// the case after an unclean election, a mirrored topic's promotion, an import, a restore or a recovery of the quorum.
     pub fn may_have_forked_since(&self, epoch: i32) -> bool {
         let now = self.leader_epoch.get();
         Era::of(now) != Era::of(epoch)

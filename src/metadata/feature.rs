@@ -94,8 +94,8 @@ features! {
     /// Nodes monitor each other, and the controller records the results. Brokers also persist which logs may have lost records, and which
     /// clocks may be wrong.
     Checkups: 14, "working around faulty nodes", blocked by [], loses [SafestSettings];
-    /// The cluster writes tokens (stamps) to its object store, to detect a diverged copy of the cluster that writes there too. A backup
-    /// can be pinned, can be partial, and can exclude topics. Single topics can be restored from a backup.
+    /// The cluster writes tokens (stamps) to its object store, to detect a clone of the cluster that writes there too. A backup can be
+    /// pinned, can be partial, and can exclude topics. Single topics can be restored from a backup.
     Stamps: 15, "pins, partial backups and restores of single topics", blocked by [Stamps], loses [];
     /// A mirror stores a `History`, and can keep a local topic that it replaces. Mirrored topics can use tiered storage. A mirror's
     /// credentials can be a reference to a secret.
@@ -132,8 +132,8 @@ pub enum Usage {
     Handovers,
     /// The cluster is a standby, or was made read-only.
     Standby,
-    /// A topic is being restored from a backup or is excluded from backups. Also applies if a diverged copy of this cluster has written
-    /// later records of a topic to the object store.
+    /// A topic is being restored from a backup or is excluded from backups. Also applies if a clone of this cluster has written later
+    /// records of a topic to the object store.
     Stamps,
     /// A topic is being restored from a backup. The restore may still have to store group offsets, or may read from an object store
     /// prefix that the cluster used earlier.

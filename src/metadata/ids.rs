@@ -1,7 +1,6 @@
 //! Distinct types for the ids and epochs in the metadata. Pure: it uses no I/O and no clock.
 //!
-//! A value of these types is always in its valid range. Where the wire protocol uses a negative number for "none", the code uses an
-//! `Option`.
+//! The numeric ids and epochs are never negative. Where the wire protocol uses a negative number for "none", the code uses an `Option`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -70,7 +69,7 @@ non_negative_newtype! {
 }
 
 non_negative_newtype! {
-    /// The version of a partition's metadata. Every change increases it by one (invariant M2).
+    /// The version of a partition's metadata. Every `PartitionChange` increases it by one (invariant M2).
     PartitionEpoch(i32)
 }
 

@@ -129,7 +129,7 @@ impl MetadataImage {
         &self.topics
     }
 
-    /// The deleted topics that can still be restored, and the recent deletions of topics that have since been restored or purged.
+    /// The deleted topics that can still be restored, and the recent deletions of topics that were later restored or purged.
     pub const fn deletions(&self) -> &DeletionsImage {
         &self.deletions
     }
@@ -200,7 +200,7 @@ impl MetadataImage {
             .map(String::as_str)
     }
 
-    /// A consumer group's own settings, if it has any.
+    /// A group's own settings, if it has any.
     pub fn group_overrides(&self, group: &str) -> Option<&Overrides> {
         self.configs.find(&ConfigResource::Group(group.into()))
     }

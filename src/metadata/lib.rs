@@ -4,7 +4,7 @@
 //! [`MetadataImage::apply`] and publishes the resulting image. A published image never changes.
 //!
 //! - Invariant M1: the image depends only on the log. At the same index all nodes have the same digest, even after loading a snapshot.
-//! - Invariant M2: the partition epoch increases with every change to the partition.
+//! - Invariant M2: the partition epoch increases with every `PartitionChange`.
 //! - Invariant M3: the ISR and the ELR are disjoint subsets of the replicas, and the leader is in the ISR.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.

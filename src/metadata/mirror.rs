@@ -175,9 +175,9 @@ pub struct Mirror {
     pub state: MirrorState,
     /// The sorted names of the topics that were promoted (made writable). The mirror does not recreate such a topic if it is deleted.
     pub promoted: Vec<String>,
-    /// The ACLs that this mirror has created, sorted. The mirror removes no other ACLs.
+    /// The ACLs that this mirror has created, sorted. Unless it is a standby, the mirror removes no other ACLs.
     pub acls: Vec<Acl>,
-    /// The quotas that this mirror has set. The mirror changes and removes no other quotas.
+    /// The quotas that this mirror has set. Unless it is a standby, the mirror changes and removes no other quotas.
     pub quotas: Vec<(QuotaEntity, QuotaKey, QuotaValue)>,
 }
 
@@ -189,7 +189,7 @@ impl Mirror {
     }
 }
 
-/// A topic that a mirror has created or taken over.
+/// A topic that a mirror has created or taken over, or that was restored from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirroredTopic {
     /// The mirror's name. It is [`NO_MIRROR`] for a topic from a backup, and for a promoted topic whose mirror was deleted.
@@ -232,7 +232,7 @@ pub enum Phase {
     /// Only the mirror writes to the topic.
     Following,
     /// All writes are stopped, so that the log end offsets stay fixed while the topic is promoted or the mirror's direction is reversed.
-    /// The number identifies that attempt.
+    /// The number identifies that attempt. A restore from a backup also uses this phase, until it has stored the groups' offsets.
     Frozen(u64),
     /// A forced promotion is in progress. It is writing abort markers for the mirrored transactions that are still open.
     Aborting(Promotion),

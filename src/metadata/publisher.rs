@@ -1,6 +1,6 @@
 //! Shares the latest image with all threads of the process, and notifies subscribers of changes.
 //!
-//! - Reading the image takes one atomic load, and the returned image never changes.
+//! - Reading the image takes no lock, and the returned image never changes.
 //! - A subscriber receives updates in order. If the subscriber falls behind, it receives the net effect of several log entries as one
 //!   delta. There is no queue, so a slow subscriber neither builds up a backlog nor delays the quorum.
 

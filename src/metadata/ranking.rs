@@ -102,7 +102,8 @@ pub fn most_complete<K: Copy>(
     // partition has used. Electing a log that ends below that high watermark would reuse offsets.
     let reached = emptied.iter().map(|it| it.high_watermark).max();
     let reached = reached.unwrap_or_default();
-    // Prefer replicas with `is_member` here. In a partition imported from Kafka, another replica's longer log may hold uncommitted records.
+    // After an import, a restore or a quorum recovery, prefer members if one has such an emptied log. In a partition imported from
+    // Kafka, a non-member's longer log may hold uncommitted records.
     let needs_member = awaits_survivors && reached > Offset::ZERO;
     let is_contradicted = |log: &Candidate<'_>| {
         witnesses

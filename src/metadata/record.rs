@@ -116,7 +116,7 @@ pub enum Record {
         /// The lowest id that has not been allocated.
         next: i64,
     },
-    /// Sets or removes a user's credential for one SCRAM mechanism. Since format version 4, like `Administrator`, `Acl` and `Quota`.
+    /// Sets or removes a user's credential for one SCRAM mechanism. Added in format version 4, like `Administrator`, `Acl` and `Quota`.
     Credential {
         user: String,
         hash: ScramHash,
@@ -132,7 +132,7 @@ pub enum Record {
         key: QuotaKey,
         value: Option<QuotaValue>,
     },
-    /// Records that the partition had an unclean election, which an operator or a topic setting allowed. Since format version 7.
+    /// Records that the partition had an unclean election, which an operator or a topic setting allowed. Added in format version 7.
     UncleanElection {
         /// The topic.
         topic: [u8; 16],
@@ -141,7 +141,7 @@ pub enum Record {
         /// The leader epoch that the election began.
         leader_epoch: i32,
     },
-    /// Deletes a topic, but keeps its partitions and configs for a restore. This variant and the next three exist since version 8.
+    /// Deletes a topic, but keeps its partitions and configs for a restore. Added in format version 8, like the next three variants.
     TopicDeletion {
         /// The topic.
         id: [u8; 16],
@@ -153,7 +153,7 @@ pub enum Record {
         kept_until: i64,
         /// The next broker epoch at the time of the deletion. A broker with a lower epoch has not restarted since then.
         next_broker_epoch: i64,
-        /// The next producer id at the time of the deletion. Only producers with lower ids can have written to the topic.
+        /// The next producer id at the time of the deletion, so the topic's earlier producers have lower ids.
         next_producer_id: i64,
     },
     /// Restores a topic that was deleted but not yet purged.
@@ -168,7 +168,7 @@ pub enum Record {
         /// The topic.
         id: [u8; 16],
         /// The time of the purge, in milliseconds since 1970. With `None`, the image also drops the topic's `Deletion` entry. For a
-        /// topic that was restored, only `None` is valid: the entry is dropped and the topic stays.
+        /// topic that is already restored or purged, only `None` is valid, and only the entry is dropped.
         purged_at: Option<i64>,
     },
     /// Stores the outcome of a transaction that ended after one of its topics was deleted.
@@ -180,14 +180,14 @@ pub enum Record {
         /// The marker that the topic's logs lack; `None` once it is written.
         marker: Option<DeferredMarker>,
     },
-    /// Sets a node's roles and voting status. Since version 9.
+    /// Sets a node's roles and voting status. Added in format version 9.
     Node {
         /// The node.
         node: i32,
         /// The node's new roles and voting status, or `None` to remove the stored values.
         value: Option<NodeRecord>,
     },
-    /// Replaces a broker's lists of full and cordoned directories. Since version 9.
+    /// Replaces a broker's lists of full and cordoned directories. Added in format version 9.
     DirectoryStates {
         /// The broker.
         broker: i32,
@@ -196,14 +196,14 @@ pub enum Record {
         /// The directories that `cordoned.log.dirs` names.
         cordoned: Vec<[u8; 16]>,
     },
-    /// Creates, updates or removes a mirror. Since version 10.
+    /// Creates, updates or removes a mirror. Added in format version 10.
     Mirror {
         /// The mirror's name.
         name: String,
         /// The mirror's new state, or `None` to remove the mirror.
         value: Option<Box<Mirror>>,
     },
-    /// Sets the state of a mirrored or promoted topic. A deleted topic keeps this state until it is purged. Since format version 10.
+    /// Sets the state of a mirrored or promoted topic. A deleted topic keeps this state until it is purged. Added in format version 10.
     MirroredTopic {
         /// The topic.
         topic: [u8; 16],
@@ -223,26 +223,26 @@ pub enum Record {
         moment_ms: i64,
         value: Option<Box<BackupRef>>,
     },
-    /// Records a fact about a node or topic, for example that a broker is slow and should not lead. Since format version 14.
+    /// Records a fact about a node or topic, for example that a broker is slow and should not lead. Added in format version 14.
     Condition(Box<crate::image::Condition>),
-    /// Sets the state with which the cluster detects that a diverged copy of itself has written to the object store. Since version 15.
+    /// Sets the state used to detect that a clone of this cluster has written to the object store. Added in format version 15.
     StoreHistory(Box<StoreHistory>),
-    /// Sets a mirror's history, which is removed together with the mirror. Since version 16.
+    /// Sets a mirror's history, which is removed together with the mirror. Added in format version 16.
     MirrorHistory {
         name: String,
         value: Box<MirrorHistory>,
     },
     /// Asks a partition's leader to hand over its leadership, or withdraws that request. A change of leader also clears the request.
-    /// Since format version 19.
+    /// Added in format version 19.
     Handover {
         topic: [u8; 16],
         partition: i32,
         is_asked: bool,
     },
     /// Sets whether a mirror makes this cluster a standby, and what the mirror last saw of its source cluster. Removing the mirror
-    /// removes this state too. Since format version 20.
+    /// removes this state too. Added in format version 20.
     MirrorStanding { name: String, value: Box<Standing> },
-    /// Sets the state that this cluster keeps as a source for mirrors. Since version 20.
+    /// Sets the state that this cluster keeps as a source for mirrors. Added in format version 20.
     Site(Box<Site>),
 }
 
@@ -322,8 +322,8 @@ const STANDBYS_UNSUPPORTED: EncodeError = EncodeError::Unknown("standbys");
 const STORE_STAMPS_UNSUPPORTED: EncodeError = EncodeError::Unknown("stamps of the object store");
 const REMOTE_STORAGE_UNSUPPORTED: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
-/// Rejects records that do not exist in the format version `level`. From version 2 on, the accepted records need no conversion, because
-/// later versions have only appended enum variants.
+/// Rejects records that do not exist in the format version `level`, except group configs, which `v1::to_v1` rejects. From version 2 on,
+/// the accepted records need no conversion, because later versions have only appended enum variants.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if !Feature::Security.exists_at(level) && records.iter().any(Record::is_user_acl_or_quota) {
         return Err(SECURITY_UNSUPPORTED);
@@ -411,9 +411,9 @@ pub enum Resource {
     Broker(i32),
     /// All brokers.
     Cluster,
-    /// A consumer group, by name. The group need not exist. Since version 2.
+    /// A consumer group or a share group, by name. The group need not exist. Added in format version 2.
     Group(String),
-    /// A client metrics subscription, by name. A subscription consists only of its configs. Since version 6.
+    /// A client metrics subscription, by name. A subscription consists only of its configs. Added in format version 6.
     ClientMetrics(String),
 }
 
@@ -472,7 +472,7 @@ pub struct BrokerChange {
     pub directories: Option<Vec<[u8; 16]>>,
 }
 
-/// The complete state of a partition.
+/// The state of a partition, except for what `Record::UncleanElection` and `Record::Handover` set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PartitionState {
     /// The broker ids of the replicas. The first one is the preferred leader.
@@ -493,7 +493,7 @@ pub struct PartitionState {
     pub leader: i32,
     /// The leader epoch. It never decreases, and it increases at least when the leader changes or a replica is removed (invariant M2).
     pub leader_epoch: i32,
-    /// Rises by one with each change of the partition (invariant M2).
+    /// Rises by one with each `PartitionChange` (invariant M2).
     pub partition_epoch: i32,
     /// Whether the leader may lack records after an unclean election.
     pub recovering: bool,

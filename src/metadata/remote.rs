@@ -142,19 +142,19 @@ pub struct RemoteStore {
 }
 
 /// A token that the cluster writes first to its metadata and then to the object store. An unknown stamp in the store therefore shows that a
-/// diverged copy of the cluster has written there (decision 0046).
+/// clone of the cluster, such as one started from disk snapshots, has written there (decision 0046).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Stamp {
     pub number: u64,
     pub nonce: u64,
 }
 
-/// The state used to detect that a diverged copy of this cluster has written to its directory in the object store.
+/// The state used to detect that a clone of this cluster has written to this cluster's directory in the object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct StoreHistory {
     /// The latest `Stamp`. After an upgrade or a recovery of the quorum, this is `None` until the cluster writes a new stamp.
     pub stamp: Option<Stamp>,
-    /// The partitions for which a diverged copy of the cluster has uploaded later records, sorted. These partitions reject writes.
+    /// The sorted partitions for which a clone of the cluster has uploaded later records. These partitions reject writes.
     pub overtaken: Vec<([u8; 16], i32)>,
 }
 
@@ -231,13 +231,13 @@ pub enum RemoteChange {
         is_thorough: bool,
         ends_hold: bool,
     },
-    /// Replaces the cluster's `Stamp` with `next`, if the stamp is still `base`. A broker sends this after finding no stamp of a diverged
-    /// cluster copy in the store. The partitions in `StoreHistory::overtaken` then accept writes again, unless their leader still has to
-    /// check them after a quorum recovery.
+    /// Replaces the cluster's `Stamp` with `next`, if the stamp is still `base`. A broker sends this after finding no unknown stamp in
+    /// the store. The partitions in `StoreHistory::overtaken` then accept writes again, unless their leader still has to check them
+    /// after a quorum recovery.
     ///
     /// This variant and all later variants need at least feature level 15.
     Stamp { base: Option<Stamp>, next: Stamp },
-    /// Stops writes to these partitions, because a diverged copy of the cluster has uploaded later records for them.
+    /// Stops writes to these partitions, because a clone of the cluster has uploaded later records for them.
     Overtake(Vec<([u8; 16], i32)>),
     /// Attaches a recovered cluster to the directory `id`, and re-enables tiering for the topics in `tiered`. No object in that directory
     /// has a generation above `generation`.

@@ -32,8 +32,8 @@ use crate::reply::{CloseReason, Reply, Service};
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
 const TLS_HANDSHAKE_FIRST_BYTE: u8 = 0x16;
-/// How many frames larger than [`SMALL_BUFFER_BYTES`] one thread reads concurrently from clients that have not logged in. Such frames
-/// are rare, and each frame must arrive within `LARGE_LOGIN_FRAME_TIMEOUT`.
+/// How many frames larger than [`SMALL_BUFFER_BYTES`] one thread reads concurrently from clients that have not logged in. Once such a
+/// frame has its turn, its remaining bytes must arrive within `LARGE_LOGIN_FRAME_TIMEOUT`.
 const LARGE_LOGIN_FRAMES_MAX: usize = 4;
 const LARGE_LOGIN_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -113,7 +113,7 @@ impl Admission {
         Ok(stream)
     }
 
-    /// Runs the TLS handshake if one is needed. Returns the stream, and the principal from the client's certificate.
+    /// Runs the TLS handshake if one is needed. Returns the stream and, unless SASL is required, the client certificate's principal.
     async fn accept_tls(&self, socket: TcpStream) -> Result<(Stream, Option<Arc<str>>), End> {
         let Some(encryption) = &self.policy.encryption else {
             return Ok((Stream::Plain(socket), None));

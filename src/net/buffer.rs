@@ -24,7 +24,7 @@ pub(crate) const LARGE_BUFFER_BYTES: usize = (1 << 20) + SMALL_BUFFER_BYTES;
 const POOLED_SMALL_BUFFERS_MAX: usize = 32;
 const POOLED_LARGE_BUFFERS_MAX: usize = 8;
 const PAGE_BYTES: usize = 4096;
-/// A buffer that has been unused for this long is freed.
+/// How often the pool frees the buffers that were not used during the last interval.
 const IDLE_BUFFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The idle receive buffers of one data-plane thread.
@@ -114,7 +114,7 @@ impl Pool {
         self.small.buffers.len() > 1 || !self.large.buffers.is_empty()
     }
 
-    /// Frees the buffers that have not been used since the last call.
+    /// Frees the buffers that were not used after the last call, but keeps one small buffer.
     fn shrink(&mut self) {
         self.small.shrink(1);
         self.large.shrink(0);

@@ -23,8 +23,8 @@ use crate::core::{Cx, Unserved};
 const SLEEP_MAX: Duration = Duration::from_mins(1);
 /// How long one loop iteration may spend on requests, and again on background work. After this time, the phase starts no further item.
 const PHASE_BUDGET: Duration = Duration::from_millis(1);
-/// How long background work may be postponed while the thread has input. An offset commit takes several loop iterations, and background
-/// work in every iteration would add to the commit's latency.
+/// While the thread has input, it skips background work until this long after the last run. An offset commit takes several loop
+/// iterations, and background work in every iteration would add to the commit's latency.
 const BACKGROUND_DELAY_MAX: Duration = Duration::from_millis(5);
 
 pub(super) struct Worker<M: Machine> {
@@ -202,7 +202,7 @@ impl<M: Machine> Worker<M> {
     }
 }
 
-/// Yields items from `next` until [`PHASE_BUDGET`] has passed since the first call. The first item is always yielded.
+/// Yields items from `next` until [`PHASE_BUDGET`] has passed, counted from the first item. The first item is always yielded.
 fn take_within_phase_budget<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
     let mut began = None;
     std::iter::from_fn(move || {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// The maximum number of ranges that one request may acknowledge in a partition. No member can hold this many records of a partition.
+/// The maximum number of ranges that one request may acknowledge in a partition.
 const RANGES_MAX: usize = 1 << 15;
 
 /// The type of an acknowledgement.

@@ -53,7 +53,7 @@ pub struct Progress {
     pub start: i64,
     /// The leader epoch of the leader that saved this progress, or -1 if no leader has saved it. The offsets refer to that leader's log.
     pub log_epoch: i32,
-    /// How many records were rejected or have reached the delivery limit.
+    /// How many records were finished because they were rejected or reached the delivery limit.
     pub dead: i64,
     /// The states of the offsets from `start` on. Offsets after the last span still have to be delivered.
     pub spans: Vec<Span>,
@@ -130,7 +130,7 @@ pub struct Claim {
     pub serial: i64,
 }
 
-/// A sequence number for the changes that a leader has made since it loaded the progress.
+/// A sequence number for a leader's changes to the progress. It restarts with each load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision(pub(crate) i64);
 

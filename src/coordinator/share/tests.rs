@@ -9,7 +9,7 @@ use super::*;
 
 const NOW: MonoMillis = MonoMillis::ZERO;
 
-/// A window over a log of 10 batches of 8 records, in which 20 records may be unfinished.
+/// A window over a log of 10 batches of 8 records, with a lock limit of 20 records.
 struct Queue(Window, ShareRules);
 
 impl Queue {

@@ -1,8 +1,8 @@
 //! Tracks the records of one partition that a share group is working on. The partition's leader keeps this *window* in memory, as a
 //! list of *runs*: ranges of offsets in the same state.
 //!
-//! - Every change takes effect here immediately and has a [`Revision`]. No client learns of the change before that revision is saved. A
-//!   failed save is retried and never undone, because it may have reached the log.
+//! - Changes take effect here immediately, and are saved under a [`Revision`]. A fetch or an acknowledgement succeeds only after its
+//!   revision is saved. A failed save is retried and never undone, because it may have reached the log.
 //! - Lending has two steps. A fetch reserves records, and gets them once a later save has shown that this leader is not fenced
 //!   (invariant C5).
 //! - The runs are contiguous, and equal neighbours are merged, so there are at most two runs for each unfinished record.
@@ -21,7 +21,7 @@ use crate::group::names::MemberId;
 const FETCH_EXTRA_RECORDS_MAX: i64 = 10_000;
 /// How many records may wait in a retry delay without counting against the group's lock limit. The exemption keeps new records flowing.
 const EXEMPT_DELAYED_RECORDS_MAX: i64 = 10_000;
-/// The maximum size of a fetch whose records are one failed delivery away from being delivered one at a time.
+/// The maximum number of records in a fetch of often-failed records. After one more failure, they are delivered one at a time.
 const RETRY_FETCH_RECORDS_MAX: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -349,7 +349,8 @@ impl Window {
     /// offsets below the start offset are ignored.
     ///
     /// # Errors
-    /// The member does not hold one of the records, a range ends beyond the window, or the group does not allow renewing locks.
+    /// The member does not hold one of the records, an offset is acknowledged twice, a range ends beyond the window, or the group does
+    /// not allow renewing locks.
     pub fn acknowledge(
         &mut self,
         member: &MemberId,
@@ -435,7 +436,7 @@ impl Window {
             .find_map(|run| Some((run.expired_lock_holder(now)?.clone(), run.offsets.start)))
     }
 
-    /// Whether a member holds any record.
+    /// Whether this member holds any record.
     pub fn has_lent_to(&self, member: &MemberId) -> bool {
         self.runs.iter().any(|run| run.is_held_by(member))
     }
@@ -524,7 +525,7 @@ impl Window {
             .sum()
     }
 
-    /// Whether the window can be dropped, because all its changes are saved and no work is left.
+    /// Whether the window can be dropped: all its changes are saved, and every record is either available or finished.
     pub fn is_at_rest(&self) -> bool {
         self.is_saved(self.revision)
             && self

@@ -88,7 +88,7 @@ pub struct ListFilter {
     pub states: Option<Vec<State>>,
     /// Matches the ids that have one of these producer ids.
     pub producer_ids: Option<Arc<BTreeSet<i64>>>,
-    /// Matches the ids whose last transaction started more than this many milliseconds ago.
+    /// Matches the ids whose `started_at` is more than this many milliseconds ago.
     pub older_than_ms: Option<i64>,
     /// A regular expression that the id must match.
     pub pattern: Option<Pattern>,

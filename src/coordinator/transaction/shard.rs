@@ -3,6 +3,7 @@
 //!
 //! - A request sees all earlier changes, including uncommitted changes. The response waits until the latest record of the request's
 //!   transactional id is committed, so the client sees no state that a failover could undo. Errors derived from that state wait too.
+//!   Listings do not wait.
 //! - Invariant C3: the shard requests a transaction's markers only after the record with its outcome is committed.
 //! - A request that arrives while markers are being written waits briefly for them. Kafka rejects such a request, which makes the
 //!   client back off.
@@ -97,7 +98,7 @@ pub struct Shard {
     scheduling: Option<(MonoMillis, TransactionalId)>,
     /// The expiration period of idle ids that was used to compute `deadlines`. If the setting changes, the deadlines are recomputed.
     expiration: Duration,
-    /// The transactional ids whose latest replayed record has the state `Prepare`. `start` has the markers of these ids written again.
+    /// The transactional ids whose latest replayed record has the state `Prepare`. `start` requests their markers again.
     prepared: BTreeSet<TransactionalId>,
     /// The records for the next batch.
     open: Vec<Record>,
@@ -296,8 +297,8 @@ impl Shard {
         }
     }
 
-    /// Rejects a `step` that writes a record, if too many records are uncommitted or an open transaction's record is too large. Without
-    /// this check the log would reject the batch, and the whole shard would have to be reloaded.
+    /// Rejects a `step` that writes a record, if too many records are uncommitted or an open transaction's record is too large. The log
+    /// would reject an oversized batch, and the whole shard would then have to be reloaded.
     fn check_write_limits(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);

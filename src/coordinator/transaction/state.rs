@@ -80,11 +80,11 @@ impl State {
 pub struct Transaction {
     /// The current producer id and epoch. In the state `Prepare`, this is the epoch of the markers.
     pub producer: Producer,
-    /// The producer id before the last state change. Equal to `producer.id`, unless the change assigned a new producer id.
+    /// The producer id before the last state change. It differs from `producer.id` right after a new producer id was assigned.
     pub previous_id: Option<i64>,
     /// The producer id to use once the markers are written. Set only if the current id's epochs are exhausted.
     pub next_id: Option<i64>,
-    /// The previous producer epoch, kept while the producer may not have learned the current epoch. The log does not store this field.
+    /// An earlier producer epoch, used to recognize a producer that has not learned the current epoch. The log does not store this field.
     pub last_epoch: Option<i16>,
     /// How long a transaction may stay open.
     pub timeout_ms: i32,
@@ -92,7 +92,7 @@ pub struct Transaction {
     pub state: State,
     /// The transaction's partitions, each of which gets a marker.
     pub partitions: BTreeSet<TopicPartition>,
-    /// When the last transaction began; [`WallMillis::NONE`] if there was none.
+    /// When the last transaction began. [`WallMillis::NONE`] in the state `Empty`.
     pub started_at: WallMillis,
     /// The time of the last change, from which the id's expiration is counted.
     pub updated_at: WallMillis,
@@ -352,8 +352,7 @@ impl Transaction {
         }
     }
 
-    /// Whether `producer` has the id and epoch under which the last transaction ran. Ending a transaction raises the epoch only in
-    /// protocol version 2, so the result is false in version 1.
+    /// Whether the last transaction ran under `producer`, and ending it raised the epoch. False if `self.version` is `V1`.
     fn was_ended_by(&self, producer: Producer) -> bool {
         let was = if self.has_new_producer_id() {
             self.previous_id.map(|id| (id, LAST_EPOCH))

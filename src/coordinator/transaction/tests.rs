@@ -329,7 +329,7 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
     }
 }
 
-/// Invariant C3: the coordinator sends no response and no marker before the record with the outcome is committed.
+/// Invariant C3: the coordinator confirms no `EndTxn` and sends no marker before the record with the outcome is committed.
 #[test]
 fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
     let mut world = Start::Ongoing.world();

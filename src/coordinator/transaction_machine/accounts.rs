@@ -11,7 +11,7 @@ use crate::transaction::state::Transaction;
 
 /// The estimated memory for a transactional id's state, deadline and accounting entry. The id's string is counted separately.
 const ID_OVERHEAD_BYTES: usize = 550;
-/// How often a transactional id's string is counted. The map of states and the map of deadlines may each hold a separate copy.
+/// How many copies of a transactional id's string are charged: one for the map of states, and one for the map of deadlines.
 const NAME_COPIES: usize = 2;
 /// The memory of each partition of an open transaction.
 const PARTITION_BYTES: usize = 64;

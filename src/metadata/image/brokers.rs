@@ -155,7 +155,7 @@ impl BrokersImage {
         self.by_id.find(&id)
     }
 
-    /// Every broker, by id.
+    /// Every broker, sorted by id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<BrokerImage>> {
         self.by_id.iter().map(|(_, broker)| broker)
     }

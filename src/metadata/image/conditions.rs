@@ -28,7 +28,7 @@ pub enum Ailment {
     Isolated,
 }
 
-/// A fact that the controller has recorded about a node, a topic or a replication throttle. Since metadata format version 14.
+/// A fact that the controller has recorded about a node, a topic or a replication throttle. Added in metadata format version 14.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Condition {
@@ -46,8 +46,8 @@ pub enum Condition {
     },
     /// Sets whether the controller adds replicas to an internal topic when more brokers join the cluster.
     Growing { topic: [u8; 16], is_growing: bool },
-    /// Records whether a replication throttle setting belongs to a reassignment. The box keeps this enum's stored size unchanged. Since
-    /// metadata format version 24.
+    /// Records whether a replication throttle setting belongs to a reassignment. The box keeps this enum's stored size unchanged. Added
+    /// in metadata format version 24.
     MoveThrottle(Box<MoveThrottleChange>),
 }
 

@@ -30,7 +30,7 @@ pub enum ConfigResource {
     Broker(BrokerId),
     /// All brokers.
     Cluster,
-    /// A consumer group, whether it exists or not.
+    /// A consumer group or a share group, whether it exists or not.
     Group(Arc<str>),
     /// A subscription to clients' metrics.
     ClientMetrics(Arc<str>),

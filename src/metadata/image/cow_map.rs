@@ -124,7 +124,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         Some(value)
     }
 
-    /// Every entry, by key.
+    /// Every entry, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.chunks
             .iter()

@@ -33,12 +33,12 @@ pub struct Deletion {
     pub kept_until: WallMillis,
     /// The next broker epoch at the time of the deletion. A broker with a lower epoch has not restarted since then.
     pub next_broker_epoch: i64,
-    /// The next producer id at the time of the deletion. Only producers with lower ids can have written to the topic before then.
+    /// The next producer id at the time of the deletion, so the topic's earlier producers have lower ids. 0 after the purge.
     pub next_producer_id: i64,
     /// The topic's state at the deletion, or `None` once it is restored or purged.
     pub topic: Option<Arc<TopicImage>>,
-    /// Maps a producer id to the marker of that producer's first transaction that ended after the deletion. The value becomes `None`
-    /// once the marker is written to the restored topic.
+    /// For each producer id, the marker of its first transaction that ended after the deletion. The value becomes `None` once the
+    /// marker is written to the restored topic.
     pub markers: BTreeMap<i64, Option<DeferredMarker>>,
 }
 
@@ -147,7 +147,7 @@ impl DeletionsImage {
         self.find(id)?.topic.as_ref()
     }
 
-    /// Every deletion, by topic id.
+    /// Every deletion, sorted by topic id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Deletion>> {
         self.by_id.iter().map(|(_, deletion)| deletion)
     }

@@ -44,22 +44,23 @@ impl MirrorsImage {
         &self.site
     }
 
-    /// Every mirror, by name.
+    /// Every mirror, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Mirror>)> {
         self.by_name.iter()
     }
 
-    /// The state of a topic that is mirrored or was promoted.
+    /// The state of a topic that is or was mirrored, or that comes from a backup.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<MirroredTopic>> {
         self.topics.find(&id)
     }
 
-    /// The name of the mirror that writes the topic, or `None` if the topic is not mirrored or was promoted.
+    /// The name of the mirror that writes the topic, or `None` if the topic is not mirrored or was promoted. The name is `NO_MIRROR`
+    /// while the topic is being restored from a backup.
     pub fn writer_of(&self, id: TopicId) -> Option<&str> {
         Some(&self.topic(id).filter(|it| it.is_read_only())?.mirror)
     }
 
-    /// The topics of one mirror, by id.
+    /// The topics of one mirror, sorted by id.
     pub fn topics_of<'a>(
         &'a self,
         mirror: &'a str,
@@ -71,7 +72,7 @@ impl MirrorsImage {
         own.map(|(id, it)| (*id, it))
     }
 
-    /// A hash of all mirror metadata, by which the controller detects a change that is based on outdated metadata. 0 if there is none.
+    /// A hash of all mirror metadata, or 0 if there is none. The controller uses it to reject a change that is based on outdated metadata.
     pub const fn revision(&self) -> u64 {
         self.digest
     }

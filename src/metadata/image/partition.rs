@@ -21,7 +21,8 @@ pub const fn is_under_replicated(in_sync: usize, replicas: usize, adding: usize)
 pub enum RecoveryState {
     /// The leader was elected cleanly, or has reported that it has recovered from an unclean election.
     Recovered,
-    /// The leader was elected uncleanly and has not yet reported that it has recovered.
+    /// The leader was elected uncleanly and has not yet reported that it has recovered. Also set while a partition waits for its first
+    /// leader after a recovery of the quorum.
     Recovering,
 }
 
@@ -38,6 +39,7 @@ pub struct PartitionImage {
     pub elr: Vec<BrokerId>,
     /// Former ISR or ELR members that may have lost records, for example in an unclean shutdown. If the ISR and the ELR are empty, the
     /// controller looks among these replicas for the most complete log. Below feature level 7, this list holds only the last leader.
+    /// A recovery of the quorum fills it with the surviving replicas.
     pub last_known_elr: Vec<BrokerId>,
     /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
@@ -47,7 +49,7 @@ pub struct PartitionImage {
     pub leader: Option<BrokerId>,
     /// The leader epoch. It also increases when the partition loses its leader.
     pub leader_epoch: LeaderEpoch,
-    /// Increases by one with each change (invariant M2), so that the controller can reject a request that is based on an outdated state.
+    /// Increases by one with each `PartitionChange` (invariant M2), so that the controller can reject requests based on an outdated state.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader may lack acknowledged records.
     pub recovery_state: RecoveryState,

@@ -16,7 +16,7 @@ impl QuotasImage {
         self.values.find(&(entity, key)).copied()
     }
 
-    /// Every quota, by entity and key.
+    /// Every quota, sorted by entity and key.
     pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, QuotaKey, QuotaValue)> {
         let all = self.values.iter();
         all.map(|((entity, key), value)| (entity, *key, *value))

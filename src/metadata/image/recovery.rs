@@ -88,7 +88,7 @@ impl MetadataImage {
         topic.map(AsRef::as_ref)
     }
 
-    /// The brokers that an earlier recovery declared lost, and that have not registered since.
+    /// The brokers that an earlier recovery declared lost, and that have not registered again.
     pub fn lost_brokers(&self) -> impl Iterator<Item = BrokerId> {
         let lost = self
             .brokers

@@ -97,7 +97,7 @@ impl RemoteImage {
         &self.history
     }
 
-    /// Whether a diverged copy of this cluster has already uploaded records at the offsets that this partition would write next.
+    /// Whether a clone of this cluster has already uploaded records at the offsets that this partition would write next.
     pub fn is_overtaken(&self, topic: TopicId, partition: PartitionIndex) -> bool {
         self.history
             .overtaken

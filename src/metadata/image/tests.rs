@@ -279,7 +279,7 @@ proptest! {
         }
     }
 
-    /// The delta from an image to any later image contains exactly their differences.
+    /// The delta from an earlier image to the last image reports the changed topics, partitions, topic configs and brokers.
     #[test]
     fn applying_a_delta_yields_the_newer_image(log in arbitrary_log(), from in any::<prop::sample::Index>()) {
         let images = replay_log(&log);

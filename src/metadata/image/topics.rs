@@ -38,7 +38,7 @@ impl TopicImage {
         self.partitions.find(&index)
     }
 
-    /// Every partition, by index.
+    /// Every partition, sorted by index.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionIndex, &Arc<PartitionImage>)> {
         self.partitions
             .iter()
@@ -148,17 +148,17 @@ impl TopicsImage {
         self.by_id(*self.by_name.find(name)?)
     }
 
-    /// Every topic, by id.
+    /// Every topic, sorted by id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_id.iter().map(|(_, topic)| topic)
     }
 
-    /// Every topic, by name.
+    /// Every topic, sorted by name.
     pub fn iter_by_name(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_name.iter().filter_map(|(_, id)| self.by_id(*id))
     }
 
-    /// Every topic whose name sorts at or after `name`, by name.
+    /// The topics from `name` on, sorted by name.
     pub fn iter_from_name(&self, name: &str) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_name
             .iter_from(name)

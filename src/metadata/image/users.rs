@@ -49,7 +49,7 @@ impl UsersImage {
         self.credentials.find(&(user.into(), hash))
     }
 
-    /// Every credential, by user and mechanism.
+    /// Every credential, sorted by user and mechanism.
     pub fn iter(&self) -> impl Iterator<Item = (&str, ScramHash, &Credential)> {
         let all = self.credentials.iter();
         all.map(|((user, hash), credential)| (&**user, *hash, &**credential))

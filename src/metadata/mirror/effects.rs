@@ -56,7 +56,7 @@ impl Mirror {
                 }
             }
             for ((entity, key), value) in before {
-                // A copied quota that an operator has since changed is not removed.
+                // A copied quota is not removed if an operator has changed it.
                 if image.quotas().find(entity.clone(), key) == Some(value) {
                     records.push(Record::Quota {
                         entity: entity.clone(),

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::{every_record, security_records};
 
-/// The reference encoding of each format version. Never change these files: add a new file for a new version.
+/// The reference encodings of format versions 1 to 11. Never change these files: add a new file for a new version.
 const GOLDEN_V1: &[u8] = include_bytes!("golden-v1.bin");
 const GOLDEN_V2: &[u8] = include_bytes!("golden-v2.bin");
 const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
