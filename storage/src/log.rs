@@ -5,8 +5,8 @@
 //! change, the writer atomically publishes a new [`LogView`] for the readers.
 //!
 //! An append has three steps. `prepare` checks a batch and assigns its offsets. `write` puts a group of prepared batches into the page
-//! cache with one call. `commit` makes them part of the log. If the write fails, the file is truncated to its old size and the whole group
-//! fails without changing the log.
+//! cache with one call. `commit` makes them part of the log. If the write fails, the whole group fails and the file is truncated to its old
+//! size. If that truncation fails too, the log accepts no more appends.
 //!
 //! - Invariant S1: `log_start <= log_end`, and `flushed_end <= log_end`.
 //! - Invariant S2: a leader assigns offsets without gaps, and a follower accepts only increasing offsets. Invariant S3: leader epochs never
@@ -97,7 +97,7 @@ struct Bounds {
 pub(crate) struct ActiveSegmentState {
     pub(crate) size: u64,
     pub(crate) index: SegmentIndex,
-    /// The highest timestamp of the segment's first batch.
+    /// The highest timestamp of the segment's first batch that has timestamps.
     pub(crate) first_timestamp: Option<WallMillis>,
     /// When the segment was created, for time-based rolling. For a segment loaded from disk, this is the earlier of its first
     /// timestamp and the time of loading.
@@ -275,7 +275,7 @@ impl PartitionLog {
         self.shared.directory.failure()
     }
 
-    /// Sets the high watermark, clamped to the log's start and end. The high watermark limits readers and the cleaner.
+    /// Records the high watermark, clamped to the log's start and end. It limits the last stable offset and the cleaner.
     /// This call does no I/O. The value reaches the disk with the log's next record in the partition journal.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.bounds.log_start, self.bounds.log_end);
@@ -311,8 +311,8 @@ impl PartitionLog {
         self.shared.request_flush();
     }
 
-    /// Records that `epoch` starts at the log end. A new leader calls this. No sync is needed: if a batch of the epoch survives a crash,
-    /// recovery restores the epoch from that batch.
+    /// Records that `epoch` starts at the log end, unless it is the latest epoch already. A new leader calls this. No sync is needed: if a
+    /// batch of the epoch survives a crash, recovery restores the epoch from that batch.
     ///
     /// Returns false and changes nothing if the log already has a later epoch (invariant S3).
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) -> bool {

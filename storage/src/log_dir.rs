@@ -7,7 +7,7 @@
 //!   before it changes anything.
 //! - Startup reads the journal and opens no log, so a clean directory of any size starts at once. After an unclean stop, startup replays
 //!   the write-ahead log. Recovery then scans the logs that the journal marks as dirty. A dirty log cannot be opened before its scan.
-//! - If a log's subdirectory is missing, all its offsets are marked as missing (one hole). The log is never treated as empty.
+//! - If a log's subdirectory is missing, its offsets are recorded as lost to damage (one hole), instead of starting over at offset 0.
 //! - A clean stop durably writes a clean-shutdown file as its last step. Startup durably removes that file before it serves anything.
 //! - Invariant S7: a failed sync takes the directory offline until a restart.
 //!
@@ -97,11 +97,11 @@ pub struct Tuning {
     pub threads: usize,
     /// The size of the reserve file that is deleted when the disk becomes full.
     pub ballast_bytes: u64,
-    /// The maximum number of requests that may wait for the I/O thread.
+    /// The queue length at which the I/O thread refuses further requests. Internal jobs and removals bypass this limit.
     pub queue_capacity: usize,
     /// How often the directory writes its Kafka-compatible offset checkpoint files.
     pub checkpoint_every: Duration,
-    /// The most segment files that may be open at once. Once two thirds of this limit are in use, idle files are closed. The default is
+    /// The limit for open segment files, which only reads may exceed. At two thirds of it, idle files are closed. The default is
     /// three quarters of the process's descriptor limit. A node sets its own limit through [`LogDir::segment_files`].
     pub open_files: usize,
     /// If the directory has at least this many logs, closing or recovering a small log writes no index and no producer snapshot.
@@ -191,7 +191,7 @@ struct Catalog {
     /// The result of the last retention check of each closed log.
     retention_check: Mutex<BTreeMap<LogKey, retain::RetentionCheck>>,
 
-    /// The logs in which a damaged segment was rebuilt from its intact batches since startup.
+    /// The logs for which `LogDir::was_salvaged` is true.
     salvaged: Mutex<BTreeSet<LogKey>>,
     /// The logs that may have lost their last records, according to their recovery scan.
     uncertain_ends: Mutex<BTreeMap<LogKey, recover::UncertainEnd>>,
@@ -401,12 +401,12 @@ impl LogDir {
         }));
     }
 
-    /// The logs in which a damaged segment was rebuilt from its intact batches since startup.
+    /// The logs for which `was_salvaged` is true.
     pub fn salvaged(&self) -> Vec<LogKey> {
         self.catalog.salvaged().iter().copied().collect()
     }
 
-    /// Whether a damaged segment of the log was rebuilt since startup. `LogView::holes` shows whether any records were lost.
+    /// Whether a suspect segment of the log, or only its indexes, was rebuilt since startup. `LogView::holes` shows any lost records.
     pub fn was_salvaged(&self, key: LogKey) -> bool {
         self.catalog.salvaged().contains(&key)
     }
@@ -442,7 +442,7 @@ impl LogDir {
         self.directory.failure()
     }
 
-    /// Whether appends are refused because the disk is full.
+    /// Whether the disk counts as full. Only coordinators may then append.
     pub fn is_disk_full(&self) -> bool {
         self.directory.is_full()
     }

@@ -60,8 +60,8 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Creates a bucket with an initial balance of `tokens`. The balance never falls below `-debt_max`. It never exceeds the tokens that
-    /// are added during `saved_max`: with 2 s and a rate of 100 per second, the bucket holds at most 200 tokens.
+    /// Creates a bucket with an initial balance of `tokens`. `take` limits the debt to `debt_max`. The balance is capped at `saved_max`
+    /// times the rate: with 2 s and a rate of 100 per second, the bucket holds at most 200 tokens.
     pub const fn new(now: Duration, tokens: f64, saved_max: Duration, debt_max: f64) -> Self {
         Self {
             tokens,

@@ -1,7 +1,7 @@
 //! The state of a partition's idempotent producers, which lets the leader recognise retries instead of appending them again. Pure: it uses
 //! no I/O and no clock.
 //!
-//! The invariant is that each (producer, epoch, sequence) appears at most once in the log, and in sequence order.
+//! While a producer is known, each (epoch, sequence) that it sends is appended at most once, and in sequence order.
 //!
 //! The leader writes batches in groups. It checks each batch without changing the state, and *stages* each accepted batch so that later
 //! checks in the group see that batch. The leader commits the staged changes after a successful write, and drops them after a failed write.
@@ -76,8 +76,8 @@ pub enum ProducerError {
         /// The producer.
         id: ProducerId,
     },
-    /// The batch would begin a transaction without a valid verification by the coordinator. A verification becomes invalid if a
-    /// transaction marker is appended after it was requested. If the client retries, the broker verifies the transaction again.
+    /// The batch would begin a transaction without a valid verification by the coordinator. A verification becomes invalid if, for
+    /// example, the producer's version 1 marker is appended meanwhile. If the client retries, the broker verifies the transaction again.
     #[error("producer {id} has no transaction open here, and none was verified")]
     NotVerified {
         /// The producer.

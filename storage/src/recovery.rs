@@ -41,7 +41,7 @@ pub(crate) use patch::Patch;
 pub(crate) struct Recovered {
     /// The state to record in the journal.
     pub(crate) state: LogState,
-    /// Whether a damaged segment was rebuilt from its intact batches. The log may then lack some offsets.
+    /// Whether a suspect segment was checked and, if necessary, rebuilt from its intact batches. The log may then lack some offsets.
     pub(crate) was_salvaged: bool,
 }
 
@@ -117,7 +117,7 @@ pub enum OpenError {
     /// The log is being removed. Retry after the removal has finished.
     #[error("the log is being removed")]
     Leaving,
-    /// The log has not been scanned since an unclean stop: wait for `LogEvent::Recovered`.
+    /// The log was not closed cleanly and has not been scanned yet: wait for `LogEvent::Recovered`.
     #[error("the log is waiting to be recovered")]
     Unrecovered,
     /// The queue of the I/O thread is full: try again later.
@@ -199,7 +199,7 @@ impl OpenError {
         }
     }
 
-    /// Whether the error is temporary, so that a retry may succeed without any repair.
+    /// Whether the error is a temporary shortage of queue capacity, disk space, file descriptors or memory.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,

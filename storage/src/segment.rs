@@ -372,7 +372,7 @@ impl Segment {
         is_missing || (error.kind() == io::ErrorKind::WouldBlock && self.opened_file().is_none())
     }
 
-    /// The descriptor of the log file, or `None` if the file is closed. A file with unsynced writes is always open.
+    /// The descriptor of the log file, or `None` if the file is closed. A file that still needs a sync stays open.
     pub(crate) fn opened_file(&self) -> Option<Arc<dyn File>> {
         self.file.descriptor_if_open()
     }

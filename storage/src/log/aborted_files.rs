@@ -78,7 +78,7 @@ pub(crate) fn merge_indexes(
     Ok(Some(AbortedTransaction::encode_all(all.into_iter())))
 }
 
-/// The base and end offset of each segment, starting with the segment that holds `from`. The ranges are clipped at `end`.
+/// The base and end offset of each segment from the one that holds `from`. Ranges are clipped at `end`, and empty ones are left out.
 fn segment_ranges(
     view: &LogView,
     from: Offset,

@@ -23,7 +23,7 @@ use crate::producer_state::{
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
 
-/// The size at which an append group is full. The limit keeps one partition's write from delaying other partitions for long.
+/// The size limit of an append group with several batches. It keeps one partition's write from delaying other partitions for long.
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
 /// One batch that a leader is to append.
@@ -354,7 +354,7 @@ impl PartitionLog {
     /// Puts the group's bytes into the page cache at the log end. An empty group needs no write.
     ///
     /// # Errors
-    /// [`WriteError`]. The log is unchanged, and the caller must discard the group. After a temporary error, retry with a new group.
+    /// [`WriteError`]. Nothing was appended, and the caller must discard the group. After a temporary error, retry with a new group.
     pub fn write(&mut self, group: &AppendGroup<'_>) -> Result<(), WriteError> {
         match group.entries.as_slice() {
             [] => Ok(()),
@@ -369,7 +369,7 @@ impl PartitionLog {
         }
     }
 
-    /// Writes at the end of the active segment, all or nothing.
+    /// Writes at the end of the active segment. Truncates the file to its old size on failure, and enters `Phase::Failed` if it cannot.
     pub(super) fn write_slices(&mut self, slices: &mut [IoSlice<'_>]) -> Result<(), WriteError> {
         let Some(segment) = self.active_segment().cloned() else {
             return Ok(());
@@ -492,7 +492,7 @@ impl PartitionLog {
     }
 }
 
-/// Parses the transaction marker in `batch`. Returns `None` for any other kind of batch.
+/// Parses the transaction marker in `batch`. Returns `None` if the batch is not a readable marker.
 fn parse_txn_marker(
     header: &BatchHeader,
     batch: &[u8],

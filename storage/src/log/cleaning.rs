@@ -17,7 +17,7 @@ use crate::segment::Segment;
 use crate::time::WallMillis;
 
 impl PartitionLog {
-    /// Handles the cleaner's pending request, after [`LogEvent::CleanerWaits`](crate::LogEvent). Returns true if the view has changed.
+    /// Handles the cleaner's pending request, after [`LogEvent::CleanerWaits`](crate::LogEvent). Returns true if it replaced segments.
     pub fn serve_cleaner(&mut self) -> bool {
         match self.shared.mailbox.take_request() {
             Some(MailboxState::Asked) => {
@@ -123,8 +123,8 @@ impl PartitionLog {
         (are_same && next.base() == cleaned.end).then_some(at)
     }
 
-    /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`. The cleaner processes only sealed segments, and
-    /// a log without appends would not roll in time otherwise.
+    /// Rolls the active segment once `compaction_roll_deadline` has passed, unless the log is backlogged. The cleaner processes only sealed
+    /// segments, and a log without appends would not roll in time otherwise.
     pub(super) fn roll_if_overdue(&mut self, now: WallMillis) {
         if self.compaction_roll_deadline().is_some_and(|due| due < now) && !self.is_backlogged() {
             self.roll(now);

@@ -105,7 +105,7 @@ impl Default for CompactionConfig {
 pub struct FlushConfig {
     /// `flush.messages`: a flush is requested once this many records have been appended since the last request.
     pub messages: u64,
-    /// `flush.ms`: a flush is requested when the oldest unflushed write is this old.
+    /// `flush.ms`: a flush is requested at most this long after a write.
     pub age: Option<Duration>,
     /// `flush.on.ack`: a flush is requested after every append.
     pub on_ack: bool,

@@ -26,11 +26,11 @@ use crate::write_ahead;
 /// The suffix of a file that is to be removed.
 pub(crate) const DELETED: &str = "deleted";
 
-/// A log up to this size can be read completely in less time than one sync takes.
+/// The size limit for `is_small`. Reading this many bytes usually takes less time than one sync.
 const SMALL_LOG_BYTES_MAX: u64 = 64 << 10;
 
-/// A producer whose state is loaded from a snapshot or segment does not expire until this long after that file was written.
-/// The files do not record when a batch arrived, so without this window an old batch timestamp could expire the producer at once.
+/// The minimum lifetime of a producer loaded from a snapshot or segment, counted from the file's last write and capped by the producer
+/// expiry. The files do not record when a batch arrived, so an old batch timestamp could otherwise expire the producer at once.
 /// An hour is enough for a client to retry, and short enough that repeated restarts do not keep idle producer ids alive.
 const PRODUCER_RETRY_WINDOW: Duration = Duration::from_hours(1);
 /// When a log is replayed, `PRODUCER_RETRY_WINDOW` applies only to the producers of this many most recent batches.
@@ -363,8 +363,8 @@ fn replay_batches(
 }
 
 impl PartitionLog {
-    /// Syncs the log, writes the index and snapshot that speed up the next open, and marks the log clean. Call this only on the I/O
-    /// thread or one of its helper threads.
+    /// Closes the log. As needed, this syncs it, writes the index and snapshot that speed up the next open, and marks it clean. Call this
+    /// only on the I/O thread or one of its helper threads.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::release(&shared.directory, shared.key)

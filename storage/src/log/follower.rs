@@ -1,7 +1,7 @@
 //! Appends fetched batches on a follower, keeping the offsets and leader epochs that the leader assigned.
 //!
-//! - A follower does not repeat the leader's validation. It rejects only a batch that would corrupt the log: one with a wrong CRC, or with
-//!   offsets or an epoch out of order.
+//! - A follower does not repeat the leader's validation. It rejects only a batch that would corrupt the log, such as one with a wrong CRC,
+//!   or with offsets or an epoch out of order.
 //! - The log can roll between any two batches, so the fetched records may be larger than a segment.
 //! - The batches before a rejected one stay in the log, and the next fetch continues after them.
 

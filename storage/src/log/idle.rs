@@ -1,7 +1,7 @@
 //! Compacts an idle log up to its end, including the active segment, so that the log's last tombstones are removed too.
 //!
 //! - A log is idle when its files have not been written for the longer of `segment.ms` and `delete.retention.ms`. The next append would
-//!   then roll the active segment anyway. Record timestamps are ignored, because clients choose them.
+//!   normally roll the active segment anyway. Record timestamps are ignored, because clients choose them.
 //! - An idle log is rolled once and compacted once, regardless of its dirty ratio.
 
 use std::io;
@@ -17,7 +17,7 @@ impl LogConfig {
 }
 
 impl PartitionLog {
-    /// If the log is idle, rolls it and lets the cleaner process all its records.
+    /// If the log is idle and not backlogged, seals any records in the active segment and lets the cleaner process the whole log.
     pub(super) fn roll_and_clean_if_idle(&mut self, now: WallMillis) {
         let confirmed = now.min(self.shared.directory.clock.confirmed());
         let is_idle = matches!(self.idle_cleaning_deadline(), Ok(Some(due)) if due <= confirmed);

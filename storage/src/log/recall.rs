@@ -1,4 +1,4 @@
-//! Reloads a producer's recent batches from the log, in order to recognize retries. A producer snapshot stores only the very last batch.
+//! Reloads a producer's recent batches from the log, in order to recognize retries. A snapshot stores only each producer's last batch.
 //!
 //! The search does not run when a log is opened. It runs at most once for each producer that was loaded from a snapshot, and only when that
 //! producer's batch would otherwise be rejected as out of order.
@@ -16,7 +16,7 @@ use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::view::{LogView, ReadError};
 
-/// The most headers that a search for a producer's recent batches reads. Batches that were in flight together lie close together.
+/// The most headers that a search for a producer's recent batches examines. Batches that were in flight together lie close together.
 const SEARCH_BATCHES_MAX: usize = 10_000;
 
 impl PartitionLog {
@@ -97,7 +97,7 @@ impl Iterator for ReverseHeaders<'_> {
     }
 }
 
-/// Reads the headers of the segment's batches that end at or below `last`. Reading starts at the nearest index entry before `last`.
+/// Reads the headers from the nearest index entry before `last` up to `last`. Keeps only the newest `SEARCH_BATCHES_MAX` of them.
 fn read_headers_up_to(
     segment: VisibleSegment<'_>,
     last: Offset,

@@ -50,7 +50,7 @@ impl Reason {
 impl PartitionLog {
     /// Advances the log start to `to`, which must not exceed the high watermark. Returns false if the log start did not move.
     ///
-    /// The next [`PartitionLog::apply_retention`] deletes the segments that lie entirely below the new log start.
+    /// [`PartitionLog::apply_retention`] later deletes the segments that lie entirely below the new log start.
     pub fn advance_log_start(&mut self, to: Offset) -> bool {
         let to = to.min(self.bounds.log_end);
         if to <= self.bounds.log_start {
@@ -70,7 +70,7 @@ impl PartitionLog {
         true
     }
 
-    /// Rolls the active segment if all of it lies below the log start, so that retention can delete it.
+    /// Rolls the active segment if all of it lies below the log start, so that retention can delete it. Skips a busy or failed log.
     pub fn roll_if_passed(&mut self, now: WallMillis) {
         let is_passed = self.bounds.log_start == self.bounds.log_end && self.active.size > 0;
         if is_passed && self.is_ready() && !self.is_swapping() && !self.is_backlogged() {

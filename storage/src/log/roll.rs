@@ -66,7 +66,7 @@ impl PartitionLog {
         age > age_max
     }
 
-    /// Seals the active segment and starts a new one at the log end.
+    /// Starts a new active segment at the log end, and seals the old one unless it is empty.
     pub(super) fn roll(&mut self, now: WallMillis) {
         let view = self.build_view();
         let (next, old) = self.next_segment(now);
@@ -107,7 +107,7 @@ impl PartitionLog {
         self.publish();
     }
 
-    /// Seals `segment` at its current size, and posts the job that writes its indexes and the producer snapshot.
+    /// Seals `segment` at its current size, and posts the job that writes its indexes and runs `snapshot_job`.
     pub(super) fn seal(
         &self,
         segment: &Arc<Segment>,
@@ -131,7 +131,7 @@ impl PartitionLog {
     }
 }
 
-/// A job for the I/O thread that writes a newly sealed segment's index files and producer snapshot.
+/// A job for the I/O thread that writes a newly sealed segment's index files, and the producer snapshot if one is due.
 struct SealJob {
     segment: Arc<Segment>,
     index: SegmentIndex,

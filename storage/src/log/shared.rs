@@ -96,7 +96,7 @@ struct DurabilityState {
     /// The number of writes that have begun since the log was opened.
     writes: u64,
     is_dirty: bool,
-    /// The number of a journal record that marks the log dirty. That record is synced before a flush is reported.
+    /// The number of the journal record that must be synced before a flush is reported, for as long as the log is dirty.
     dirty_record_number: u64,
     /// The recovery point in the journal.
     journaled: Offset,
@@ -137,7 +137,7 @@ impl FlushPosition {
         }
     }
 
-    /// Whether the flush covered at least one byte of the view's active segment.
+    /// Whether this position lies in the view's active segment, after at least one byte.
     fn is_inside_active(self, view: &LogView) -> bool {
         self.base == view.active_base() && self.size > 0
     }
@@ -505,7 +505,7 @@ impl LogShared {
                 .is_synced(durable.dirty_record_number)
     }
 
-    /// Records that everything in `view` is synced, and advances the recovery point in the journal.
+    /// Records that everything in `view` is synced and advances the journal's recovery point, unless the log was truncated after `view`.
     ///
     /// `is_settling` means that the log's flush timer caused this flush. Such a flush also marks the log clean in the journal, unless the
     /// log was written or truncated after `view`, or has pending file work.
@@ -560,7 +560,8 @@ impl LogShared {
         is_idle && journaled().is_some_and(|state| state.active_base < active_base)
     }
 
-    /// Whether the log's files may lag behind `view`. A leader epoch without records is ignored, because the journal stores it.
+    /// Whether the log has changed after it was opened, or has pending file work. A leader epoch without records is not a change, because
+    /// the journal stores it.
     pub(crate) fn has_changed(&self, view: &LogView) -> bool {
         let durable = self.lock();
         let is_written = durable.is_dirty || durable.writes > 0 || durable.generation > 0;
@@ -622,7 +623,7 @@ impl LogShared {
         });
     }
 
-    /// Whether a failed file job of this log is waiting for its retry. Call this only on the I/O thread.
+    /// Whether a file job of this log is waiting for a retry. Call this only on the I/O thread or one of its helper threads.
     pub(crate) fn has_retries(&self) -> bool {
         self.retries.load(Ordering::Acquire) > 0
     }

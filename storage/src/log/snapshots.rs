@@ -4,7 +4,7 @@
 //!   snapshot's size. Snapshots thus take a fraction of the log's space, and the replay after a crash stays bounded.
 //! - The latest skipped snapshot stays in memory (`owed`). It is written before the log start passes the newest snapshot on disk, because
 //!   only a snapshot remembers the producers of deleted records.
-//! - A compacted log skips no snapshot. A replay from an old snapshot could miss a marker that the cleaner has removed since.
+//! - A roll of a compacted log does not postpone its snapshot. A replay from an old one could miss a marker that the cleaner has removed.
 //! - The writer only clones the producers. The I/O thread encodes them.
 
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl Snapshot {
     }
 }
 
-/// Tracks the log's last written producer snapshot, and holds the snapshot that the latest roll skipped, if any.
+/// Tracks the log's last written producer snapshot, and holds a newer one (`owed`) whose write has been postponed.
 #[derive(Debug)]
 pub(super) struct Snapshots {
     /// The offset from which a rebuild of the producer state would replay the log. Normally the last written snapshot has this offset.
@@ -80,8 +80,8 @@ pub(super) struct SnapshotJob {
 }
 
 impl SnapshotJob {
-    /// Writes the transaction indexes and the snapshot. The caller must sync the directory afterwards.
-    /// `is_retry` means that jobs that were posted after this job may have run already.
+    /// Writes the transaction indexes and the snapshot, unless they may be stale or incomplete. The caller must then sync the directory.
+    /// `is_retry` means that later jobs may have run already.
     pub(super) fn write(&self, log: &LogShared, is_retry: bool) -> Result<(), Fault> {
         let view = &self.view;
         let home = &log.home;
@@ -148,7 +148,7 @@ impl PartitionLog {
         self.post_postponed_snapshot(offset.max(self.bounds.log_start));
     }
 
-    /// Queues the write of the producer snapshot that a roll has postponed. A snapshot below `log_start` is useless and is not written.
+    /// Queues the write of the postponed producer snapshot, if any. A snapshot below `log_start` is useless and is not written.
     pub(super) fn post_postponed_snapshot(&mut self, log_start: Offset) {
         let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
             return;

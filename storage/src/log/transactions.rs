@@ -61,8 +61,8 @@ pub(crate) struct Transactions {
     ending: VecDeque<CompletedTxn>,
     first_unstable: Option<Offset>,
     open: OpenTransactions,
-    /// The log end offset when the producer state was last rebuilt. If the coordinator's verification of a transaction began at a lower
-    /// log end offset, appends ignore that verification.
+    /// The log end offset when the producer state was last rebuilt. Appends ignore a transaction verification that began when the log
+    /// ended below this offset.
     known_from: Offset,
     crossed_holes: Vec<CrossedHole>,
 }

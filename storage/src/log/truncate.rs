@@ -101,8 +101,8 @@ pub enum TruncateError {
 impl PartitionLog {
     /// Removes every batch that contains an offset at or above `target`, and the leader epochs that start in the removed range.
     ///
-    /// Returns the new log end, which is the end of the last remaining batch. The new end is below `target` if `target` lay inside a batch,
-    /// or if compaction had removed the records just before `target`.
+    /// Returns the new log end, which is the end of the last remaining batch, or the log start if none remains. It can be below `target`,
+    /// if `target` lay inside a batch or compaction had removed the records just before it.
     ///
     /// A `target` at or above the log end removes no batch, but still removes the leader epochs that start at or above `target`. A leader
     /// that failed before its first append leaves such an epoch. A `target` below the log start empties the log.
@@ -360,11 +360,11 @@ impl PartitionLog {
     }
 }
 
-/// Finds where to truncate a segment. Returns the file position of the first batch that holds `target` or a later offset, and the end
-/// offset of the preceding batch.
+/// Finds where to truncate a segment. Returns the file position and the offset just after the last batch that lies entirely below
+/// `target`. Returns the segment's start if there is no such batch.
 ///
-/// The offset can be lower than the found batch's base offset, because compaction leaves gaps. The new segment must start exactly where the
-/// remaining batches end, since a gap between segments would look like lost records.
+/// The offset can be lower than the next batch's base offset, because compaction leaves gaps. The new segment must start exactly where the
+/// remaining batches end, because a gap between segments would look like lost records.
 fn find_truncation_point(
     expected: Expected<'_>,
     target: Offset,

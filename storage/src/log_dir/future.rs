@@ -258,7 +258,7 @@ impl FutureLog {
         })
     }
 
-    /// Copies a segment up to the position `size`, and syncs the copy.
+    /// Copies a segment up to the position `size`, and syncs the copy. May skip a segment that was deleted or replaced meanwhile.
     fn copy_bytes(
         &self,
         segment: &Segment,
@@ -327,7 +327,7 @@ impl FutureLog {
         Ok(())
     }
 
-    /// Copies a segment's indexes and the producer snapshot at its base offset. Missing files are rebuilt when the log is opened.
+    /// Copies a segment's indexes and the producer snapshot at its base offset. Skips missing or damaged files.
     fn copy_indexes_and_snapshot(&self, segment: &Segment) -> Result<(), MoveError> {
         for kind in FileKind::ALL {
             if kind != FileKind::Log {
@@ -372,7 +372,7 @@ impl FutureLog {
         let last = last.filter(|_| (0..view.segments.len()).all(has_all_of));
         let last = last.ok_or(MoveError::NotAsShown)?;
         self.copy_indexes_and_snapshot(last)?;
-        // Closing the log has written a producer snapshot at the log end.
+        // Closing the log normally writes a producer snapshot at the log end.
         self.copy_file(last.home(), view.log_end, FileKind::ProducerSnapshot)?;
         let state = self.from.journal.state(self.key);
         let state = state.ok_or(MoveError::NotAsShown)?;

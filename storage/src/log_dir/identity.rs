@@ -77,7 +77,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Reads `meta.properties`, and fails if it names another node. A missing file yields empty properties.
+    /// Reads `meta.properties`, and fails if it names another node. Yields empty properties if it is missing and has no usable backup.
     pub(super) fn read(
         fs: &dyn Fs,
         dir: &Path,
@@ -167,7 +167,7 @@ impl LogDir {
     /// Durably stores `cluster_id` in `meta.properties`. Blocks for a sync if the file had no cluster id yet.
     ///
     /// # Errors
-    /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster.
+    /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster, or `IdentityError::Io` if the write fails.
     pub fn bind_to_cluster(&self, cluster_id: &str) -> Result<(), IdentityError> {
         let path = self.directory.path.clone();
         let mut properties = self.identity.lock();

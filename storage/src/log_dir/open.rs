@@ -17,8 +17,8 @@ use crate::log::{LoadedLog, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, LogContext, OpenError};
 
-/// The most bytes that opening one log counts towards the size limit of a group of parallel jobs.
-/// The size of a group is limited because flushes wait until the whole group is done.
+/// The cap on the estimated cost, in bytes, of opening one log. Jobs run in parallel groups whose total cost is limited, because flushes
+/// wait until the whole group is done.
 const OPEN_COST_BYTES_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
@@ -305,7 +305,7 @@ fn load(
     config: &Config,
 ) -> Result<Loaded, OpenError> {
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
-    // A closed log is still dirty if a file job was waiting for a retry when the log was closed. Recover the log as after a crash.
+    // A closed log can still be dirty, for example if it was closed while a file job awaited a retry. Recover it as after a crash.
     if state.is_dirty {
         state = recover(directory, catalog, (key, config), &[])?;
     }

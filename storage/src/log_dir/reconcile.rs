@@ -136,7 +136,8 @@ fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>)
     found.is_ok_and(|log| log.is_some_and(is_other))
 }
 
-/// Builds a journal record from the files in the subdirectory `name`. `keys` are the logs that the journal lists under this name.
+/// Builds a journal record from the files in the subdirectory `name`, or ignores or sets aside a subdirectory that is unusable.
+/// `keys` are the logs that the journal lists under this name.
 fn adopt_log(
     directory: &Arc<Directory>,
     name: &str,

@@ -61,7 +61,7 @@ impl LogDir {
         self.remove_log(key, log, Some(delay), done);
     }
 
-    /// Deletes a log's files without the usual delay, as soon as the log is closed. Also deletes the log's `-stray` directories.
+    /// Deletes a log's files without the usual delay, once the log is closed. Also deletes the log's `-stray` directories.
     /// An unknown log is not an error.
     pub fn purge(&self, key: LogKey) {
         self.purge_strays(key);

@@ -1,7 +1,7 @@
 //! Renames the subdirectory of a closed log.
 //!
-//! The log of a deleted topic may be kept, so a new log can find its directory name taken. The old log is then *parked*: it gets the
-//! substitute name `<topic>~<topic id>`. When `LogDir::create` opens a parked log, the log is renamed to the topic name in that call.
+//! The log of a deleted topic may be kept, so a new log can find its directory name taken. The old log then gets the substitute name
+//! `<topic>~<topic id>`. If `LogDir::create` opens that log later, it renames the log after the topic that its caller passes.
 //!
 //! - On a file system that ignores case, the topics `Orders` and `orders` clash. The log that is created second keeps a substitute name.
 //! - The journal records each log's name. A rename is durable in the journal before the old name can be reused.
@@ -74,7 +74,6 @@ pub(super) fn free_dir_name(
 }
 
 /// Renames a closed log's subdirectory to match `topic`. If another log keeps that name, this log gets a substitute name instead.
-/// Either way, the log's old name becomes available to other logs.
 pub(super) fn rename_to_topic(
     directory: &Directory,
     catalog: &Catalog,

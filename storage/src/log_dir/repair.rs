@@ -48,7 +48,7 @@ pub enum Repair {
 /// The result of a repair.
 #[derive(Debug)]
 pub struct Repaired {
-    /// The reopened log, or the error that prevented reopening it.
+    /// The open log, or the error that prevented reopening it.
     pub log: Result<PartitionLog, OpenError>,
     /// Whether the repair was applied. False if the patch does not fit the log's missing offsets, disk space is short, or a step failed.
     pub is_done: bool,
@@ -163,7 +163,7 @@ fn plan_patches(directory: &Directory, log: &PartitionLog, repair: &Repair) -> O
 }
 
 impl RepairJob {
-    /// Runs the repair on a new thread. Copying a segment or replaying the log takes seconds, which would block the I/O thread too long.
+    /// Runs the repair on a new thread if possible, or else on this one. A repair can take seconds, which is long for the I/O thread.
     fn start(self, directory: &Arc<Directory>, has_threads: bool) {
         let job = Arc::new(Mutex::new(Some(self)));
         let directory = Arc::clone(directory);

@@ -1,7 +1,7 @@
 //! Applies retention to closed logs without opening them.
 //!
 //! - Each log is checked in a separate job, one after the other, so other work on the I/O thread waits for at most one check.
-//! - The result of a check is cached. The log is checked again only when its oldest segment is due or its settings have changed.
+//! - The result of a check is cached until the log's oldest segment is due, or the log's settings or status change.
 //! - The new log start is durable in the journal before any file is removed. A crash in between leaves files below the log start, which the
 //!   next check removes.
 
@@ -77,7 +77,7 @@ impl LogDir {
     }
 
     /// When [`LogDir::retain`] will next have a segment to delete from a closed log. Returns `None` if that time has been reached, if the
-    /// log has not been checked with `config` yet, or if the log is not closed.
+    /// log has not been checked with `config` yet, or if the log is not closed. An unknown log yields `WallMillis::MAX`.
     pub fn retention_due(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
         if !matches!(self.status(key), LogStatus::Closed) {
             return None;
@@ -89,8 +89,8 @@ impl LogDir {
         (used == *config && self.directory.clock.expiry() < due).then_some(due)
     }
 
-    /// When a closed compacted log with one segment will have gone unwritten long enough to be compacted to its end. The caller must then
-    /// open the log for the cleaner. Returns `None` if the log is unknown or the segment's modification time cannot be read.
+    /// When a closed compacted log with one segment counts as idle. The caller must then open it, so that the cleaner compacts all of it.
+    /// Returns `None` if the log is unknown or the segment's modification time cannot be read.
     pub fn idle_at(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
         let state = self.directory.journal.state(key)?;
         let home = self

@@ -80,7 +80,7 @@ pub enum StartError {
         /// The minimum free space, in bytes.
         needed: u64,
     },
-    /// `meta.properties` is unusable, or names another node or cluster.
+    /// `meta.properties` is unusable, or names another node.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The journal can not be read.

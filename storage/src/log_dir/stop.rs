@@ -44,13 +44,13 @@ pub enum StopError {
         /// The number of logs that are still open or need recovery.
         count: usize,
     },
-    /// The file system failed, so the clean-shutdown marker was not written.
+    /// The directory was offline, or writing its shutdown files failed.
     #[error("the directory is offline")]
     Offline,
 }
 
 impl LogDir {
-    /// Closes a log: flushes its records, writes the index and snapshot that speed up the next open, and marks the log clean.
+    /// Closes a log: flushes its records, writes an index and a snapshot if the next open needs them, and marks the log clean.
     /// If one of the log's file jobs is unfinished, the log stays dirty and gets a recovery scan before it is next opened.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);

@@ -94,7 +94,7 @@ impl StoppedDir {
     /// topic id.
     ///
     /// # Errors
-    /// The file system failed.
+    /// The file system failed, or the journal is unusable.
     pub fn logs(&self) -> Result<Vec<StoredLog>, StartError> {
         let mut logs = Vec::new();
         let entries = self.fs.list(&self.path).map_err(error_at(&self.path))?;

@@ -1,8 +1,8 @@
 //! Checks whether a directory is safe to use as a data directory, before anything in it is changed.
 //!
 //! - A directory with a journal belongs to ottla.
-//! - A directory without a journal is accepted if none of its entries has a name that ottla uses. It is also accepted if ottla wrote its
-//!   `meta.properties`, which means that a first start was interrupted or that the journal was lost.
+//! - A directory without a journal is accepted if it has none of Kafka's files and no subdirectory named like a log. It is also accepted if
+//!   ottla wrote its `meta.properties`, which means that a first start was interrupted or that the journal was lost.
 //! - A directory of Apache Kafka is refused. Kafka uses the same file names, so ottla would rename Kafka's logs and remove Kafka's
 //!   `-delete` directories.
 
@@ -37,7 +37,7 @@ impl LogDir {
     /// `all` lists the node's data directories, so that a data directory nested in `path` is not mistaken for foreign data.
     ///
     /// # Errors
-    /// [`LogDir::start`] would refuse the directory, or the directory holds another program's data.
+    /// The directory is unreadable, holds another program's or node's data, or is unusable for this release.
     pub fn survey(
         fs: &dyn Fs,
         path: &Path,

@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 const DAMAGED_FILE: &str = "meta.properties.aside";
 /// The length of the line `#crc32=01234567`, with its newline.
 const CHECKSUM_LINE_SIZE: usize = 16;
-/// A parsable `meta.properties` that differs from its backup copy in at most this many bits counts as damaged rather than edited.
+/// The most bits in which `meta.properties` may differ from its backup copy for the difference to count as bit flips, not as an edit.
 /// Edits of `version` or `node.id` also change few bits, so they are detected separately. Replacing a UUID changes about 60 bits.
 const FLIPPED_BITS_MAX: u32 = 8;
 /// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.

@@ -90,7 +90,7 @@ pub struct ProducerEntry {
     /// Whether `batches` may lack earlier batches that are in the log, because a snapshot keeps only the last batch.
     pub(super) may_lack_batches: bool,
     pub(super) last_timestamp: WallMillis,
-    /// The coordinator epoch in the producer's last transaction marker, or -1 before its first marker.
+    /// The coordinator epoch in the producer's last transaction marker, or -1 if no marker is known.
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
     /// The offset of the producer's last `TxnVersion::V1` marker that this replica appended as the leader. Snapshots do not store it.

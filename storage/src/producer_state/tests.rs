@@ -156,8 +156,8 @@ fn sequences_continue_after_wrapping() {
     );
 }
 
-/// A check sees the batches staged before it in the same group, both for sequence order and for duplicates. If the write fails, the state
-/// is unchanged.
+/// A check sees the batches staged before it in the same group, both for sequence order and for duplicates. Staging alone does not change
+/// the state.
 #[test]
 fn staged_batches_are_checked_but_apply_only_on_commit() {
     let mut states = ProducerStates::new(Offset::ZERO);
@@ -253,7 +253,7 @@ fn an_idle_producer_expires_unless_its_transaction_is_open() {
     assert!(states.get(id(7)).is_none() && states.get(id(8)).is_some());
 }
 
-/// Checks each field against docs/formats/producer-snapshot.md.
+/// Checks each field except the CRC against docs/formats/producer-snapshot.md.
 #[test]
 fn the_snapshot_encoding_matches_kafka() {
     let mut states = ProducerStates::new(Offset::ZERO);
@@ -360,7 +360,7 @@ fn to_check_outcome(found: Result<Verdict, ProducerError>) -> CheckOutcome {
     }
 }
 
-/// A batch that a producer may send: its next batch, a retry, or a batch with a wrong epoch or sequence.
+/// A batch that a producer may send: its next batch, a retry, or a batch with another epoch or a sequence gap.
 #[derive(Clone, Debug)]
 struct ProduceAttempt {
     producer: i64,
@@ -396,7 +396,7 @@ impl ProduceAttempt {
             let count = at.last_offset.since(at.base_offset).unwrap() + 1;
             return (*old, u32::try_from(count).unwrap());
         }
-        // Start near `i32::MAX`, so that the sequence wraps during the test.
+        // Start near `i32::MAX`, so that the sequence can wrap during the test.
         let start = (0, sequence(i32::MAX - 4));
         let (at_epoch, next) = sent
             .last()

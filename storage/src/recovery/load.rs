@@ -1,7 +1,7 @@
 //! Loads a log that the journal marks as clean.
 //!
-//! The recorded sizes and offsets are trusted. Only the batches after the last index entry of each segment are read, which is enough to
-//! detect a missing or shortened segment.
+//! The recorded sizes and offsets are trusted. To detect a missing or shortened segment, it is enough to read the batches after each
+//! segment's last index entry. More is read if indexes, leader epochs or the producer state must be rebuilt.
 
 use std::sync::Arc;
 
@@ -111,7 +111,7 @@ pub(crate) fn load_segments(
     }))
 }
 
-/// Checks that each segment ends where the next segment begins, and that the last segment ends at the log end.
+/// Checks that each segment from the log start on ends where the next one begins, and that the last one ends at the log end.
 fn check_segment_ends(view: &LogView) -> Result<(), ReadError> {
     for at in view.segment_number_for(view.log_start)..view.segments.len() {
         let Some(segment) = view.visible_segment(at) else {

@@ -28,8 +28,8 @@ pub(crate) struct Patch {
 }
 
 impl Patch {
-    /// Builds a patch from `records`, which must be all the batches within `offsets`. Returns `None` if `offsets` is empty or does not lie
-    /// within one hole. Also returns `None` if a batch is damaged, out of order or outside `offsets`.
+    /// Builds a patch from `records`, which must be all the batches within `offsets`. Returns `None` if `offsets` is empty or does not fit
+    /// one hole. Also returns `None` if a batch is damaged or out of order, or does not fit the patched range.
     pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
         let at = view.segment_number_for(offsets.start);
         let hole = view

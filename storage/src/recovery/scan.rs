@@ -30,7 +30,7 @@ struct ScannedSegment {
     epochs: Vec<(LeaderEpoch, Offset)>,
     end: LogOrder,
     is_hole: bool,
-    /// Whether an intact batch follows the damage at which the scan stopped.
+    /// Whether the bytes after `size` may hold intact batches, so that they must be set aside before the file is cut.
     has_batches_after_damage: bool,
 }
 
@@ -40,7 +40,7 @@ struct ScannedLog {
     /// The base offsets and sizes of the segments that lie entirely below the recovery point and need no scan.
     trusted: Vec<(Offset, u64)>,
     scanned: Vec<ScannedSegment>,
-    /// The base offsets of the segments after the recovered log end.
+    /// The base offsets of the segments that are not part of the recovered log.
     surplus: Vec<Offset>,
     log_end: Offset,
 }
@@ -316,7 +316,7 @@ fn apply_scan(
     let home = &site.home;
     let skips_index_and_snapshot =
         site.is_crowded && outcome.is_small_and_unindexed(state, listing);
-    // Set aside the segments beyond the recovered log end. Go from last to first, so that another crash still leaves a prefix of the log.
+    // Set aside the segments that are not part of the log. Go from last to first, so that another crash still leaves a prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
         aside::rename(home, *base, site.now)?;
