@@ -1,14 +1,14 @@
 //! The controller's main loop, which runs on the quorum's thread.
 //!
-//! The driver takes a *group* of queued commands, decides them in order, and proposes their records as one entry of at most
-//! [`GROUP_SIZE_MAX`] bytes. A single larger command can span several entries. Each command sees the applied image plus the earlier records
-//! of its group. Only one group is in flight at a time, and the commands that arrive meanwhile form the next group.
+//! The driver takes a *group* of queued commands, decides them in order, and proposes their records as one entry of up to about
+//! [`GROUP_SIZE_MAX`] bytes. A larger command forms its own group, which can span several entries. Each command sees the applied image plus
+//! the earlier records of its group. Only one group is in flight at a time, and the commands that arrive meanwhile wait for a later group.
 //!
 //! - A broker change that takes several steps is finished before any other command is decided.
 //! - In each term, the driver first confirms its leadership and applies every earlier commit (a *barrier*). Only then does it decide.
 //! - Between groups, it fences the brokers whose sessions have expired. It does so one at a time, using ordinary commands.
-//! - Every command is answered exactly once, either with its outcome after its records were applied, or with an error. If the leadership
-//!   ends while an entry is in flight, the answer is "outcome unknown", never success.
+//! - A command is answered with its outcome only after its records were applied. If the leadership ends before the result of its entry is
+//!   known, the answer is "outcome unknown".
 
 mod consequences;
 mod entries;
@@ -44,7 +44,7 @@ use group::{DecidedGroup, Group};
 use large::{is_large, run_blocking};
 use watch::FailureDetector;
 
-/// The size limit for the records of one group, in bytes as estimated before encoding.
+/// The limit on the estimated size of a group's records, in bytes. A group with only one command may exceed it.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
 /// The size limit of an entry without [`Feature::LargeEntries`]. Older releases must replicate an entry within one heartbeat interval.
 pub(crate) const LEGACY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
@@ -66,12 +66,11 @@ pub struct Driver<Q, P> {
     /// An urgent command that has steps remaining. Its next step runs before any other command. A broker can be elected until the last step
     /// of its fencing, so two interleaved fencings could move the same leaderships back and forth forever.
     unfinished: Option<Request>,
-    /// The term in which this node has confirmed its leadership and applied all earlier commits. It is cleared after an error that may mean
-    /// a lost leadership.
+    /// The term in which this node has confirmed its leadership and applied all earlier commits. `None` makes `activate` do both again.
     active_term: Option<u64>,
     /// The term in which the brokers' sessions were last initialised.
     sessions_term: Option<u64>,
-    /// When to check next for expired broker sessions. A heartbeat can only extend a session, so heartbeats need not update this time.
+    /// When to check next for expired broker sessions. Heartbeats do not update this time, so the check may find none.
     next_expiry_check_at: MonoMillis,
     /// The version of the image with which the sessions were last updated.
     observed_version: Option<ImageVersion>,
@@ -278,7 +277,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         .await
     }
 
-    /// Logs and answers the commands of a group whose records have been applied. `image` is the image from before the group.
+    /// Logs a group's commands after their records were applied, and answers the finished ones. `image` is the image from before the group.
     async fn finish_group(
         &mut self,
         image: &Arc<MetadataImage>,

@@ -14,7 +14,7 @@ use ottla_storage::time::MonoMillis;
 use crate::decide::throttles::sets_marker_to;
 use crate::{Command, Settings};
 
-/// How long the controller waits before it removes unneeded throttles. A client that has set a throttle has this long to start its moves.
+/// The delay before the controller checks for unneeded throttles. A client that has set a throttle has this long to start its moves.
 const THROTTLE_REMOVAL_DELAY: Duration = Duration::from_secs(5);
 
 /// The times at which the `ReturnLeaders` and `EndThrottles` commands are due.
@@ -81,7 +81,7 @@ impl FollowUps {
     }
 }
 
-/// Whether leaderships should move back to the broker: it is healthy, in sync, and the preferred leader of partitions that it doesn't lead.
+/// Whether leaderships should move back to the broker, because it is fit to lead and is the preferred leader of partitions it doesn't lead.
 fn awaits_leaderships(image: &MetadataImage, broker: &BrokerImage) -> bool {
     let load = image.topics().load(broker.id);
     load.displaced > 0

@@ -24,13 +24,13 @@ pub(super) const QUEUE_MAX: usize = 1_024;
 /// Why the controller could not return an outcome for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
-    /// This node isn't the controller, and the command was not carried out.
+    /// This node isn't the controller, or could not confirm that it is. The command was not completed.
     #[error("this node is not the controller")]
     NotController {
         /// The current controller, if known.
         leader: Option<BrokerId>,
     },
-    /// The leadership ended before the result was known, so the command may or may not take effect.
+    /// The command may take effect fully, partly or not at all, for example because the leadership ended before the commit.
     #[error("the controller changed before the outcome was known")]
     OutcomeUnknown,
     /// The command's records exceed the size limit for an entry of the quorum's log.
@@ -45,7 +45,7 @@ pub enum ControllerError {
         /// The maximum size of an entry in bytes.
         max: usize,
     },
-    /// The disk of the quorum's log is full; nothing was carried out.
+    /// The disk of the quorum's log is full, so the command was not completed.
     #[error("the disk of the metadata log is full")]
     DiskFull,
     /// The controller has hit a bug. For example, the command's records could not be encoded or applied to the image.
@@ -138,7 +138,7 @@ impl ControllerHandle {
     /// Submits a command and waits for its outcome. When this returns `Ok`, the node's metadata image already reflects the command.
     ///
     /// # Errors
-    /// Fails if the command has no outcome. The error's variant tells whether the command may still take effect.
+    /// Fails if the controller could not return an outcome. The command may still take effect, in particular after `OutcomeUnknown`.
     pub async fn submit(&self, command: Command) -> Result<Outcome, ControllerError> {
         // Fencing, registrations and ISR changes take priority over admin requests.
         let queue = if command.is_urgent() {
@@ -269,7 +269,7 @@ typed! {
 }
 
 impl ControllerHandle {
-    /// Deletes topics, but keeps them restorable for the configured period, which starts at `now`.
+    /// Deletes topics. If the cluster keeps deleted topics, non-internal topics stay restorable for the configured period after `now`.
     ///
     /// # Errors
     /// See [`ControllerHandle::submit`].

@@ -39,7 +39,7 @@ struct LeaderlessPartition {
     partition: Arc<PartitionImage>,
     policy: Policy,
     reports: Vec<LogReport>,
-    /// When a report last arrived while `reports` held no current report. The wait for the other replicas counts from this time.
+    /// The start of the wait for the other replicas' reports. It is set by the first report, and again if all reports become outdated.
     since: MonoMillis,
 }
 
@@ -62,7 +62,7 @@ impl Inquiry {
         self.leaderless.len()
     }
 
-    /// Updates the set of leaderless partitions from the latest image.
+    /// Updates the set of leaderless partitions from the latest image. Partitions with only one replica are not tracked.
     pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
         if !image.supports(Feature::Repair) {
             self.image = None;
@@ -175,7 +175,7 @@ impl Inquiry {
         one.reports.push(report);
     }
 
-    /// The command that elects leaders for the partitions that need no further log reports, or `None` if there is no such partition.
+    /// The command that elects leaders for up to `REQUEST_PARTITIONS_MAX` partitions. `None` if no partition is ready for an election.
     pub fn due(&self, now: MonoMillis) -> Option<RecoverPartitions> {
         let image = self.image.as_ref()?;
         let ready = self.leaderless.iter().filter_map(|(key, one)| {

@@ -3,8 +3,8 @@
 //! Each heartbeat renews its broker's session. When a session expires, the controller fences the broker.
 //!
 //! - A new controller gives every registered broker a full session timeout, so a controller failover alone fences no broker.
-//! - If the nodes' health checks report that a broker has stopped responding, its session timeout counts from the start of that silence
-//!   instead of from its earlier last heartbeat.
+//! - If the nodes' health checks report that a broker has stopped responding, its session timeout counts from the estimated start of that
+//!   silence, unless its last heartbeat came later.
 //! - A session belongs to one registration. Commands with an older broker epoch do not renew it.
 //! - Only the sessions of unfenced brokers expire. They expire one at a time, oldest first, so that each fencing sees the result of the
 //!   previous one.
@@ -71,7 +71,7 @@ impl Session {
         }
     }
 
-    /// Whether the broker's process is known to have died.
+    /// Whether the broker's process is presumed dead, because its address has refused a test connection.
     fn is_process_dead(&self) -> bool {
         self.probe == ProbeFence::Done || self.deadline == MonoMillis::ZERO
     }
@@ -144,8 +144,8 @@ impl Sessions {
         }
     }
 
-    /// Ensures that the broker that sent `command` has at least half the session timeout left. A broker sends no heartbeat while it waits
-    /// for a response, so a slow controller could otherwise cause the broker's session to expire.
+    /// Leaves at least half the session timeout to a broker whose heartbeat, ISR change or directory report is being processed. A broker
+    /// sends no heartbeat while it waits for the response, so a slow controller could otherwise cause the session to expire.
     pub(crate) fn extend_for_delay(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
@@ -155,7 +155,7 @@ impl Sessions {
             _ => return,
         };
         let least = now.saturating_add(self.timeout / 2);
-        // Do not extend the session of a process that is known to have died.
+        // Do not extend the session of a process that is presumed dead.
         if let Some(session) = self.find_mut(broker, epoch)
             && !session.is_process_dead()
         {

@@ -40,13 +40,13 @@ pub trait LogRecord: Sized {
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, CodecError>;
 }
 
-/// Why records cannot be encoded as a batch: they exceed a size limit of the format.
+/// Why records cannot be encoded as a batch.
 #[derive(Debug, thiserror::Error)]
 pub enum UnwritableError {
     /// A record is too long.
     #[error("a record")]
     Record(#[from] EncodeError),
-    /// The records are too long for one batch.
+    /// The batch cannot be built, for example because the records are too long.
     #[error("a batch")]
     Batch(#[from] BuildError),
 }
@@ -68,7 +68,7 @@ pub enum UnreadableError {
 /// Encodes the records as one batch with base offset 0.
 ///
 /// # Errors
-/// The records exceed a size limit of the format.
+/// A record cannot be encoded or the batch cannot be built, for example because of a size limit of the format.
 pub fn encode(records: &[impl LogRecord], now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
     encode_into(BatchBuilder::new(), records, now)
 }

@@ -3,7 +3,7 @@
 //! - A throttle is removed automatically only if the config request that set the throttle also contained the key [`MARKER`].
 //! - A topic's lists of throttled replicas are removed when none of its partitions is moving or has a replica on a broker that is being
 //!   decommissioned.
-//! - A broker's throttle rates apply to all topics, so they are removed only when no throttled topic is moving.
+//! - A broker's replication rates apply to all topics, so they are removed only when no throttled topic is moving.
 //! - The controller cannot see moves between a broker's data directories. The rate limit for such moves is therefore removed at the
 //!   broker's request, or when the broker leaves the cluster.
 
@@ -15,7 +15,7 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, TopicId
 
 use crate::command::{ConfigChange, ConfigOp};
 
-/// Whether the change sets the key `MARKER` to `value`. Always false without `Feature::MoveThrottles`, because the key is then unknown.
+/// Whether an incremental change sets the key `MARKER` to `value`. False without `Feature::MoveThrottles`, because the key is then unknown.
 pub(crate) fn sets_marker_to(image: &MetadataImage, change: &ConfigChange, value: &str) -> bool {
     let mut assigned = assigned_values(change);
     image.supports(Feature::MoveThrottles) && assigned.any(|it| it == (MARKER, value))

@@ -375,7 +375,7 @@ fn new_partition(
     }
 }
 
-/// Deletes topics. If `now` is given and the cluster keeps deleted topics, they stay restorable for the configured period.
+/// Deletes topics. If `now` is given and the cluster keeps deleted topics, non-internal topics stay restorable for the configured period.
 pub(super) fn delete(
     settings: &Settings,
     image: &MetadataImage,

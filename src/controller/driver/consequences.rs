@@ -1,7 +1,7 @@
 //! Logs and counts the effects of each decision on leaders, ISRs and brokers.
 //!
 //! - Effects are reported only after the decision's records have been applied.
-//! - A log line names the first few affected partitions and counts the rest. Reassignments get one line each, with their reason.
+//! - A log line names the first few affected partitions and counts the rest. Each new reassignment gets its own line.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -159,8 +159,8 @@ impl Consequences {
         found
     }
 
-    /// Sets `restored` if `command` registers a broker that started from an older copy of its data. Such a start needs its own warning,
-    /// because the elections in the broker's single-replica partitions look like harmless elections after a crash.
+    /// Sets `restored` if `command` registers a broker that started from an older copy of its data. This needs its own warning, because
+    /// the broker's single-replica partitions may have lost records even though their elections count as clean.
     pub(super) fn note_restored_broker(
         &mut self,
         before: &MetadataImage,
@@ -357,8 +357,8 @@ impl Consequences {
             Cause::Leader if self.shrunk.count() == 0 => "a follower has caught up",
             Cause::Leader => "one follower is lagging, and another has caught up",
             Cause::Unfenced => "a broker is ready and was unfenced",
-            // Any change to a partition, even a directory assignment, also removes sidelined (slow or unreachable) brokers from the ISR.
-            // If no other replica has left, report the sidelining as the cause.
+            // A directory assignment can also remove sidelined (slow or unreachable) brokers from the ISR. If no other replica has left,
+            // report the sidelining as the cause.
             Cause::Replica if self.shrunk.count() > 0 && !self.has_unsidelined_isr_removal => {
                 self.describe_cause(Cause::Sidelined)
             }

@@ -41,7 +41,7 @@ pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<EntryRecords> {
     parts
 }
 
-/// Appends `whole`, a run of records that must stay together, to the entry `open`. Starts a new entry first if `open` has no room left.
+/// Appends `whole`, a run of records that must stay together, to the entry `open`. If they do not fit, they start a new entry.
 fn add_atomic_unit(parts: &mut Vec<EntryRecords>, open: &mut EntryRecords, whole: EntryRecords) {
     if !open.records.is_empty() && open.size + whole.size > GROUP_SIZE_MAX {
         parts.push(std::mem::take(open));

@@ -21,9 +21,9 @@ use crate::decide::{check_leaving, spreads_replicas};
 use crate::handle::{QUEUE_MAX, Request, Suspect};
 use crate::probe::Prober;
 
-/// The interval between balancing checks while a broker is being decommissioned.
+/// The maximum interval between balancing checks while a broker is being decommissioned.
 const DECOMMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between balancing checks while `balance.enable` is set or an internal topic needs more replicas.
+/// The maximum interval between balancing checks while `balance.enable` is set or an internal topic may get more replicas.
 const REPLICA_BALANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An event that wakes the driver.

@@ -43,8 +43,8 @@ pub struct DecidedGroup {
 }
 
 impl DecidedGroup {
-    /// Whether a majority must confirm this node's leadership before the commands are answered. A group without records commits nothing, so
-    /// its answers could otherwise be based on an image that a newer controller has already changed.
+    /// Whether the driver must separately confirm its leadership before it answers the commands. A group without records commits nothing,
+    /// so its answers could otherwise be based on an image that a newer controller has already changed.
     pub fn needs_barrier(&self) -> bool {
         self.records.is_empty()
     }

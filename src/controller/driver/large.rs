@@ -45,7 +45,7 @@ pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Com
                 load.awaited
             }
         }
-        // These commands are never large: they change no partitions, or brokers send them in small batches.
+        // These commands count as small: they change no partitions, or brokers send them in limited batches.
         Command::AlterPartition(_)
         | Command::AssignReplicas(_)
         | Command::AlterNodes(_)

@@ -146,7 +146,7 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
         self.metrics().leader.and_then(to_broker_id)
     }
 
-    /// Executes an operator's command on the quorum's leader, and returns once the result is committed.
+    /// Executes an operator's command on the quorum's leader, and waits for the commit. This default always fails with `NotLeader`.
     fn order(&self, _: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
         Box::pin(async { Err(OrderError::NotLeader) })
     }

@@ -123,7 +123,7 @@ fn without_leadership_a_command_is_refused_and_not_carried_out() {
     });
 }
 
-/// After losing the leadership, the driver must not report success, even if the entry was applied.
+/// If the quorum reports an unknown outcome, the driver must not report success, even if the entry was applied.
 #[test]
 fn an_unknown_outcome_is_never_reported_as_success() {
     with_driver(|world| async move {
@@ -311,7 +311,7 @@ fn a_change_of_many_partitions_takes_several_entries_and_one_answer() {
         };
         let before = world.fake.entries.borrow().len();
         let fenced = world.controller.change_broker(change(BrokerState::Fenced));
-        // Submit another command during the fencing. That command must not see a broker that is fenced but still leads partitions.
+        // Submit another command during the fencing. Both commands must be answered.
         let (fenced, other) = tokio::join!(
             fenced,
             world

@@ -3,7 +3,7 @@
 //! - A probe is a test connection, and runs in its own task. Only a conflicting registration of the probed broker waits for the result.
 //! - A suspected broker that does not refuse the connection is probed again until it sends a heartbeat or its session expires. A process
 //!   takes a while to exit, and a probe that timed out proves nothing.
-//! - The resulting fence command carries the broker epoch that was probed, so it cannot affect a process that has registered since.
+//! - The resulting fence command carries the broker epoch that was probed, so it cannot affect a process that registered later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -77,7 +77,7 @@ impl<P: Prober> FailureDetector<P> {
         }
     }
 
-    /// Probes a broker whose process may have died, for example because its connection has closed.
+    /// Probes a broker whose process may have died, provided that `Sessions::suspect` allows a probe to fence the broker.
     pub(super) fn suspect(&mut self, now: MonoMillis, image: &MetadataImage, suspect: Suspect) {
         let Suspect { broker, epoch } = suspect;
         let deadline = self.sessions.deadline(broker, epoch);

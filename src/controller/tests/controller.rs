@@ -1,5 +1,5 @@
 //! Tests the controller with a real single-node quorum. Acknowledged changes survive a restart with the same digest (invariant M1), and
-//! each restart gives the broker a new incarnation and epoch.
+//! a restarted broker gets a higher epoch.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 

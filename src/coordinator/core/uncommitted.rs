@@ -22,9 +22,9 @@ struct Batch<Contents> {
 /// The batches that became committed when the high watermark advanced.
 #[derive(Debug)]
 pub struct Reached<Contents, Waiter> {
-    /// The id of the newest committed batch.
+    /// The id of the newest of these batches.
     pub last: BatchId,
-    /// The contents of the batches, in order.
+    /// The contents of the batches in order, except for batches that the log has rejected.
     pub contents: Vec<Contents>,
     /// The requests that were waiting for these batches, in batch order.
     pub waiters: Vec<Waiter>,

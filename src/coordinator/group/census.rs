@@ -47,7 +47,7 @@ impl Candidate {
         self.class == PriorityClass::WithMembers
     }
 
-    /// Whether the group has committed an offset, or gained or lost a member, at or after `time`.
+    /// Whether the group's last known activity, such as an offset commit, was at or after `time`.
     pub fn was_active_since(&self, time: WallMillis) -> bool {
         self.active_at.0.is_some_and(|active_at| active_at >= time)
     }

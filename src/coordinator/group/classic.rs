@@ -6,7 +6,8 @@
 //!
 //! - Invariant C1: all members of a generation get parts of the same assignment. A generation starts only when every member of the previous
 //!   generation has rejoined or left, or the rebalance timeout has passed.
-//! - Invariant C4: a request with an unknown member id or the wrong generation changes nothing.
+//! - Invariant C4: a heartbeat, `SyncGroup` or offset commit is rejected if its member id is unknown or its generation is wrong. An empty
+//!   group also accepts offset commits without a generation.
 //! - Every request is answered exactly once, either immediately or when its wait ends.
 //! - The caller must call [`ClassicGroup::tick`] at [`ClassicGroup::next_deadline`]. A request can make a timer due immediately.
 //!
@@ -69,10 +70,10 @@ enum Timer {
 pub struct ClassicGroup {
     id: GroupId,
     state: State,
-    /// When the group entered its current state. `None` for a new group, or if the group's record in the log has no such timestamp.
+    /// When the group's state was last set. `None` for a new group, or if the group's record in the log has no such timestamp.
     state_since: Option<WallMillis>,
     generation: i32,
-    /// The members' protocol type, such as `consumer`. Empty if the group has never had members.
+    /// The members' protocol type, such as `consumer`. Empty in a new group.
     protocol_type: Arc<str>,
     /// The protocol chosen for this generation. `None` if the generation has no members.
     protocol: Option<Arc<str>>,

@@ -1,9 +1,9 @@
 //! A group that uses the new consumer protocol (KIP-848), in which the coordinator assigns the partitions.
 //!
-//! The coordinator computes a *target assignment*, and moves each member's *current assignment* towards it. A member advances only when
-//! it sends a heartbeat, so the coordinator never has to contact it. Three epochs track this process, and none of them decreases. The
-//! group epoch rises when the members, the topics or the assignor change. The target's epoch follows when a heartbeat computes the new
-//! target. A member's epoch follows once the member has revoked the partitions that are not in its target.
+//! The coordinator computes a *target assignment*, and moves each member's *current assignment* towards it. A member advances when it
+//! sends a heartbeat, so the coordinator never has to contact it. Three epochs track this process. The group epoch rises when the members,
+//! the topics or the assignor change. The target's epoch follows when the new target is computed. A member's epoch follows once the member
+//! has revoked the partitions that are not in its target.
 //!
 //! - Invariant C1: a partition has at most one owner at any time. A member owns a partition from its assignment until the member confirms
 //!   the revocation or is fenced. Only then can another member get the partition.
@@ -132,7 +132,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Records that topics were created, deleted or expanded. The next heartbeat checks whether this affects the group.
+    /// Records that topics may have been created, deleted or expanded. The next heartbeat checks whether this affects the group.
     pub const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
         self.cached_topics_hash = None;

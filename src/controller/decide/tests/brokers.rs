@@ -32,7 +32,7 @@ fn a_newly_registered_broker_starts_fenced() {
 }
 
 /// In KAFKA-18106 and KAFKA-18635, a broker that restarted within its session kept leading in the same epoch, possibly with a shorter log.
-/// Registering a new process must therefore remove the broker's leaderships and ISR memberships, even after a clean shutdown.
+/// Registering a new process must therefore take the broker out of its ISRs and end its leaderships, even after a clean shutdown.
 #[test]
 fn a_restarted_broker_loses_its_leaderships_and_isr_memberships() {
     for is_clean in [false, true] {
@@ -220,7 +220,7 @@ fn fencing_moves_leaderships_and_fills_the_elr_below_min_isr() {
     world.change(3, BrokerState::Fenced);
     let two_gone = world.partition("t", 0).clone();
     assert_eq!((&two_gone.isr, &two_gone.elr), (&ids(&[2]), &ids(&[3])));
-    // KAFKA-15021: losing a follower begins no new leader epoch.
+    // KAFKA-15021: removing a follower from the ISR does not raise the leader epoch.
     assert_eq!(two_gone.leader_epoch.get(), 1);
     world.change(2, BrokerState::Fenced);
     let all_gone = world.partition("t", 0).clone();
@@ -263,7 +263,7 @@ fn a_controlled_shutdown_hands_over_before_the_broker_goes() {
     );
     let own = world.image.brokers().find(broker(1)).unwrap();
     assert!(!own.is_fenced && own.in_controlled_shutdown);
-    // A broker that is shutting down gets no new replicas.
+    // The new replica goes to broker 2, because broker 1 is shutting down.
     world.create_one(sized_topic("u", 1, 1)).unwrap();
     assert_eq!(world.partition("u", 0).replicas, ids(&[2]));
     world.change(1, BrokerState::Unregistered);

@@ -322,7 +322,7 @@ fn validate_only_writes_nothing() {
     assert_eq!(topic_override(&world, "retention.ms"), None);
 }
 
-/// A change to `min.insync.replicas` updates the ELRs in the same entry.
+/// Lowering `min.insync.replicas` to the size of the ISR clears the ELR.
 #[test]
 fn changing_min_isr_updates_the_elr() {
     let mut world = World::with_brokers(settings(), 3);

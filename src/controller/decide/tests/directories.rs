@@ -263,7 +263,7 @@ fn a_new_copy_does_not_inherit_elr_membership() {
     world.change(3, BrokerState::Fenced);
     world.change(2, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).elr, ids(&[2]));
-    // Now broker 3 is the member of the ELR, and restarts without the failed directory.
+    // In this second cluster, broker 3 is in the ELR, and then restarts without its failed directory.
     let mut world = self::world(&[1, 2, 3]);
     world.report_directory(3, both_dirs()[0], "t").unwrap();
     world.change(2, BrokerState::Fenced);

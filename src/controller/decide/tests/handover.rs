@@ -5,7 +5,7 @@ use ottla_metadata::snapshot;
 
 use super::*;
 
-/// A cluster in which broker 1 leads "t". When asked to hand over its leadership, the leader agrees only if the test makes it.
+/// Brokers 1 to 4, and "t" with these replicas. Leaders do not agree to a handover automatically, so the test must send their consent.
 fn world(replicas: &[i32]) -> World {
     let mut world = World::with_brokers(settings(), 4).with_replicas(replicas);
     world.grants_handovers = false;

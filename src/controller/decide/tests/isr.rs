@@ -1,4 +1,4 @@
-//! Tests ISR changes, including each validation check and the order of the checks.
+//! Tests ISR changes, including their validation and the order of the checks.
 
 use ottla_metadata::record::PartitionChange;
 use ottla_metadata::{PartitionImage, RecoveryState};
@@ -155,7 +155,7 @@ fn an_unknown_topic_does_not_fail_the_other_topics() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
 }
 
-/// Each case fails one check and as many later checks as possible, which also tests the order of the checks.
+/// Most cases would fail several checks, so the expected errors also test the order of the checks.
 #[test]
 fn an_invalid_isr_change_gets_the_error_of_the_first_failed_check() {
     use AlterPartitionError as Error;
@@ -420,7 +420,7 @@ fn a_second_change_of_a_partition_in_one_request_is_rejected() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
 }
 
-/// A reassignment completes when its last replica joins the ISR, which can remove the current leader.
+/// This reassignment completes when the added replica joins the ISR, and its completion removes the current leader.
 #[test]
 fn a_change_that_completes_a_reassignment_may_end_the_leadership() {
     let mut world = world().at_level(HANDOVERS_SINCE - 1);

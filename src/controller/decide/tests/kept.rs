@@ -111,7 +111,7 @@ fn only_a_broker_that_has_not_restarted_leads_without_a_log_comparison() {
     }
 }
 
-/// Only the leader has the records that were acknowledged with `acks=1` just before the deletion.
+/// The leader may be the only replica with the records that were acknowledged with `acks=1` just before the deletion.
 #[test]
 fn a_restored_topic_gets_its_previous_leader() {
     let (mut world, id) = world();

@@ -99,7 +99,7 @@ fn a_move_that_needs_no_copy_is_over_at_once() {
     assert_eq!(state(&world), settled(&[1, 2]));
 }
 
-/// A partition that grows from one replica to three accepts writes throughout. Its minimum ISR size rises only when the move completes.
+/// While a partition grows from one replica to three, it counts as having one. Otherwise its minimum ISR size could rise and block writes.
 #[test]
 fn added_replicas_raise_min_isr_only_when_the_move_completes() {
     let mut world = with_replicas(&[1]);

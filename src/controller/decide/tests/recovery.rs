@@ -170,7 +170,7 @@ fn the_most_complete_log_leads_and_not_the_last_leader() {
     }
 }
 
-/// Broker 1 once led and appended records that nobody copied. The next leader committed older records at the same offsets.
+/// Broker 1 has the latest leader epoch. It wins if that epoch starts where the logs of brokers 2 and 3 end, but not if it starts earlier.
 #[test]
 fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
     for (start, leader) in [(71, 2), (74, 1)] {
@@ -192,7 +192,7 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
     }
 }
 
-/// Broker 1 has a later leader epoch and a longer log than broker 2, but lacks the record that broker 2, a last ISR member, has in epoch 1.
+/// Broker 1 has a later leader epoch and a longer log, but lacks broker 2's record of epoch 1. Broker 2 is in the last known ELR, and wins.
 #[test]
 fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() {
     let mut world = after_power_cut(&[]);
@@ -325,7 +325,7 @@ fn with_flush_on_ack_a_possibly_truncated_log_waits_for_the_other_replicas() {
     }
 }
 
-/// A last ISR member may have lost its final records in a power failure. It must still win over a log whose last epoch was never committed.
+/// Broker 2 was among the last in-sync replicas, but may have lost its final records. It still beats broker 1's uncommitted later epoch.
 #[test]
 fn a_possibly_truncated_isr_member_wins_over_an_uncommitted_later_epoch() {
     let mut world = after_power_cut(&[]);

@@ -466,7 +466,7 @@ fn create_partitions_validates_counts_and_assignments() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Replicas are distinct, a fenced broker never leads, leaders are spread evenly, and a partition uses all racks before it reuses one.
+    /// Replicas are distinct, a fenced broker never leads, and a partition uses all racks before it reuses one.
     #[test]
     fn placement_spreads_replicas_over_racks_and_leaders_over_unfenced_brokers(
         racks in prop::collection::vec((0_u8..3, prop::bool::weighted(0.2)), 1..9),
@@ -507,7 +507,7 @@ proptest! {
             prop_assert!(!racks[leader].1, "a fenced broker leads");
             led[leader] += 1;
         }
-        // With a single rack, the brokers' leader counts differ by at most one.
+        // With a single rack, the unfenced brokers' leader counts differ by at most one.
         if rack_count == 1 {
             let leads = led.iter().zip(&racks).filter(|(_, (_, fenced))| !fenced).map(|(n, _)| *n);
             let (min, max) = (leads.clone().min().unwrap(), leads.max().unwrap());

@@ -21,7 +21,7 @@ const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 const PENDING_MEMBERS_MAX: usize = 10_000;
 
 impl ClassicGroup {
-    /// Handles a `JoinGroup` request. The member is answered immediately, or when the next generation starts.
+    /// Handles a `JoinGroup` request. The response may be delayed, usually until the next generation starts.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let outcome = if let Err(error) = self.check_size_limits(cx, join) {
             self.reject_for_size(cx, join, &error, fx);
@@ -72,8 +72,8 @@ impl ClassicGroup {
             .ok_or(GroupError::GroupMaxSizeReached)
     }
 
-    /// Logs a join that exceeds a size limit. Removes the member if it has not joined with its id yet, or if the group is preparing a
-    /// rebalance. Otherwise the member stays until its session ends, because only a rebalance can reassign its partitions.
+    /// Logs a join that exceeds a size limit. Removes the member if this is its first join with its id, or if the group is preparing a
+    /// rebalance. Otherwise the member stays in the group, because only a rebalance can reassign its partitions.
     fn reject_for_size(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
         fx.note(format_args!("a member was refused: {error}"));
         let id = &join.member;

@@ -20,7 +20,7 @@ pub(super) struct Members {
     statics: BTreeMap<InstanceId, MemberId>,
     /// The pending members: ids that clients have received but have not joined with yet (KIP-394).
     pending: BTreeSet<MemberId>,
-    /// The members that have not sent `SyncGroup` in this generation.
+    /// The members from which the group still expects a `SyncGroup` request.
     unsynced: BTreeSet<MemberId>,
     leader: Option<MemberId>,
     /// The number of members with a waiting `JoinGroup` request.
@@ -219,7 +219,6 @@ impl Members {
         self.by_id.values()
     }
 
-    /// The ids of the members for which `matches` is true.
     pub(super) fn ids_matching(&self, matches: impl Fn(&Member) -> bool) -> Vec<MemberId> {
         let matching = self.iter().filter(|member| matches(member));
         matching
@@ -251,7 +250,7 @@ impl Members {
         self.bytes_without_assignment
     }
 
-    /// The members that have not sent `SyncGroup` in this generation.
+    /// The members from which the group still expects a `SyncGroup` request.
     pub(super) fn unsynced(&self) -> &BTreeSet<MemberId> {
         &self.unsynced
     }

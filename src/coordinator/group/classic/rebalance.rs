@@ -103,8 +103,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Starts the next generation, and removes the dynamic members that have not rejoined. Static members stay until their sessions
-    /// end, so that their partitions do not move while they restart.
+    /// Removes the dynamic members that have not rejoined, and starts the next generation. Static members stay, so that their partitions
+    /// do not move while they restart. If members remain but none has rejoined, the group keeps waiting instead.
     fn complete_join(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Join);
         let is_late =

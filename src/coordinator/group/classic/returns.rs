@@ -17,7 +17,7 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::pace;
 use crate::group::request::{AskId, Join, Joined, Response};
 
-/// Converts a record's size into the work units of the `pace` module. Writing this many bytes costs about as much as assigning a partition.
+/// Writing this many bytes counts as one unit of work for `pace::pause_after`. A unit is about the cost of assigning one partition.
 const BYTES_PER_WORK_UNIT: usize = 200;
 
 /// The `JoinGroup` requests of restarted static members. A stable group delays them until `pause_end`, to store them all in one record.

@@ -21,8 +21,7 @@ pub(super) enum State {
 /// The kind of join phase, which determines when the phase ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Preparing {
-    /// The group was empty. It waits until no new member has arrived for a while, so that consumers that start together cause only one
-    /// rebalance.
+    /// The group was empty. It waits a while for more members, so that consumers that start together cause only one rebalance.
     Initial(InitialDelay),
     /// The group had members. It waits until all have rejoined, or the longest rebalance timeout has passed.
     Again,

@@ -78,7 +78,7 @@ impl World {
         world
     }
 
-    /// Sends `SyncGroup` for all members, the leader last.
+    /// Sends `SyncGroup` for the followers in `members`, and then for the leader.
     fn sync_all(&mut self, members: &[MemberId]) {
         let leader = self.group.members.leader_id().unwrap().clone();
         for member in members.iter().filter(|member| **member != leader) {

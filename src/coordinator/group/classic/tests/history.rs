@@ -28,7 +28,7 @@ enum Step {
         client: usize,
         by_instance: bool,
     },
-    /// Every client that has a member id takes the next correct step of the protocol.
+    /// Every client that has a member id and no waiting request takes the next correct step of the protocol.
     Everybody,
     Pass(u64),
     Move,
@@ -82,7 +82,7 @@ struct History {
     waiting: BTreeMap<AskId, usize>,
     /// The new member id that was generated for each join.
     generated_ids: BTreeMap<AskId, String>,
-    /// For each generation, maps each assignment that a `SyncGroup` response delivered to the recipient's instance id or member id.
+    /// For each generation, the recipient of each delivered assignment. A recipient is named by its instance id, or else its member id.
     told: BTreeMap<i32, BTreeMap<Bytes, String>>,
     seen: BTreeMap<&'static str, u64>,
 }
@@ -300,7 +300,7 @@ impl History {
         }
     }
 
-    /// Invariant C1: checks that all assignments delivered in a generation come from one `SyncGroup` request, and each goes to one member.
+    /// Invariant C1: checks that a generation's non-empty assignments come from one `SyncGroup` request, and each goes to one member.
     fn check_delivered_assignment(&mut self, client: usize, part: &Bytes) {
         self.count("synced");
         if part.is_empty() {

@@ -16,7 +16,7 @@ use crate::group::request::Partitions;
 /// Balancing always converges, so this limit only bounds the running time.
 const ROUNDS_MAX: usize = 16;
 
-/// Distributes the partitions as evenly as the subscriptions allow.
+/// Assigns the unassigned partitions, and then moves partitions between each topic's subscribers to even out their partition counts.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let (kept, free) = subscribers.split_kept_and_unassigned();
     let mut loads = Loads::new(subscribers, kept);
