@@ -5,8 +5,8 @@
 //!
 //! - A replica schedules itself, either for the next round or for the time at which its records or producers expire. After each visit it
 //!   schedules itself again if work remains. An unnecessary visit is harmless.
-//! - Records expire by the wall clock, so the due times are wall-clock times, and each round compares them with the current time. A jump of
-//!   the clock therefore neither loses nor delays an entry.
+//! - Records expire by the wall clock, so the due times are wall-clock times, and each round compares them with the current time. An entry
+//!   therefore becomes due when its records expire, even after a jump of the clock.
 //! - The agenda is bounded, because each replica has at most one entry for each chore.
 
 use std::collections::BTreeMap;

@@ -9,11 +9,10 @@
 //! - Only the holder of the lock removes events, so there is one logical writer, which processes them in queue order.
 //! - A submitter that finds the lock taken returns without waiting. This can happen just after the holder has found the queue empty, so the
 //!   holder checks the queue again *after* releasing the lock. No event is therefore left unprocessed.
-//! - Completions overtake requests, and are processed even while the writer accepts no requests. Their number is bounded, because each
-//!   belongs to one operation in flight. Requests are bounded by count and by bytes.
+//! - Completions overtake requests, and are processed even while the writer accepts no requests. The queue limits the count and the bytes
+//!   of requests, but does not limit completions.
 //! - A thread that must not be delayed can limit its number of turns. It must then pass the remaining work to another thread.
-//! - The lock is never held across an await. Only a fetcher blocks on the lock, because it needs the result of applying a leader's
-//!   response.
+//! - The lock is never held across an await. Only `finish_completions` blocks on the lock, for callers that need an event's result.
 //!
 //! This file imports nothing from the crate, because the loom tests compile it on its own.
 

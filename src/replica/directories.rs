@@ -1,7 +1,7 @@
 //! Assigns this broker's replicas to data directories, and asks the directories' I/O threads to open, repair and close their logs.
 //!
 //! A replica's directory is called its *home*. For an existing log, that is the directory whose journal lists it. A new log goes to the
-//! directory that the metadata name, or else to the directory with the fewest logs. The choice is made only once.
+//! directory that the metadata name, or else to the one that `choose_directory` picks. Only a move changes the home afterwards.
 //!
 //! - A log is created on its first write, and uses no disk space until then. Reading a partition creates no files.
 //! - If a replica may be in a directory that this process cannot use, its log is neither created nor assumed to be empty. The empty log
@@ -161,8 +161,7 @@ impl Directories {
         self.dirs.iter().find(|dir| dir.id() == id)
     }
 
-    /// Whether I/O on a directory hangs, so that its replicas count as lost for now. Always false on a broker with only one directory,
-    /// where a hang is a failure of the whole broker.
+    /// Whether I/O on a directory hangs. Always false on a broker with only one directory, where a hang is a failure of the whole broker.
     pub(crate) fn hangs(&self, id: DirectoryId) -> bool {
         self.dirs.len() > 1 && self.hanging.lock().contains(&id)
     }
@@ -371,7 +370,7 @@ impl Directories {
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
                 Ok(log) => replica.opened(Ok(directories.on_opened(&home, &replica, log))),
-                // The log's recovery scan has finished since the open failed. No further event would trigger a retry, so retry now.
+                // The log's recovery scan finished after the open had failed. No further event would trigger a retry, so retry now.
                 Err(OpenError::Unrecovered)
                     if !matches!(home.status(key), LogStatus::Unrecovered) =>
                 {
@@ -457,7 +456,7 @@ impl Directories {
         }
     }
 
-    /// Closes a log cleanly, and then calls `done`.
+    /// Asks the log's directory to close the log. Calls `done` afterwards, even if closing has failed.
     pub(crate) fn close(
         &self,
         replica: &Replica,

@@ -45,7 +45,7 @@ struct Moves {
     changed: BTreeSet<(ReplicaKey, DirectoryId)>,
     /// The move whose copy is currently replacing the original log.
     switching: Option<Move>,
-    /// The number of moves that have been requested so far.
+    /// The number of the most recently started move.
     count: u64,
     /// Set when the node shuts down, to stop all moves.
     is_shutting_down: bool,
@@ -85,7 +85,7 @@ pub enum MoveRefusal {
 struct Move {
     key: ReplicaKey,
     to: DirectoryId,
-    /// Distinguishes this move from an earlier move to the same directory, whose copy may have been removed since.
+    /// Distinguishes this move from an earlier move to the same directory, whose copy may no longer exist.
     number: u64,
 }
 
@@ -227,7 +227,6 @@ impl DirectoryMoves {
         (!moves.is_shutting_down).then_some(wanted)
     }
 
-    /// Records the progress of a move.
     fn record_progress(&self, wanted: Move, size_bytes: u64, copied_end: Offset) {
         if let Some(future) = self.moves.lock().future_replica_mut(wanted) {
             (future.size_bytes, future.copied_end) = (size_bytes, copied_end);

@@ -61,7 +61,7 @@ pub(crate) use repair::Order;
 pub(crate) enum Event {
     /// A client's request.
     Request(Request),
-    /// The log is ready, so the next group of waiting requests can be processed.
+    /// Asks the driver to process the next group of waiting requests.
     Resume,
     /// Asks the driver to open the log.
     Open,
@@ -101,9 +101,9 @@ pub(crate) enum Event {
     Producers(oneshot::Sender<ProducerStates>),
     /// The log's directory has failed.
     Offline,
-    /// The partition is no longer assigned to this broker. Requests get the refusal, and `Eviction::judge` decides whether the log is kept.
+    /// Stops the replica permanently. Requests get the refusal, and `Eviction::judge` decides whether the log is kept.
     Evict(Eviction, Refusal),
-    /// The node is shutting down. The sender is dropped once the log has been closed cleanly.
+    /// The node is shutting down. The sender is dropped when the attempt to close the log has ended.
     Close(Closing),
 }
 
@@ -466,7 +466,7 @@ impl Driver {
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }
-            // A failure can be ignored, because the next fetch or the next round of retention requests the removal again.
+            // The result is not needed: `remove` handles a permanent failure, and a later fetch retries a failed truncation.
             Effect::Remove(removal) => drop(self.remove(now, &removal)),
             Effect::ProposeIsr {
                 leader_epoch,

@@ -3,7 +3,7 @@
 //! A metadata change produces an *order* to fetch a partition from its leader. The fetcher reads the next fetch offset from the partition's
 //! view, and passes the leader's response to the partition.
 //!
-//! A delayed order or response is harmless, because it carries its leader epoch.
+//! A delayed `Follow` order or response is harmless, because it carries its leader epoch.
 
 use std::sync::Arc;
 
@@ -73,11 +73,11 @@ pub enum Answer {
         /// The end offset of `epoch` in the leader's log.
         end: Offset,
     },
-    /// The follower's log end offset is outside the leader's log.
+    /// The follower's log end offset is outside the leader's local log, or the follower skips records that are in tiered storage.
     OutOfRange {
-        /// Where the leader's log starts.
+        /// The leader's log start. If the follower skips tiered records, this is the offset at which it continues.
         start: Offset,
-        /// The leader's log end.
+        /// The leader's log end. If the follower skips tiered records, this equals `start`.
         end: Offset,
     },
 }

@@ -1,9 +1,8 @@
 //! The ISR changes that leaders propose to the controller, and the controller's answers.
 //!
-//! - Each partition has at most one proposal in flight. After an ambiguous answer, the proposal stays pending until the metadata or another
+//! - An active leader has at most one pending proposal. After an ambiguous answer, the proposal stays pending until the metadata or another
 //!   answer resolve it.
-//! - The sending task retries a proposal until it is answered. A retry carries the original epochs, so the controller never applies a
-//!   proposal twice.
+//! - A retried proposal carries the original epochs, so the controller never applies a proposal twice.
 
 use ottla_metadata::{BrokerEpoch, BrokerId, PartitionEpoch};
 use ottla_storage::LeaderEpoch;
@@ -43,7 +42,7 @@ pub enum IsrAnswer {
     Ambiguous,
 }
 
-/// The sending end of the queue of ISR proposals. The channel needs no limit, because each partition has at most one proposal in flight.
+/// The sending end of the queue of ISR proposals. It needs no limit, because a leader proposes again only after an answer or new metadata.
 pub type IsrProposals = mpsc::UnboundedSender<IsrProposal>;
 
 /// Creates the queue that carries leaders' ISR proposals to the task that sends them to the controller.

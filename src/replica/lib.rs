@@ -126,7 +126,7 @@ pub struct Replica {
     trouble: Mutex<repair::DamageState>,
     /// Whether synced records may be missing at the log's end, because its recovery could not distinguish damage from an incomplete write.
     is_in_doubt: AtomicBool,
-    /// Whether the topic was deleted but is kept for a restore, so that no copy of the log may be removed.
+    /// Whether the topic was deleted but is kept for a restore, so that its log must stay on disk.
     is_kept: AtomicBool,
 }
 
@@ -412,12 +412,12 @@ impl Replica {
         self.post_event(Event::Offline);
     }
 
-    /// Stops a replica that is no longer assigned to this broker. Further requests get `refusal`.
+    /// Stops the replica permanently. Further requests get `refusal`, and `eviction` determines what happens to the log.
     pub(crate) fn evict(&self, eviction: Eviction, refusal: Refusal) {
         self.post_event(Event::Evict(eviction, refusal));
     }
 
-    /// Closes the log cleanly for a shutdown, and then drops `closing`.
+    /// Starts closing the log for a shutdown. `closing` is dropped when that attempt has ended.
     pub(crate) fn close(&self, closing: Closing) {
         self.post_event(Event::Close(closing));
     }

@@ -21,7 +21,7 @@ pub enum Step {
 /// The reason why a mirror's change to the log failed, wholly or in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotTaken {
-    /// The partition has changed since the mirror read the partition's state, or the log's files are not ready yet.
+    /// The partition's current state does not allow the change. For example, its leader epoch has changed, or its log is not ready yet.
     Outdated,
     /// The change cannot be written to the disk at the moment.
     Disk(String),

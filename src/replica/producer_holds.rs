@@ -3,8 +3,8 @@
 //! The total is the number of producers in the log's state, on both leaders and followers. The log does not record which client created an
 //! id, so this module tracks that in *shares*. A share counts the ids that one client created during one interval.
 //!
-//! An id is charged to its client until the time at which it would expire if it were never used again. All other ids are charged to the
-//! unknown client.
+//! An id is charged to its client until about the time at which it would expire if it were never used again. All other ids are charged to
+//! the unknown client.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -71,8 +71,8 @@ impl ProducerHolds {
         }
     }
 
-    /// Stops charging clients for producer ids created more than `expiration` ago. Call [`Self::set_total`] afterwards, to account for
-    /// the ids that are still in use.
+    /// Stops charging clients for the ids of up to `EXPIRED_SHARES_MAX` intervals that ended at least `expiration` ago. Call
+    /// [`Self::set_total`] afterwards, to account for the ids that are still in use.
     pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) {
         let is_over = |share: &&Share| share.interval_end.saturating_add(expiration) <= now;
         let oldest = self.shares.iter().take(EXPIRED_SHARES_MAX);

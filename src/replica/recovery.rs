@@ -16,7 +16,7 @@ use super::{Replica, ReplicaKey, Replicas};
 
 impl Replicas {
     /// The number of replicas whose damage is not known yet. Such a replica's log either waits for its recovery scan, or was found damaged
-    /// by the scan and has not been opened since.
+    /// by the scan and has not been opened yet.
     pub fn recovering_count(&self) -> usize {
         let is_pending = |replica: &Arc<Replica>| {
             let is_offline = matches!(**replica.view(), View::Refused(Refusal::Offline));
@@ -32,7 +32,7 @@ impl Replicas {
                 .count()
     }
 
-    /// The replicas that may have lost synced records at the ends of their logs, and have not been in sync since the possible loss.
+    /// The replicas whose recovery may have lost synced records at the ends of their logs, and that have not rejoined the ISR yet.
     pub fn with_logs_in_doubt(&self) -> impl Iterator<Item = Arc<Replica>> {
         self.replicas_listed_by(LogDir::logs_in_doubt)
     }

@@ -3,7 +3,7 @@
 //! A damaged replica describes each *hole* (range of missing offsets) as a `Need`. Another replica reads (*lends*) the missing records, and
 //! the damaged replica patches its log with them.
 //!
-//! - Invariant R8: a damaged replica reports its damage to the controller, and stays out of the ISR until it is repaired.
+//! - Invariant R8: a damaged replica reports its damage to the controller, and cannot rejoin the ISR until it is repaired.
 //! - Records pass only between replicas that are *aligned* in the same leader epoch. The leader is always aligned. A follower is aligned
 //!   once the leader has confirmed that the follower's log is a prefix of its own. A patch therefore never mixes two histories.
 
@@ -141,7 +141,7 @@ impl Replica {
         self.trouble.lock()
     }
 
-    /// The state of the log, or `None` while it is closed, recovering or offline.
+    /// The state of the log, or `None` if the replica neither leads nor follows, for example because its log is closed.
     pub fn condition(&self) -> Option<Condition> {
         let view = self.view();
         let (leader_epoch, high_watermark, log) = match &**view {
@@ -193,7 +193,7 @@ impl Replica {
         }
     }
 
-    /// Returns the missing ranges that other replicas can fill now. Also makes the driver retry a postponed rewrite of a damaged segment.
+    /// Returns the missing ranges to request from other replicas now. Also makes the driver retry a postponed rewrite of a damaged segment.
     pub fn needs(&self) -> Vec<Need> {
         let DamageState {
             is_suspect, holes, ..
@@ -219,7 +219,7 @@ impl Replica {
         let (_, log) = self
             .aligned_log()
             .filter(|(epoch, _)| *epoch == need.leader_epoch)?;
-        // Verify the records again when reading them, because they are about to become the other replica's only copy.
+        // Verify the records again when reading them, so that the repair does not copy damaged bytes.
         log.distrust();
         lend_from(&log, &need.offsets, bytes_max)
     }
@@ -313,7 +313,7 @@ impl Replicas {
             .collect()
     }
 
-    /// Waits until the damage of some replica has changed since this method last returned. Only one task may call it.
+    /// Waits until the damage of some replica changes. A change after the previous call counts too. Only one task may call it.
     pub async fn damage_changed(&self) {
         self.homes().damaged.changed.notified().await;
     }

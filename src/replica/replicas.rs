@@ -275,7 +275,7 @@ impl Replicas {
         self.directories.cordoned()
     }
 
-    /// Replaces the set of directories that accept no new replicas.
+    /// Replaces the set of directories that should get no new replicas.
     pub fn set_cordoned(&self, cordoned: Vec<DirectoryId>) {
         self.directories.set_cordoned(cordoned);
         self.map.directory_states_changed.notify_one();
@@ -520,14 +520,14 @@ impl Replicas {
         }
     }
 
-    /// Closes every log cleanly, and waits until all are closed. All further requests are refused.
+    /// Closes the open logs, waits until each has closed or failed to close, and removes all replicas from the map.
     pub fn close(&self) {
         // Nothing is ever sent on this channel, so `recv` returns when the last sender has been dropped.
         let _ = self.begin_to_close().recv();
         self.forget();
     }
 
-    /// Starts closing every log cleanly. The returned receiver disconnects when all logs are closed.
+    /// Starts closing the open logs. The returned receiver disconnects when each has closed or failed to close.
     pub fn begin_to_close(&self) -> mpsc::Receiver<()> {
         let (closing, closed) = mpsc::sync_channel::<()>(0);
         for replica in self.all() {
@@ -601,7 +601,7 @@ fn leadership(partition: &PartitionImage) -> Leadership {
     }
 }
 
-/// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between partitions.
+/// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between the partitions of a topic.
 fn jitter_seed(key: ReplicaKey) -> u64 {
     let [.., a, b, c, d] = key.topic.to_bytes();
     let topic = u64::from(u32::from_be_bytes([a, b, c, d]));

@@ -17,7 +17,7 @@ use super::driver::Event;
 /// Receives the result of each request exactly once. Its methods run under the partition's lock, so they must not block or submit to a
 /// partition.
 pub trait Asker: fmt::Debug + Send + Sync {
-    /// Delivers the result of the request that was submitted with the index `part`.
+    /// Delivers a request's result. `part` is the number that the submitter put into `AskedBy::part` to tell its requests apart.
     fn decided(&self, part: usize, outcome: Result<Done, RequestError>);
 
     /// The client to which new producer ids are charged. With `None`, new ids are never refused.
@@ -155,11 +155,11 @@ impl From<Request> for Submission {
 pub struct Done {
     /// The offset of the batch's first record, or 0 for `DeleteRecords`.
     pub base_offset: Offset,
-    /// The time of the append, if the topic uses `LogAppendTime`.
+    /// The time of the append, if the topic uses `LogAppendTime`. `None` for a duplicate batch and for `DeleteRecords`.
     pub log_append_time: Option<WallMillis>,
     /// Where the log starts.
     pub log_start: Offset,
-    /// The leader epoch of the append, or 0 for `DeleteRecords`.
+    /// The leader epoch in which the request was accepted, or 0 for `DeleteRecords`.
     pub leader_epoch: LeaderEpoch,
 }
 

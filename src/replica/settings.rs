@@ -197,7 +197,7 @@ fn compaction(topic: &TopicConfig) -> CompactionConfig {
     }
 }
 
-/// Returns a duration below `max` that differs from log to log, so that the logs do not all roll at once.
+/// Maps the seed `jitter` to a duration below `max`, so that logs do not all roll at once. Returns zero if `max` is zero.
 fn jitter_below(max: Duration, jitter: u64) -> Duration {
     let millis = u64::try_from(max.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(if millis == 0 { 0 } else { jitter % millis })

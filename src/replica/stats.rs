@@ -35,7 +35,7 @@ pub struct Extent {
 }
 
 impl Replica {
-    /// The number of offsets by which a follower lags. A follower without a fetch in this leader epoch counts as at the epoch's start.
+    /// The number of offsets by which a follower lags. If it has not fetched in this leader epoch, the lag counts from the epoch's start.
     pub fn follower_lag(&self, led: &Led, follower: BrokerId) -> u64 {
         let ends = self.follower_ends.lock();
         let last = ends

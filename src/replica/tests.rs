@@ -557,7 +557,7 @@ fn a_request_waiting_for_its_log_times_out() {
     assert_eq!(world.visible_batches(), [(0, 0)]);
 }
 
-/// A waiting batch counts against the memory budget, even if its request has been answered or its connection has closed.
+/// A waiting batch counts against the memory budget until it is appended or times out.
 #[test]
 fn a_batch_holds_its_memory_budget_until_appended_or_dropped() {
     let world = World::new(&[("flush.on.ack", "true")]);
@@ -674,7 +674,7 @@ fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
     assert!(matches!(**replica.view(), View::Closed));
 }
 
-/// Invariants R7, R4: acknowledged records are visible, with the leader's epoch and with consecutive offsets.
+/// Invariants R7, R4: records acknowledged with `acks=all` are visible, with the leader's epoch and with consecutive offsets.
 #[test]
 fn appends_are_visible_when_they_are_acknowledged() {
     let world = World::opened(&[]);
@@ -686,7 +686,7 @@ fn appends_are_visible_when_they_are_acknowledged() {
     assert_eq!(world.led().high_watermark(), Offset::from(6_u32));
 }
 
-/// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed.
+/// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed. Only `acks=0` completes earlier.
 #[test]
 fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
     let world = World::opened(&[("flush.on.ack", "true")]);
@@ -889,7 +889,7 @@ fn a_partition_deleted_while_it_is_opened_is_removed_too() {
     drop(replica);
 }
 
-/// Invariant S6: records that were flushed and acknowledged survive a power cut, at the same offsets.
+/// Invariant S6: records that were flushed and acknowledged survive a power cut.
 #[test]
 fn what_was_flushed_survives_a_power_cut() {
     for seed in 0..20 {

@@ -111,7 +111,7 @@ impl Led {
 /// The difference between two consecutive views, as reported to watchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The number of bytes that have become visible to consumers, or `u64::MAX` if an unknown number of bytes has become visible.
+    /// The number of bytes that have become visible to consumers, or `u64::MAX` if that is unknown. Always 0 if `is_other` is set.
     pub visible_bytes: u64,
     /// The number of appended bytes, which followers can read at once.
     pub appended_bytes: u64,

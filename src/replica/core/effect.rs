@@ -21,7 +21,8 @@ pub(crate) struct Ticket(pub(crate) u64);
 pub enum Acks {
     /// `acks=0`: the request completes as soon as the batch has been appended or rejected.
     None,
-    /// `acks=1`: the request completes when the leader has appended the batch and, with `flush.on.ack`, flushed it.
+    /// `acks=1`: the request completes when the leader has appended the batch and, with `flush.on.ack`, flushed it. During a planned
+    /// change of leader, it may also wait for the followers.
     Leader,
     /// `acks=all`: the request completes when every member of the ISR has the batch.
     All,
@@ -34,7 +35,7 @@ pub(crate) struct Leadership {
     pub(crate) partition_epoch: PartitionEpoch,
     /// All brokers that have a replica, including this one.
     pub(crate) replicas: BTreeSet<BrokerId>,
-    /// The number of replicas that count towards `min.insync.replicas`.
+    /// The number of replicas, excluding those that a reassignment is still adding. This number caps `min.insync.replicas`.
     pub(crate) settled_count: usize,
     /// The committed in-sync set.
     pub(crate) isr: BTreeSet<BrokerId>,
@@ -82,7 +83,7 @@ pub struct FollowerFetch {
     pub judged_by: ImageVersion,
     /// The leader epoch that the follower believes to be current.
     pub leader_epoch: LeaderEpoch,
-    /// The fetch offset, which is the end of the follower's log.
+    /// The fetch offset. The follower acknowledges the records below it.
     pub offset: Offset,
     /// The follower's log start offset. `DeleteRecords` waits until every in-sync replica has deleted the records.
     pub log_start: Offset,
@@ -163,7 +164,7 @@ pub(crate) enum Event {
         end: Offset,
         own: Option<(LeaderEpoch, Offset)>,
     },
-    /// This follower's log end offset is outside the leader's log, which reaches from `start` to `end`.
+    /// The leader cannot serve this follower's fetch offset. `start` and `end` are those of `Answer::OutOfRange`.
     OutOfRange {
         leader_epoch: LeaderEpoch,
         start: Offset,
@@ -203,7 +204,7 @@ pub(crate) enum Event {
     Tick,
     /// The log or its directory is offline until the process restarts (invariant S7).
     Offline,
-    /// The partition is no longer assigned to this broker. All further requests get the given refusal.
+    /// The replica stops permanently. All further requests get the given refusal.
     Stop(Refusal),
     /// The node is shutting down, so this replica gives up its role.
     Resign,

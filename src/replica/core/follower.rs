@@ -47,7 +47,7 @@ impl Follower {
         self.high_watermark
     }
 
-    /// Applies newer metadata from the same leader epoch.
+    /// Applies metadata from the same leader epoch, unless their partition epoch is older than the current one.
     pub(crate) fn update(&mut self, following: Following) {
         if following.partition_epoch >= self.following.partition_epoch {
             self.following = following;

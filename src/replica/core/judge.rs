@@ -1,4 +1,4 @@
-//! The *judge*, which decides every step that removes or hides records of a partition's log (decision 0042).
+//! The *judge*, which decides whether a partition's log may be truncated, trimmed at its start or discarded (decision 0042).
 //!
 //! Code that wants to remove records builds a request, which states the reason and the offsets or epochs that justify it. The judge
 //! compares the request with the replica's state, and returns either a step or an objection. Only `driver::remove` carries out the step.
@@ -22,7 +22,7 @@ pub(crate) enum Removal {
     Diverged(Offset),
     /// The leader's log ends at the offset.
     LeaderEnds(Offset),
-    /// The leader's log starts at the offset. This log ends at or before that offset, so the two logs have no records to compare.
+    /// The follower must continue at this offset: the leader's log start, or the end of the remote log if it skips tiered records.
     BehindLeader(Offset),
     /// The leader has deleted the records below the offset.
     LeaderDeleted(Offset),

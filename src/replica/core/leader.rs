@@ -202,7 +202,7 @@ impl Leader {
         self.maybe_expand_isr(fetch.follower, effects);
     }
 
-    /// See [`Progress::is_set_back_by`].
+    /// Whether `fetch` comes from a known follower and satisfies [`Progress::is_set_back_by`].
     pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
         let progress = self.followers.get(&fetch.follower);
         progress.is_some_and(|progress| progress.is_set_back_by(fetch))
@@ -226,8 +226,7 @@ impl Leader {
         }
     }
 
-    /// Whether the passing of time alone can change the leader's state. That is so while an ISR member lags, records are uncommitted, or a
-    /// request is pending.
+    /// Whether an ISR member lags, records are uncommitted, or a request is pending. The leader then needs periodic checks for timeouts.
     pub(crate) fn needs_isr_checks(&self) -> bool {
         let lags = |id: &BrokerId| {
             let end = self
@@ -261,7 +260,7 @@ impl Leader {
         }
     }
 
-    /// Proposes adding the follower to the ISR, if it is eligible and has caught up.
+    /// Proposes adding the follower to the ISR, if it is eligible and has caught up, and no other proposal is pending.
     fn maybe_expand_isr(&mut self, follower: BrokerId, effects: &mut Effects) {
         let Some(progress) = self.followers.get(&follower) else {
             return;
@@ -279,7 +278,7 @@ impl Leader {
         }
     }
 
-    /// Proposes removing from the ISR the followers that have lagged for longer than `lag_max`.
+    /// Proposes removing from the ISR the followers that have lagged for longer than `lag_max`, unless a proposal is already pending.
     pub(crate) fn check_isr(&mut self, now: MonoMillis, settings: Settings, effects: &mut Effects) {
         if self.isr.has_pending_proposal() {
             return;

@@ -2,8 +2,8 @@
 //! cannot serve.
 //!
 //! - Invariant R5: a replica never acts under a leader epoch older than the latest one that it has seen.
-//! - Every `Produce` and `DeleteRecords` gets exactly one answer. After an `Append` effect, the driver must either report `Appended` or
-//!   fail the ticket itself.
+//! - Every `Produce` and `DeleteRecords` gets exactly one answer. After an `Append` effect, the driver must report `Appended`, fail the
+//!   request itself, or queue the request again.
 //! - A replica that has gone offline or stopped refuses all requests permanently.
 
 use std::cmp::Ordering;
@@ -25,10 +25,10 @@ use super::policy::{Author, Floor, LogPolicy, Tier, Writers};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochState {
     pub leader_epoch: LeaderEpoch,
-    /// Where the log ended when the epoch began.
+    /// Where the log ended when the epoch began, or when a mirror last truncated or discarded the log in this epoch.
     pub epoch_start: Offset,
     pub high_watermark: Offset,
-    /// The highest log start offset among the in-sync followers, or `Offset::MAX` while the log start of one such follower is unknown.
+    /// The highest log start offset among the in-sync followers. It is `Offset::MAX` while one is unknown, and 0 without such followers.
     pub common_start: Offset,
 }
 

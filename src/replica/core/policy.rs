@@ -11,7 +11,7 @@ use ottla_storage::ids::{LeaderEpoch, Offset};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogPolicy {
     pub(crate) writers: Writers,
-    /// Whether the topic uses tiered storage, so that the leader deletes local records only after uploading them.
+    /// Whether the topic uses tiered storage, so that local retention deletes records only after their upload.
     pub(crate) is_tiered: bool,
 }
 

@@ -58,7 +58,7 @@ impl Progress {
         } else if let Some((at, end)) = self.last_fetch
             && fetch.offset >= end
         {
-            // The follower has reached the leader's log end as of its previous fetch, so it counts as caught up at that time.
+            // The follower has reached the log end recorded in `last_fetch`, so it counts as caught up at the time of that fetch.
             self.caught_up_at = self.caught_up_at.max(Some(at));
         }
         // Keep the old `last_fetch` while the records up to its offset are in flight to the follower. A later fetch will acknowledge them.

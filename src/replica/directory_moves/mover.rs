@@ -27,7 +27,7 @@ const LAST_ROUND_BYTES: u64 = 1 << 20;
 const LAST_ROUND_TIME: Duration = Duration::from_millis(50);
 /// The maximum number of consecutive rounds of copying for one log. The limit keeps a fast-growing log from blocking other moves.
 const COPY_ROUNDS_MAX: usize = 4;
-/// The longest time that the copying thread sleeps during a move before it checks for a shutdown or a deleted replica.
+/// How often the copying thread checks whether to give up, while it waits for the throttle or for a log to be removed or reopened.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the last step of a move checks whether the metadata name the new directory. Writes are blocked during this step.
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -37,7 +37,7 @@ const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 enum MoveStatus {
     /// The move has finished or failed permanently, or the replica is no longer on this broker.
     Over,
-    /// Copying cannot start yet.
+    /// Copying cannot start yet, or was interrupted.
     Waits,
     /// The copy has not caught up yet, or cannot replace the original log yet.
     Copying(Box<FutureLog>),
@@ -92,7 +92,7 @@ impl<C: Fn() -> bool> Mover<C> {
             };
             let replica = self.replicas.find(key.topic, key.partition);
             if let Some(replica) = replica.filter(|_| is_wanted) {
-                // An error can be ignored here, because it will occur again when the copying starts.
+                // An error can be ignored here. If its cause persists, it is reported when the copying starts.
                 let _ = dir.note_future(log, replica.topic());
             } else if let Err(error) = dir.remove_future(log) {
                 tracing::warn!(%log, %error, "could not remove the copy that a cancelled move between directories has left");
@@ -320,7 +320,7 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 }
 
-/// The log as readers see it; `None` if it is not open.
+/// The log as readers see it. `None` if the replica neither leads nor follows.
 fn log_of(replica: &Replica) -> Option<Arc<LogView>> {
     match &**replica.view() {
         View::Led(led) => Some(led.log.clone()),

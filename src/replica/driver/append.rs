@@ -32,7 +32,7 @@ pub(super) struct PendingAppend {
     pub(super) result: Option<Result<Prepared, RequestError>>,
 }
 
-/// The producer ids that appear in the log for the first time with the batches of one write.
+/// Collects the producer ids that are new to the log, while the batches of one write are prepared.
 struct NewProducers<'a> {
     asked: &'a HashMap<Ticket, PendingRequest>,
     admitted: Vec<(ProducerId, &'a Holder)>,

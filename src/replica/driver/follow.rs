@@ -111,8 +111,8 @@ impl Driver {
             && !self.core.policy().is_tiered
     }
 
-    /// Handles a fetch response for a log that has no files yet, and is therefore empty. Unless the response is empty too, the driver
-    /// creates the files and drops the response. The next fetch returns the same data.
+    /// Handles a fetch response for a log that has no files yet. If the response has records or requires a truncation, the driver starts
+    /// creating the files and drops the response. The fetcher then repeats its fetch.
     fn apply_to_unwritten(&mut self, now: MonoMillis, from: FromLeader) {
         if from.offset > Offset::ZERO {
             return;

@@ -38,7 +38,7 @@ pub(super) enum Log {
     Open(Box<PartitionLog>),
     /// The log is closed for a repair or for a move to another directory. Readers keep using the view from before it was closed.
     Moving(Arc<LogView>),
-    /// The replica has stopped while its log was being opened. The driver disposes of the log as soon as it is open.
+    /// The replica has stopped while its log was being opened, created, repaired or moved. The driver disposes of the log afterwards.
     Doomed(Disposal),
     /// The replica has stopped, and will never have a log again.
     Gone,
@@ -229,7 +229,7 @@ impl Driver {
                 self.opened_high_watermark = high_watermark;
                 self.apply_pending_role(now);
             }
-            // The log's recovery scan has finished since the open failed. No further event would trigger a retry, so retry now.
+            // The log's recovery scan finished during this attempt. No further event would trigger a retry, so retry now.
             Err(OpenFailure::Unrecovered) if is_scanned => self.start_opening(now),
             Err(OpenFailure::Unrecovered) => self.log = Log::Recovering,
             // Readers still see a closed log. They are not woken, because they would retry at once in an endless loop.

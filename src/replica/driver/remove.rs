@@ -1,7 +1,7 @@
-//! Carries out every step that removes or hides records, after `core::judge` has allowed it (decision 0042).
+//! Carries out the removals of records that `core::judge` has allowed (decision 0042).
 //!
 //! - No other file may call the storage functions that remove records. `clippy.toml` lists them.
-//! - A step that changes the log's bounds leaves one line in the node's log, with the reason and the offsets.
+//! - A step that changes the log's bounds is reported in the node's log.
 //! - A broken invariant takes the replica offline and keeps its files. The controller then elects another replica.
 
 #![expect(clippy::disallowed_methods, reason = "this is the judge's executor")]
@@ -68,7 +68,7 @@ impl Driver {
         self.stop_replica(now, Event::Offline, Disposal::Keep);
     }
 
-    /// Like [`Self::try_remove`], but takes the replica offline after a permanent failure.
+    /// Like [`Self::try_remove`], but takes the replica offline after a permanent failure, unless the log is suspected of damage.
     pub(super) fn remove(&mut self, now: MonoMillis, removal: &Removal) -> Result<(), NotRemoved> {
         let result = self.try_remove(now, removal);
         if let Err(NotRemoved::Failed(error)) = &result
@@ -87,7 +87,7 @@ impl Driver {
         result
     }
 
-    /// Removes records from the open log, if `Facts::judge` allows it. After an error the log is unchanged.
+    /// Removes records from the open log, if `Facts::judge` allows it. Takes the replica offline if the log breaks an invariant.
     pub(super) fn try_remove(
         &mut self,
         now: MonoMillis,
@@ -210,7 +210,7 @@ impl Driver {
         }
     }
 
-    /// Whether this leader retains records below `start`, which is a follower's log start.
+    /// Whether this leader retains records below `start`, which is a follower's log start. False unless `must_match_leader_start` holds.
     ///
     /// Segment boundaries differ between replicas, so the follower may have taken a later log start from a previous leader. If the records
     /// below `start` have expired on this leader too, the leader advances its own log start, and returns false if that succeeds.

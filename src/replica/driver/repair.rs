@@ -47,7 +47,7 @@ pub(crate) enum Order {
 #[derive(Debug, Default)]
 pub(super) struct Damage {
     pub(super) trouble: DamageState,
-    /// Whether `trouble` or the log may have changed since `trouble` was published.
+    /// Whether `trouble` or the log may have changed after `trouble` was last published.
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
     /// When this follower first found that its log starts after its leader's.
@@ -269,7 +269,7 @@ impl Driver {
         true
     }
 
-    /// Publishes the result of a repair after the log has been reopened.
+    /// Publishes the result of a repair, after the attempt to reopen the log.
     pub(super) fn on_repaired(&mut self, now: MonoMillis, is_done: bool) {
         self.damage.suspect_since = None;
         self.refresh_damage();

@@ -1,7 +1,6 @@
 //! The bounded queue of requests that wait for a partition's log to open, or for its disk to catch up. Requests keep their order.
 //!
-//! A request times out at its deadline. A request that has timed out is never carried out, because the client's retry would then duplicate
-//! it.
+//! A request that times out in this queue is never carried out, because the client's retry would then duplicate it.
 
 use std::collections::VecDeque;
 
@@ -152,7 +151,7 @@ mod tests {
     use super::*;
     use crate::request::{AskedBy, Asker, DeleteRecords, Done, RequestError};
 
-    /// Records the `part` of each answered request, in order.
+    /// Records the index (`AskedBy::part`) of each answered request, in order.
     #[derive(Debug, Default)]
     struct AnsweredParts(Mutex<Vec<usize>>);
 

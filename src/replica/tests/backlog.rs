@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The number of batches to produce. Each batch rolls a segment, and this count exceeds a log's limit on unfinished rolls.
+/// The number of batches to produce. They cause more segment rolls than a log may have unfinished.
 const BATCH_COUNT: usize = 100;
 
 /// Produces batches that each roll a segment, by advancing the clock past `segment.ms`. No I/O runs in the meantime.

@@ -115,7 +115,7 @@ fn empty_fetch_response() -> Answer {
     }
 }
 
-/// Invariant R8: a damaged follower is repaired only after the leader has confirmed that their logs have not diverged.
+/// Invariant R8: a damaged follower accepts a patch only after the leader has confirmed that their logs have not diverged.
 #[test]
 fn r8_a_follower_is_patched_only_once_its_leader_agrees_with_its_log() {
     let world = World::with_three_records();
@@ -219,7 +219,7 @@ fn breaches(world: &World) -> Vec<String> {
     broken.into_iter().map(|(_, text)| text).collect()
 }
 
-/// Returns a restarted node whose metadata are at leader epoch 0, although its log has a record of epoch 7.
+/// Returns a world whose replica was created again at leader epoch 0, although its log has a record of epoch 7.
 fn with_log_ahead_of_metadata() -> World {
     let mut world = World::opened(&[]);
     world.leader_epoch = 7;

@@ -19,10 +19,10 @@ pub enum BuildError {
     /// A record or the batch is too large for its length field.
     #[error("a batch or a record is larger than 2 GiB")]
     TooLarge,
-    /// An offset delta is not greater than the previous delta.
+    /// An offset delta is negative, or not greater than the previous delta.
     #[error("offset delta {delta} does not follow {last}")]
     OffsetDelta {
-        /// The offset delta of the last record in the batch.
+        /// The offset delta of the last record in the batch, or -1 if the batch is empty.
         last: i32,
         /// The rejected delta.
         delta: i32,
@@ -52,7 +52,7 @@ pub struct ProducerStamp {
     pub id: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// The sequence of the batch's first record; `None` for control batches.
+    /// The sequence of the batch's first record, or `None` if the batch has no sequence, as for a control batch.
     pub base_sequence: Option<Sequence>,
 }
 
@@ -88,7 +88,7 @@ impl EndTxnMarker {
         [v0, v1, e0, e1, e2, e3]
     }
 
-    /// Decodes the key and value of a control record. Returns `None` if the record is not a transaction marker. Later versions are
+    /// Decodes the key and value of a control record. Returns `None` if the record is not a valid transaction marker. Later versions are
     /// accepted, because they may only append fields.
     pub fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Self> {
         let mut key = crate::cursor::Cursor::new(key?);
@@ -227,7 +227,7 @@ impl BatchBuilder {
     /// Adds a record at the base offset plus `delta`. This allows gaps between offsets, like those that compaction leaves.
     ///
     /// # Errors
-    /// [`BuildError::OffsetDelta`] if `delta` is not greater than the previous delta, or [`BuildError::TooLarge`].
+    /// [`BuildError::OffsetDelta`] if `delta` is negative or not greater than the previous delta, or [`BuildError::TooLarge`].
     pub fn append_at(&mut self, delta: i32, record: &NewRecord<'_>) -> Result<(), BuildError> {
         let last = self.header.last_offset_delta;
         if delta <= last {

@@ -71,7 +71,7 @@ impl LogOrder {
         }
     }
 
-    /// The offset after the last batch that has passed the check.
+    /// The lowest base offset that the next batch may have.
     pub const fn next_offset(&self) -> Offset {
         self.next_offset
     }

@@ -125,7 +125,7 @@ impl Compression {
         }
     }
 
-    /// The CPU cost of decompression per output byte, relative to LZ4. Uncompressed data costs almost nothing.
+    /// The estimated CPU cost of decompression per output byte, relative to LZ4.
     pub(crate) const fn decompression_cost(self) -> usize {
         match self {
             Self::None => 0,
@@ -135,7 +135,7 @@ impl Compression {
         }
     }
 
-    /// The CPU cost of compression per input byte, in the same unit as `decompression_cost`.
+    /// The estimated CPU cost of compression per input byte, in the same unit as `decompression_cost`.
     pub(crate) const fn compression_cost(self) -> usize {
         match self {
             Self::None => 1,
@@ -148,7 +148,7 @@ impl Compression {
     /// Appends the compressed form of `body` to `out`.
     ///
     /// # Errors
-    /// [`CompressError`] if the codec refuses its level or runs out of memory.
+    /// [`CompressError`] if the codec fails. `out` is then empty.
     pub fn compress(
         self,
         body: &[u8],

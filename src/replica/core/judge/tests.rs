@@ -114,7 +114,7 @@ fn r9_synced_records_are_set_aside_if_an_election_may_have_passed_over_them() {
     }
 }
 
-/// Invariant X1: only the mirror of the current leader epoch may remove records from a mirrored leader's log.
+/// Invariant X1: a mirrored leader accepts removals from the mirror only in the current leader epoch, and declines `DeleteRecords`.
 #[test]
 fn x1_only_the_current_mirror_removes_mirrored_records() {
     let mirrored = leader(Writers::Mirror, false);

@@ -12,7 +12,7 @@ use super::Leader;
 use crate::core::effect::Effects;
 use crate::core::progress::Progress;
 
-/// While a leader prepares to hand its leadership over, `acks=1` writes wait for replication only if every in-sync follower has fetched
+/// Until a leader has agreed to a requested handover, `acks=1` writes wait for replication only if every in-sync follower has fetched
 /// within this time. A follower that has been silent for longer is unlikely to catch up soon.
 const RECENT_FETCH_WINDOW: Duration = Duration::from_secs(2);
 

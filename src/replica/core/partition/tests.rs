@@ -1,4 +1,4 @@
-//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep the invariants R1, R2, R3, R5 and R7.
+//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep the invariants R1, R2, R4 and R5.
 //! Each request must be answered exactly once, and a write may succeed only if its records are in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -894,7 +894,7 @@ fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// Covers the truncation rules of KIP-279 and KAFKA-14704.
+/// KIP-279: the truncation offset depends on whether the follower has the reported epoch, only an earlier epoch, or neither.
 #[test]
 fn a_follower_truncates_to_where_the_logs_diverge() {
     let mut world = World::new(settings(1, false));
@@ -1052,7 +1052,7 @@ fn follower_progress_carries_over_only_to_the_next_epoch() {
     }
 }
 
-/// A deletion must reach every replica that can be elected, or the records could reappear after a failover.
+/// A deletion must reach every ISR member, or the records could reappear after a failover.
 #[test]
 fn delete_records_waits_for_every_isr_member() {
     let mut world = World::new(settings(1, false));
