@@ -10,7 +10,7 @@
 //! - A client that exceeds its quota still gets its responses, but no further request is read or started until the throttle time has passed
 //!   (KIP-219).
 //! - An idle connection holds no buffer.
-//! - A connection logs one warning when it closes because of a protocol error, and none when the client simply disconnects.
+//! - A connection logs one warning when it closes because of a protocol error, and none when the client disconnects between requests.
 
 mod end;
 mod turn;
@@ -50,7 +50,7 @@ const TURN_TIME: Duration = Duration::from_micros(500);
 /// A connection starts no further request while its unsent responses occupy at least this many bytes of memory.
 const UNSENT_RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Limits how fast the read buffer grows for a frame that is longer than all earlier frames of the connection. When the buffer is full,
-/// the connection asks for a new buffer of at most this multiple of the bytes received so far.
+/// the connection asks for this multiple of the bytes received so far, but for no more than the frame needs.
 const BUFFER_GROWTH_FACTOR: usize = 4;
 /// For a short frame, a read asks for this many bytes more than the frame is expected to need. If the read returns fewer bytes than it
 /// asked for, the socket is known to be empty without a second read.
@@ -286,7 +286,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Frees the queue capacity that is left over from a burst of pipelined requests.
+    /// Frees the queue capacity that is left over from a burst of pipelined requests, once the queues are empty.
     fn shrink_idle_queues(&mut self) {
         let is_large = self
             .slots
@@ -546,7 +546,7 @@ impl<S: Service> Connection<S> {
         Ok(Poll::Ready(count))
     }
 
-    /// The number of bytes of the current frame that have not arrived yet. Returns 0 while the frame's size is unknown.
+    /// The number of bytes of the current frame that have not been read yet. Returns 0 while the frame's size is unknown.
     fn missing_frame_bytes(&self) -> usize {
         let size = frame::announced_size(&self.buffer, self.shared.limits.frame_bytes);
         let whole = size

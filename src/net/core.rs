@@ -254,7 +254,7 @@ fn configure_socket(
     socket.set_nodelay(true)?;
     if let Some(silence_max) = silence_max {
         let socket = SockRef::from(&socket);
-        // Start the keepalive probes early enough that a few lost probes do not close the connection.
+        // Start the keepalive probes after half of `silence_max`, to leave time for repeating a lost probe.
         let keepalive = TcpKeepalive::new()
             .with_time(silence_max / 2)
             .with_interval((silence_max / 8).max(Duration::from_secs(1)));

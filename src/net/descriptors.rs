@@ -160,7 +160,7 @@ impl DescriptorGuard {
         matches!(self.charge, Some(DescriptorCharge::Lobby { .. }))
     }
 
-    /// Charges the connection to a client that has logged in, but has sent no request yet.
+    /// Charges the connection to a client that has logged in, but has sent no request yet. Does nothing for a connection in the lobby.
     fn charge_to_principal(&mut self, principal: &str, client_id: &str) {
         if let Some(DescriptorCharge::Ledger(hold)) = &mut self.charge {
             let holdings = &self.descriptors.holdings;

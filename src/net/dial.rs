@@ -23,7 +23,7 @@ static LAST_WARNED: Mutex<BTreeMap<String, MonoMillis>> = Mutex::new(BTreeMap::n
 /// Connects as [`TcpStream::connect`] does. Must be called within a runtime.
 ///
 /// # Errors
-/// Returns the operating system's error, or [`io::ErrorKind::ConnectionRefused`] if the socket has connected to itself.
+/// Fails if `host` cannot be resolved or reached. Returns [`io::ErrorKind::ConnectionRefused`] if the socket has connected to itself.
 pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
     let addresses = match host.parse::<IpAddr>() {
         Ok(address) => vec![(address, port).into()],

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::reply::FileSlice;
 
-/// How long a file range stays cached. In this time, a core can answer hundreds of fetches that the same append has woken.
+/// How long a busy core keeps a file range cached. In this time, it can answer hundreds of fetches that the same append has woken.
 const CACHE_LIFETIME: Duration = Duration::from_millis(10);
 
 struct LastRead {

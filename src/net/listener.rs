@@ -77,7 +77,7 @@ pub struct Guard {
 }
 
 impl Default for Guard {
-    /// The settings for client listeners. A client times out its request long before a frame has stalled for a minute.
+    /// The default timeouts suit client listeners: a client normally times out its request before a frame has stalled for a minute.
     fn default() -> Self {
         Self {
             frame_within: Duration::from_mins(1),
@@ -200,8 +200,7 @@ pub struct ConnectionCounts {
     pub accepted: Counter,
     /// Counts the connections that were closed without being served, because of a limit on the number or the rate of connections.
     pub refused: Counter,
-    /// The connections that were closed because their TLS handshake or SASL login failed, or because their principal was refused or had
-    /// been deleted.
+    /// Counts the connections that were closed with `CloseReason::Refused`, for example after a failed TLS handshake or SASL login.
     pub unauthenticated: Arc<Counter>,
     open_by_core: Vec<Arc<AtomicUsize>>,
 }

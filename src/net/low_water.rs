@@ -3,7 +3,7 @@
 //!
 //! A TLS client may send a batch as a thousand small records. Reading each record separately costs more than decrypting it.
 //!
-//! - The mark never exceeds the number of bytes that are certain to arrive, so it never delays the end of a frame.
+//! - The mark never exceeds the number of bytes that the frame still lacks, so it never delays the end of a frame.
 //! - Bytes below the mark are read after at most [`MARK_TIMEOUT`], so that a slow client does not appear stalled.
 
 use std::io;

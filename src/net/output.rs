@@ -29,7 +29,7 @@ const TURN_TIME: Duration = Duration::from_millis(2);
 enum OutputItem {
     Bytes(Bytes),
     File(FileSlice),
-    /// Marks the end of a response. Dropping it releases the request's share of the memory budget.
+    /// Marks the end of a response. Until then, it keeps the request's memory reserved in the budget.
     End {
         _holding: Option<Holding>,
     },
@@ -38,7 +38,7 @@ enum OutputItem {
 /// The reason why `Output::write` has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteOutcome {
-    /// All responses have been written.
+    /// All responses have been written to the stream. A TLS stream may still have unsent bytes.
     Done,
     /// The socket's send buffer is full.
     Blocked,
@@ -70,7 +70,7 @@ impl Output {
         self.size
     }
 
-    /// Queues a response. `holding` is the request's share of the memory budget, which is released when the last byte has been sent.
+    /// Queues a response. `holding` is the request's share of the memory budget, and is kept until the last byte has been written.
     pub(crate) fn push(&mut self, response: Response, holding: Option<Holding>) {
         let mut files = response.files;
         for piece in response.segments.pieces {
@@ -145,7 +145,7 @@ impl Output {
         }
     }
 
-    /// Reads file ranges near the front of the queue into memory, if they are too short for `sendfile` or must be encrypted.
+    /// Reads file ranges near the front of the queue into memory, if they do not qualify for `sendfile` or must be encrypted.
     fn load_file_ranges(&mut self, is_plain: bool, end: Instant) -> io::Result<()> {
         let (piece, most) = if is_plain {
             (sendfile::CHUNK_MAX, TURN_BYTES)

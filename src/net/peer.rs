@@ -6,8 +6,8 @@
 //! - The number of pending requests is limited. A further request waits for a free slot.
 //! - The receive buffer grows as bytes arrive, so an announced length alone causes no large allocation.
 //! - The task detects a closed connection immediately, even if no request is pending.
-//! - After a failure the connection stays broken, and the caller must open a new one. A connection also counts as broken shortly before its
-//!   SASL session expires.
+//! - A broken connection stays broken, and the caller must open a new one. A connection also counts as broken shortly before its SASL
+//!   session expires.
 
 mod secure;
 
@@ -70,7 +70,7 @@ pub enum PeerError {
     /// The connection ended.
     #[error("the connection was lost: {0}")]
     Closed(#[source] io::Error),
-    /// The response did not arrive in time. The connection counts as broken, because later responses would queue behind this one.
+    /// Connecting, sending or waiting for the response took too long. A timeout on an open connection marks that connection as broken.
     #[error("timeout: no answer within {} ms", after.as_millis())]
     Timeout {
         /// The timeout that expired.
@@ -245,7 +245,7 @@ impl PeerConnection {
         }
     }
 
-    /// The total number of response bytes received on this connection, including the bytes of an incomplete response.
+    /// The total number of response bytes received on this connection. Includes an incomplete response, but no size prefixes.
     pub fn received_bytes(&self) -> u64 {
         self.received_bytes.load(Ordering::Relaxed)
     }

@@ -48,7 +48,7 @@ pub trait Peers: fmt::Debug + Send + Sync {
     /// Sends a request. Each API has its own connection, so that a slow API does not delay the others.
     fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
 
-    /// Sends a request that may be slow, on a connection where it delays no other request.
+    /// Sends a request that may be slow. `PeerPool` gives it a connection to itself. The default implementation just uses `call`.
     fn call_alone(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called {
         self.call(address, api, encode)
     }
@@ -123,7 +123,7 @@ impl Peers for PeerPool {
                 encode,
                 SLOW_ANSWER_WITHIN,
             );
-            // The connection stays in use until its answer arrives, even if the caller gives up.
+            // The connection stays in use until the call completes or times out, even if the caller gives up.
             let task = runtime.spawn(async move {
                 let answer = calling.await;
                 exclusive.idle.lock().push(slot);

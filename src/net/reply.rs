@@ -3,10 +3,10 @@
 //! The service returns a `Reply` for each request. The reply tells the connection to send a response, to send nothing, to wait, or to
 //! close.
 //!
-//! - Invariant W2: each request gets exactly one response, or none with `acks=0`. The connection sends the responses in the order of the
-//!   requests, even if they complete in another order.
-//! - Records are not copied into a response. A response consists of encoded pieces and of references to file ranges, whose bytes never
-//!   change while they are referenced.
+//! - Invariant W2: unless the connection closes, each request gets exactly one response, or none with `acks=0`. The responses are sent in
+//!   the order of the requests, even if they complete in another order.
+//! - A response can refer to file ranges instead of containing a copy of the records. The bytes of a range never change while it is
+//!   referenced.
 
 use std::fmt;
 use std::future::Future;
@@ -79,7 +79,7 @@ pub enum Reply {
     Close(CloseReason),
     /// The request has started and is waiting for an event. Later requests may start in the meantime.
     Waiting(Pending),
-    /// The request needs another operation to finish before it can start. Later requests wait too, because requests must start in order.
+    /// The request is waiting, and the connection's later requests must not start in the meantime.
     Held(Pending),
 }
 
@@ -146,7 +146,7 @@ pub enum CloseReason {
         /// The encoding error.
         source: EncodeError,
     },
-    /// The node cannot encode its response to another node.
+    /// The node cannot encode the frame for a response to another node, or for the controller's response to a forwarded request.
     #[error("cannot encode the response to another node: {0}")]
     Answer(EncodeError),
     /// The client has failed to authenticate, or its principal is refused or has been deleted.

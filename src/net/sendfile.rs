@@ -37,8 +37,8 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
         send_file(socket.as_fd(), fd, slice.position, count)
     });
     let sent = sent.inspect_err(|error| {
-        // EIO means a disk error, but `sendfile` bypasses the storage layer. Repeat the read through `file`, so that the file's data
-        // directory notices the error.
+        // EIO means a disk error, but `sendfile` bypasses the storage layer. Read one byte through `file`, so that the file's data
+        // directory can notice the error.
         if error.raw_os_error() == Some(Errno::IO.raw_os_error()) {
             let _ = file.read_at(&mut [0], slice.position);
         }

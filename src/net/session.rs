@@ -5,7 +5,7 @@
 //! - Invariant A2: while a login is required, the only non-SASL request that is served is `ApiVersions`. Any other request closes the
 //!   connection. Between the SASL handshake and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and
 //!   also close the connection.
-//! - A failed login is answered after a delay, and closes the connection.
+//! - A failed login closes the connection. Rejected credentials are reported only after a delay.
 //! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
 //!   the connection.
 //! - Unlike in Kafka, a request of a deleted user closes the connection too.

@@ -86,7 +86,7 @@ impl Default for Disks {
     }
 }
 
-/// The reason why a node failed to start. Each message is one line that states the problem and the remedy.
+/// The reason why a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// `metadata.log.dir` is not a data directory, so the quorum's log would have no directory id to identify its disk.
@@ -173,7 +173,7 @@ pub enum StartError {
     /// The operating system could not create a thread or a timer.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    /// The metadata thread exited during startup, for example after a panic. Earlier log lines give the cause.
+    /// The metadata thread exited during startup, or an embedded node's own thread panicked. Earlier log lines give the cause.
     #[error("the metadata thread failed during startup; the earlier log lines give the cause")]
     ThreadEnded,
 }
@@ -535,7 +535,7 @@ impl Node {
         self.close();
     }
 
-    /// Performs the local part of a shutdown, which needs no other node.
+    /// Stops the node's components and closes its logs, without transferring leadership first.
     fn close(self) {
         self.broker.admin.stop();
         tracing::info!("stopping: finishing requests in flight");
@@ -626,7 +626,7 @@ fn start_controller_clients(
     ))
 }
 
-/// Logs the configured settings that have no effect:
+/// Logs these configured settings, which have no effect:
 ///
 /// - an authorizer, while the cluster's feature level is too low to enforce it;
 /// - a cluster id or `min.insync.replicas` that differs from the value that the cluster already has.

@@ -64,8 +64,8 @@ pub(crate) use transport::host_port;
 
 /// The interval at which a starting node polls its peers.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a node with an empty disk waits before it creates a new cluster. If the node's cluster already exists, its members call the
-/// node at least twice in this time, which prevents the creation of a second cluster.
+/// How long a node with `--peers` and an empty disk waits before it creates a new cluster. The running members of an existing cluster try
+/// to call the node within this time, and such a call prevents the creation of a second cluster.
 const CLUSTER_CREATION_DELAY: Duration = Duration::from_millis(600);
 /// How often a node that is waiting for its quorum repeats the warning about that wait.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -161,7 +161,7 @@ pub struct QuorumConfig {
     pub node: BrokerId,
     /// The id of the data directory that holds the quorum's log.
     pub directory: Uuid,
-    /// The nodes of `--peers`, which usually include this node. Empty for a standalone node.
+    /// The nodes of `--peers`, which usually include this node. Empty if `--peers` is not given.
     pub peers: Vec<Peer>,
     /// The path of the quorum's directory.
     pub log_dir: PathBuf,
@@ -289,7 +289,7 @@ impl QuorumMember {
     /// leader. Must be called within a runtime that lives as long as the node.
     ///
     /// # Errors
-    /// See [`QuorumError`]. If an operator can fix a problem while the node runs, the node logs it and waits instead of failing.
+    /// See [`QuorumError`]. Unreachable or misconfigured peers cause no error: the node logs the problem and waits.
     pub async fn start(
         config: QuorumConfig,
         listener: Option<Listener>,

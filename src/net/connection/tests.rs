@@ -369,7 +369,7 @@ fn a_frame_that_comes_byte_by_byte_is_answered() {
     assert_eq!(read_text(&mut client), "slow");
 }
 
-/// Consecutive frames arrive intact, for sizes just below and above each buffer size.
+/// Consecutive frames of different sizes arrive intact, including frames that do not fit into a pooled buffer.
 #[test]
 fn frames_longer_than_a_buffer_come_through_whole() {
     let node = TestServer::start(limits());
@@ -442,7 +442,7 @@ fn reading_pauses_while_the_client_does_not_read_its_responses() {
     sender.join().unwrap();
 }
 
-/// Unsent responses count as requests in flight, so back-pressure also stops small requests with large responses.
+/// Back-pressure also stops small requests whose large responses the client does not read.
 #[test]
 fn answers_that_nobody_reads_are_bounded_in_count() {
     let node = TestServer::start(limits());
@@ -453,7 +453,7 @@ fn answers_that_nobody_reads_are_bounded_in_count() {
     node.wait_until("the first started", |script| !script.started().is_empty());
     std::thread::park_timeout(Duration::from_millis(300));
     let started = node.script.started().len();
-    // The bound allows for four requests in flight, plus the responses that fit into the kernel's buffers.
+    // The bound is generous, because the kernel's buffers may hold some responses.
     assert!(started < 20, "{started} were started");
     for _ in 0..50 {
         assert_eq!(read_frame(&mut client).len(), 4 << 20);
@@ -472,7 +472,7 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     // Connections alternate between the two cores, so this extra connection puts `polite` on the same core as `busy`.
     let _elsewhere = node.connect();
     let mut polite = node.connect();
-    // Once `polite` has a response, the core is known to serve `polite` before `busy` sends its requests.
+    // Make sure that the core has taken over the `polite` connection before `busy` sends its requests.
     polite.write_all(&frame(b"a")).unwrap();
     assert_eq!(read_text(&mut polite), "a");
     busy.write_all(&frames(&["c"; 100])).unwrap();

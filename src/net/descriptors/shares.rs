@@ -74,7 +74,7 @@ impl Shares {
         let tools = (total / 256).clamp(8, 256);
         let own = OWN_DESCRIPTORS_MIN + total / 64;
         let of_listeners = process.http_listeners * http + process.listeners * lobby;
-        // Reserve at most a third of the descriptors. Otherwise a very low `ulimit -n` would leave nothing for segments and clients.
+        // Limit these reserves to a third of the descriptors, so that a very low `ulimit -n` leaves some for segments and clients.
         let reserved = (own + of_listeners + nodes + tools).min(total / 3);
         Self {
             http,
@@ -104,7 +104,7 @@ impl Shares {
             .map(DirectoryUse::wanted_descriptors)
             .max();
         let wanted = busiest.map_or(0, |most| most * directories.count());
-        // Leave a quarter of all descriptors for clients, however many partitions are in use.
+        // Grant no spare descriptors for segment files if that would leave clients less than a quarter of all descriptors.
         let granted = wanted.min(self.unreserved.saturating_sub(self.total / 4));
         let kept = granted.max(open).max(self.segments_min());
         let left = self.unreserved.saturating_sub(kept);

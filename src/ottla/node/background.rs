@@ -1,4 +1,4 @@
-//! Starts the background jobs that use a node's replicas. They stop before the node finishes its requests and closes its logs.
+//! Starts the background jobs that use a node's replicas. They are told to stop before the node finishes its requests and closes its logs.
 
 use std::io;
 use std::sync::Arc;

@@ -172,8 +172,8 @@ impl Directories {
         }
     }
 
-    /// Returns the broker epoch of the last shutdown, if all directories have a clean-shutdown marker with that epoch. This proves that no
-    /// records were lost.
+    /// Returns the broker epoch of the last shutdown, if all directories have a clean-shutdown marker with that epoch. The markers show
+    /// that the logs were flushed at that shutdown.
     pub(super) fn clean_broker_epoch(&self) -> Option<BrokerEpoch> {
         let epochs: Option<Vec<i64>> = self
             .dirs
@@ -195,7 +195,7 @@ impl Directories {
         error
     }
 
-    /// Shuts every directory down cleanly. All logs must already be closed.
+    /// Shuts every directory down, and warns about each one that cannot be marked as clean. All logs must already be closed.
     pub(super) fn stop(self, broker_epoch: i64) {
         self.dirs.iter().for_each(|dir| stop(dir, broker_epoch));
     }
@@ -213,7 +213,7 @@ pub(crate) fn metadata_dir_index(config: &NodeConfig) -> Result<usize, StartErro
     })
 }
 
-/// Checks that this node may use all its data directories, without changing them. Returns the cluster id stored in the directories, if any.
+/// Checks the data directories without changing them, for example that they belong to one cluster. Returns that cluster's id, if any.
 pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;

@@ -41,8 +41,8 @@ struct PendingUsers {
     needs_no_creation: Box<dyn Fn(&MetadataImage) -> bool + Send>,
 }
 
-/// Creates the cluster's initial users on a background thread, and waits up to `CREATION_TIMEOUT` for the result. If the feature level does
-/// not support users yet, this returns at once, and the thread creates the users after the cluster's upgrade.
+/// Creates the cluster's initial users on a background thread, and waits up to `CREATION_TIMEOUT` for that thread. If the feature level
+/// does not support users yet, this returns at once, and the thread creates the users after the cluster's upgrade.
 pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), StartError> {
     let image = broker.metadata.image();
     let wanted = pending_users(&broker.config.security, &image)?;

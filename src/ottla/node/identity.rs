@@ -144,8 +144,8 @@ pub(super) fn bind_quorum(
     let bind = |port| Listener::bind(name.to_owned(), (local.ip(), port).into(), options);
     let stored = stored_addresses(config, fs).map(|[_, listen, _]| host_port(&listen).1);
     let listener = match (port, stored) {
-        // A node with the controller role must reuse its stored port. Only the quorum's leader can record a new address, and electing a
-        // leader may need this node's vote.
+        // If no port is configured, a node with the controller role must reuse its stored port. Only the quorum's leader can record a
+        // new address, and electing a leader may need this node's vote.
         (0, Some(stored)) if config.roles.is_controller => bind(stored),
         (0, _) => {
             bind(stored.or_else(|| default_quorum_port(config)).unwrap_or(0)).or_else(|_| bind(0))
@@ -177,8 +177,8 @@ pub(super) fn bind_quorum(
     }))
 }
 
-/// Returns the host to advertise for this node, which is normally the machine's host name. If the first node of `--join` or `--peers`
-/// resolves to a loopback address, returns that address instead.
+/// Returns the host to advertise for a node without an inter-broker endpoint. This is the machine's host name, unless the first node of
+/// `--join` or `--peers` resolves to a loopback address, which is then used instead.
 fn default_advertised_host(config: &NodeConfig) -> String {
     let seeds = config.membership.join.iter().chain(&config.peers);
     let mut found = seeds

@@ -70,7 +70,7 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the size of each partition's largest replica.
+/// Returns the size of each partition's largest replica on the active brokers.
 async fn fetch_log_sizes(
     image: &Arc<MetadataImage>,
     listener: &str,

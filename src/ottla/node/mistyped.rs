@@ -91,7 +91,7 @@ fn find_similar_data_dir(
         })
 }
 
-/// Whether two names differ at most in case, in their separators (`-`, `_`, `.`), and by one wrong, missing or swapped letter.
+/// Whether two names differ at most in case, in their separators (`-`, `_`, `.`), and in one word that `is_misspelt` considers a typo.
 fn is_typo(one: &str, other: &str) -> bool {
     let words = |name: &str| -> Vec<Vec<u8>> {
         name.to_ascii_lowercase()

@@ -103,8 +103,8 @@ async fn retry_until_resolved(
     }
 }
 
-/// Starts a thread that reports stop signals to `endings`. Returns once its handlers are installed, so that a signal no longer kills the
-/// process.
+/// Starts a thread that reports stop signals to `endings`. Returns once its handlers are installed, so that SIGTERM and SIGINT no longer
+/// kill the process. An embedded node installs no handlers.
 fn listen_for_signals(endings: StopRequests) -> Result<(), StartError> {
     let runtime = runtime()?;
     let (listening, listens) = sync_channel(1);

@@ -1,7 +1,8 @@
 //! After a node's address has changed, keeps the node from using stored broker addresses, which may belong to another running cluster.
 //!
 //! Fetchers, coordinators and clients connect to the addresses of active brokers. In a restored backup, those addresses point to the
-//! original cluster until each broker has registered again or been fenced. The node starts its data plane only after that.
+//! original cluster until each broker has registered again or been fenced. The node waits a limited time for that before it starts its
+//! data plane.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -49,6 +49,7 @@ impl Prober for TcpProber {
 
 /// The result of one connection attempt.
 enum PortState {
+    /// The connection stayed open, or the attempt failed in a way that says nothing about the process.
     Open,
     /// The connection was accepted and closed right away.
     Closing,

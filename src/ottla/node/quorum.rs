@@ -1,6 +1,6 @@
 //! Runs the quorum and the controller on a dedicated thread.
 //!
-//! - The thread shares only the published image and bounded queues with the data plane, so client traffic cannot cause an election.
+//! - Client listeners are served on other threads, so that client traffic does not hold up Raft's heartbeats and cause an election.
 //! - The node stops after a fatal Raft error, or if a log entry cannot be applied. Otherwise its metadata would diverge from other nodes'.
 
 use std::sync::Arc;
@@ -239,7 +239,7 @@ impl QuorumThread {
         self.handles.relayed_peers.clone()
     }
 
-    /// Transfers the quorum's leadership to another voter, if this node is the leader.
+    /// If this node leads the quorum, tries for at most `patience` to transfer the leadership to another voter.
     pub(super) fn hand_over(&self, patience: Duration) {
         self.wait_at_most(patience, self.handles.quorum.clone().hand_over());
     }
@@ -461,7 +461,7 @@ async fn start(setup: QuorumThreadSetup) -> Result<(Handles, QuorumMember), Star
     Ok((handles, member))
 }
 
-/// Waits for SIGTERM or SIGINT, and then asks the node to stop.
+/// Waits for SIGTERM or SIGINT, and then asks the node to stop. Returns at once on an embedded node.
 pub(super) async fn stop_on_signal(endings: StopRequests) {
     if !endings.owns_process {
         return;

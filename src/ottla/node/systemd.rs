@@ -17,7 +17,7 @@ pub(super) const STOPPING: &str = "STOPPING=1";
 const REPORT_READY_AFTER: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps the status line in `systemctl status` up to date until this value is dropped.
+/// If the node runs as a systemd service, keeps the status line in `systemctl status` up to date until this value is dropped.
 #[derive(Debug)]
 pub(super) struct Systemd {
     _running: SyncSender<()>,

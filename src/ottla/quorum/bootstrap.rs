@@ -1,13 +1,12 @@
 //! Decides whether a node without a quorum joins one, creates one or waits, based on its peers' `Hello` responses. Pure: it uses no I/O and
 //! no clock.
 //!
-//! - A second cluster is never created. A node creates a cluster only if *every* peer has answered, has the same `--peers`, and knows of no
-//!   quorum. Only the node with the lowest id does so.
-//! - So a new, empty quorum never replaces committed entries: a majority stores each entry, and any node of that majority would report that
-//!   a quorum exists.
+//! - To avoid a second cluster, a node creates a cluster only if *every* peer has answered, has the same `--peers`, and knows of no quorum.
+//!   Only the node with the lowest id does so.
+//! - So a new, empty quorum never replaces committed entries that a peer still stores: that peer would report that a quorum exists.
 //! - Peers that are listed without ids report their own ids. All nodes must then have found the same ids at the same addresses, because a
 //!   name can resolve differently on another machine.
-//! - On any mismatch, the node logs the problem and waits, so that an operator can fix it.
+//! - On a mismatch, the node logs the problem and waits, so that an operator can fix it. A different `--peers` does not prevent joining.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -69,9 +68,9 @@ pub(super) enum WaitReason {
     },
     /// Two addresses of the peer list answer with the same node id.
     DuplicateId { node: BrokerId, peers: [Peer; 2] },
-    /// None of the peers' addresses leads to this node.
+    /// This node was not found at any of the peers' addresses.
     Unnamed(Vec<Peer>),
-    /// A peer's host name resolves to several machines, so a different machine may answer each call.
+    /// A peer's host name resolves to several addresses, so a different machine may answer each call.
     Ambiguous(Peer),
     /// Peers that have not yet learned the ids of all other peers.
     Finding(Vec<BrokerId>),
@@ -388,7 +387,7 @@ mod tests {
         assert_eq!(decide_among_three(empty_node(1), &[other]), join);
     }
 
-    /// The node with the lowest id crashed after it stored the cluster id but before it wrote the first entry, and now restarts.
+    /// A node has stored the cluster id, but crashed before it wrote the first entry. The next attempt uses the same id.
     #[test]
     fn an_interrupted_bootstrap_keeps_its_cluster_id() {
         let named = |node| Hello {

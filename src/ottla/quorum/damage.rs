@@ -3,14 +3,14 @@
 //! - A node that is the quorum's only member rebuilds its files from their intact parts, if that loses no entry.
 //! - Any other node may have forgotten votes and acknowledgements. Such a node takes a new voter id, moves its Raft files aside and joins
 //!   like a node with a new disk. The data directory keeps its id, so the node keeps its partitions.
-//! - The node discards its log only once enough other nodes are reachable to readmit it. Until then, the files and the voter id are
-//!   unchanged, so that an operator can still restore the log.
+//! - The node discards its log only once it reaches two peers with intact metadata or, with `--join`, the leader. Until then, the files and
+//!   the voter id are unchanged, so that an operator can still restore the log.
 
 use ottla_raft::{Raft, StartError, inspect};
 
 use super::{PEER_POLL_INTERVAL, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
 
-/// A node can copy a lost log only if at least this many other nodes exist. Fewer nodes cannot form a majority without the damaged node.
+/// Without `--join`, the number of other nodes needed to copy a lost log. Fewer nodes cannot form a majority without the damaged node.
 const OTHER_NODES_MIN: usize = 2;
 
 impl QuorumStartup {

@@ -1,7 +1,7 @@
 //! The `Hello` message, with which nodes identify themselves even before they share a quorum. Pure: it uses no I/O and no clock.
 //!
 //! It uses Kafka's framing and big-endian field encoding, as described in docs/formats/hello.md. A request holds the caller's own `Hello`,
-//! its node id, or nothing. The response is the recipient's `Hello`.
+//! its node id, or nothing. The response is the recipient's `Hello`. Health checks between nodes use the same call with their own format.
 
 use std::collections::BTreeSet;
 

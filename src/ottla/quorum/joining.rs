@@ -290,7 +290,7 @@ fn is_recorded_correctly(
 enum JoinFailure {
     /// No leader was reached, or the leader sends no metadata to this node. The text explains which.
     Unanswered(String),
-    /// A node refused the request, or belongs to another quorum. The text explains that to the operator.
+    /// A node refused the request, told this node to wait, or belongs to another quorum. The text explains that to the operator.
     Refused(String),
 }
 

@@ -209,7 +209,7 @@ impl MembershipManager {
     }
 
     /// Returns the nodes that are known to be running, each with its current directory id and address: this node, the nodes that recently
-    /// asked to join, and the nodes of `--peers` that answer and belong to this quorum.
+    /// asked to join, and the nodes of `--peers` that answer, belong to this quorum and were not added with `--join`.
     async fn reachable_nodes(&self) -> Vec<Seen> {
         let (asked, me) = (
             self.asking.request_hellos().await,

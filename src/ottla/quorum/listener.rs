@@ -3,9 +3,9 @@
 //! - Only a principal that counts as a node may make a private call. Kafka requests go to the broker's handlers, which apply the ACLs.
 //! - Until this node has found its cluster, it answers only `Hello`. A Raft call gets an empty response, which no caller mistakes for a
 //!   vote or an acknowledgement.
-//! - The node reports "no quorum" only when that is certain. If its disk belongs to a cluster, the node withholds its `Hello` until the
-//!   Raft log is open. After Raft has stopped, the node still reports a quorum. Otherwise a peer with a wiped disk could mistake restarting
-//!   nodes for empty nodes, and create the cluster a second time.
+//! - The node reports "no quorum" only when that is certain. If its disk belongs to a cluster and is not newly imported, the node waits
+//!   until the Raft log is open. After Raft has stopped, the node still reports a quorum. Otherwise a peer with a wiped disk could mistake
+//!   restarting nodes for empty nodes, and create the cluster a second time.
 //! - The Raft layer checks the identities in a call before the call has any effect.
 //! - Calls from brokers go to a service that the node installs later in its startup. Each connection has its own handler, which is dropped
 //!   when the connection closes.
@@ -169,7 +169,7 @@ impl ListenerState {
         hello.is_initialized = true;
     }
 
-    /// Marks the node as newly imported or restored. Such a node answers `Hello` with "no quorum" even before its Raft log is open.
+    /// Marks the node as newly imported or restored. Such a node answers `Hello` even before its Raft log is open.
     pub(super) fn set_newly_imported(&self) {
         self.0.is_newly_imported.store(true, Ordering::Relaxed);
     }
@@ -192,8 +192,8 @@ impl ListenerState {
 }
 
 impl ListenerState {
-    /// Whether the Raft node is initialized. A positive result is permanent and is cached, so that the leader's periodic `Hello` calls do
-    /// not wake the quorum's thread.
+    /// Whether the Raft node is initialized. Also true if Raft has stopped. A positive result is cached, so that the leader's periodic
+    /// `Hello` calls do not wake the quorum's thread.
     async fn has_quorum(&self, raft: &Raft) -> bool {
         let known = &self.0.has_quorum;
         if !known.load(Ordering::Relaxed) && raft.is_initialized().await.unwrap_or(true) {

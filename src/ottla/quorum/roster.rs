@@ -4,7 +4,8 @@
 //! Only the nodes' own addresses and `--peers` differ. Before using a connection, the caller therefore asks which address the called node
 //! has on record for the caller. Below, the called node is said to *expect* the caller at that address.
 //!
-//! - An address that appears only in the membership is used only if the node there expects the caller at the caller's actual address.
+//! - An address that appears only in the membership is used if the node there expects the caller at the caller's actual address. If either
+//!   node's `--peers` lacks the caller's id, an address that is in both lists is enough.
 //! - An address in `--peers` is used unless the node there expects the caller at another address, at which a process with the caller's id
 //!   is still running.
 //! - A node that has missed the addition of new voters learns their addresses from the nodes that it knows.
@@ -38,7 +39,7 @@ struct LearnedAddresses {
     /// The addresses in this node's copy of the membership.
     stored: BTreeMap<BrokerId, String>,
     voters: Vec<BrokerId>,
-    /// The voters named in the last response to this node's request to join. This node's own copy of the membership may be older or empty.
+    /// The voters that another node last reported in response to a request to join. This node's own membership may be older or empty.
     reported_voters: Addresses,
 }
 
@@ -46,7 +47,7 @@ struct LearnedAddresses {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Ours,
-    /// The other node belongs to a different copy of this cluster.
+    /// The other node may belong to a different copy of this cluster, and must not be called.
     Foreign,
     /// The other node has a different address on record for this node, which is the value. Either this node has moved, or this node is a
     /// restored copy whose original (its *twin*) still runs at that address.
@@ -160,7 +161,7 @@ impl Roster {
         }
     }
 
-    /// Whether `other` is a second process with this node's id in `cluster`, rather than this node under another host name.
+    /// Whether `other` has this node's id in `cluster`, but different `--peers`. It is then taken for a second process with this id.
     pub(super) fn is_twin(&self, other: &Hello, cluster: Option<uuid::Uuid>) -> bool {
         Some(other.node) == self.own
             && other.cluster == cluster

@@ -332,7 +332,7 @@ impl Carriers {
         Self::of_node(Peers::new(None, named, security).roster().clone(), security)
     }
 
-    /// Like `new`, but shares the node's `roster` of addresses, which each connection uses to avoid calling another copy of the cluster.
+    /// Like `new`, but shares the node's `roster`, with which each connection checks that it has not reached another copy of the cluster.
     pub(crate) fn of_node(roster: Roster, security: &ClientSecurity) -> Self {
         Self {
             peers: Peers::of(roster.clone(), security),

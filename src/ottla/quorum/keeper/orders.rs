@@ -61,7 +61,7 @@ impl QuorumView for QuorumHandle {
 }
 
 impl QuorumHandle {
-    /// Transfers the leadership to another voter before a shutdown, if this node is the leader.
+    /// If this node is the leader and has a suitable successor, tries to transfer the leadership. Called before a shutdown.
     pub(crate) async fn hand_over(self) {
         let metrics = self.metrics();
         let successor = self.0.seating().successor(&metrics);

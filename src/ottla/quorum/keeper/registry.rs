@@ -68,8 +68,8 @@ impl Registry {
         }
     }
 
-    /// Adds dead nodes to `seating.leaving.members`, except for registered brokers, voters, and nodes that are due to become voters.
-    /// Returns one leaving node that is no longer in the quorum, if there is any, so that the caller can remove the node's record.
+    /// Adds dead nodes that have a record to `seating.leaving.members`, except for registered brokers and current or designated voters.
+    /// Returns a leaving node whose record the caller can remove, because the node is no longer in the quorum.
     pub(super) fn mark_dead_nodes_as_leaving(
         &self,
         metrics: &Metrics,

@@ -4,9 +4,9 @@
 //!   when the caller times out, and the next call finds the connection open.
 //! - Only one attempt runs at a time, and all callers wait for it.
 //! - The link keeps an address for as long as it works, and moves on to the node's next address after a failed attempt.
-//! - Before the first call, the expected node must identify itself with `Hello`. An outdated `--peers` may point to a different node.
-//!   Without this check, the link would stay connected to that wrong node and never try the right address. A peer that accepts the
-//!   connection and then closes it counts as unreachable.
+//! - If the link is for a specific node, that node must first identify itself with `Hello`. An outdated `--peers` may point to a different
+//!   node. Without this check, the link would stay connected to that wrong node and never try the right address. A peer that closes the
+//!   connection instead of answering counts as unreachable.
 //! - The nodes of a restored copy of the cluster have the same ids as the original nodes, so the [`Roster`] must accept the node as well.
 
 use std::sync::Arc;
