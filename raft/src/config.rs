@@ -79,7 +79,7 @@ pub enum IoMode {
     Thread,
     /// On the async runtime, with a random delay before each group of writes. Simulations on a virtual clock use this mode.
     Task {
-        /// The longest time from a write to its completion.
+        /// The upper bound of the random delay.
         delay_max: Duration,
     },
 }

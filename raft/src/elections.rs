@@ -5,7 +5,7 @@
 //! alone. A node with a replaced disk would find its id among the voters in old membership entries, and could be elected although it has
 //! lost its log.
 //!
-//! - A node stands after a random election timeout, and only if a majority grants its pre-vote.
+//! - After a random election timeout, a node starts a pre-vote. It stands for election if a majority grants the pre-vote.
 //! - A node stands and votes only if its newest membership, committed or not, lists it *with its directory id*. The exception is a node
 //!   that has no membership yet. It may vote, because the first voters of a new cluster are in that state.
 //! - A leader is *unfit* if its disk is full or it is leaving the quorum. It then pauses its heartbeats, so that the other voters elect a
@@ -40,7 +40,7 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// the heartbeat pause of an unfit leader, so that one unfit leader is not replaced by another.
 const UNFIT_VOTER_EXTRA_TIMEOUT: Duration = unfit_leader::HEARTBEAT_PAUSE.saturating_mul(2);
 
-/// The number of consecutive disk writes that a winning candidate makes: its vote, its committed vote, and its first entry.
+/// The number of consecutive disk writes that a winning candidate makes: its vote, the same vote marked as won, and its first entry.
 const WRITES_PER_ELECTION: u32 = 3;
 
 /// The state of the task that starts this node's elections.
@@ -88,7 +88,7 @@ impl Elections {
         self.log.is_full() || self.is_leaving.load(Ordering::Relaxed)
     }
 
-    /// Starts a pre-vote each time the election timeout expires, until the engine stops.
+    /// Runs until openraft stops. Starts a pre-vote when a voter's election timeout expires, and pauses or resumes a leader's heartbeats.
     pub(crate) async fn run(self, engine: Engine) {
         let mut unfit = UnfitLeader::default();
         let mut was_busy = false;

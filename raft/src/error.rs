@@ -110,7 +110,7 @@ pub enum BarrierError {
 /// Why a quorum was not initialised.
 #[derive(Debug, thiserror::Error)]
 pub enum InitializeError {
-    /// The log is not empty. Initialising the quorum a second time could create two clusters with conflicting histories.
+    /// The node has already stored a vote or entries. A second initialisation could create two clusters with conflicting histories.
     #[error("the quorum log is not empty")]
     NotEmpty,
     /// The given members do not include this node with its directory id.

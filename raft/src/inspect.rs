@@ -88,7 +88,7 @@ pub struct Membership {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {position}: {reason}")]
 pub struct Damage {
-    /// The byte position at which decoding failed.
+    /// The byte position of the frame that could not be decoded. It is always 0 for a snapshot.
     pub position: u64,
     /// The reason why decoding failed.
     pub reason: &'static str,
@@ -107,7 +107,7 @@ pub struct Snapshot<'a> {
     pub state: &'a [u8],
 }
 
-/// Iterates over the frames of a segment. The iteration ends after the first error, which is either a torn tail or real damage.
+/// Iterates over the frames of a segment. The iteration ends after the first error: an incomplete write, damage, or a newer format.
 pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
     let mut position = 0;
     let mut link: Option<Link> = None;

@@ -2,7 +2,7 @@
 //!
 //! The state is persisted only in snapshots. At startup, the node restores the newest snapshot and replays the later entries in order.
 //!
-//! Snapshots and large commands are processed on another thread, so that they do not delay the quorum's heartbeats.
+//! With `IoMode::Thread`, snapshots and large commands are processed on another thread, so that they do not delay the quorum's heartbeats.
 
 use std::io;
 use std::sync::Arc;

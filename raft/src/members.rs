@@ -8,7 +8,7 @@
 //! - A change that a previous leader left unfinished is completed first. Until then, commits need a majority of both the old and the new
 //!   voters, although the list of voters may look final.
 //! - The stored membership takes precedence over `--peers`, which supplies addresses. No member is removed for being absent from `--peers`.
-//! - With three or more voters, the leader keeps the number of voters odd. Four voters tolerate only one failure, like three, but each
+//! - With three or more voters, the leader aims for an odd number of voters. Four voters tolerate only one failure, like three, but each
 //!   commit needs one more acknowledgement.
 //!
 //! This file has the rules for the nodes listed in `--peers`. [`Seating`] adds the rules for node roles, for nodes that joined later, for
@@ -40,7 +40,7 @@ pub struct Seen {
     pub member: Member,
 }
 
-/// The nodes that are being removed from the quorum, whether or not they answer.
+/// The nodes that must give up their vote or their membership, whether or not they answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leaving {
     /// The nodes that must not vote, but remain learners.

@@ -35,14 +35,14 @@ pub struct Metrics {
     pub membership_at: Option<LogIndex>,
     /// On the leader, the replication progress of every member, including the leader. Empty on other nodes.
     pub replicas: BTreeMap<NodeId, Replica>,
-    /// Whether the log has no space for more commands, or a snapshot is waiting for space.
+    /// Whether the log or a snapshot lacks disk space.
     pub is_disk_full: bool,
 }
 
 /// A member's replication progress, as known to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replica {
-    /// The index after the last entry that the member has acknowledged as durable, or `None` before its first response.
+    /// The index after the last entry that the member has acknowledged as durable, or `None` if the leader knows of no such entry.
     pub log_end: Option<LogIndex>,
     /// The time since the member last answered this process, or `None` if it never has. Answers to heartbeats do not count while appends or
     /// snapshots to the member are failing.

@@ -47,8 +47,8 @@ const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a peer's answers to heartbeats are ignored after an append or a snapshot to that peer has failed. A successful retry ends
 /// this period early.
 const REPLICATION_FAILURE_WINDOW: Duration = Duration::from_secs(3);
-/// The delay before a process that no member has called yet repeats a granted pre-vote. Only the second answer counts. Such a process may
-/// be running on a copy of a live node's disk, so the other voters get time to be elected first.
+/// How long a process waits before it asks again for a granted pre-vote, if no member has called the process yet. Such a process may be
+/// running on a copy of a live node's disk, so the delay lets another voter be elected first.
 const PRE_VOTE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
 

@@ -104,7 +104,7 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// The settings are invalid, or the files are unreadable, damaged in a synced part, or of a newer version.
+    /// See [`StartError`].
     pub async fn start(
         config: RaftConfig,
         fs: Arc<dyn Fs>,
@@ -237,7 +237,7 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// The log is not empty, or the members don't include this node with its directory.
+    /// The node is already initialized or has stopped, or `members` does not include this node with its directory id.
     pub async fn initialize(
         &self,
         members: BTreeMap<NodeId, Member>,

@@ -1,6 +1,6 @@
 //! Recovers a quorum that has lost its majority, by reading a stopped node's files and creating a new quorum from them.
 //!
-//! - The recovered state includes every intact entry that follows the snapshot without a gap. That holds even for an entry that this node
+//! - The recovered state includes the intact entries that provably continue the snapshot. That holds even for an entry that this node
 //!   did not know to be committed, because the lost leader may have committed the entry and acknowledged it to a client.
 //! - The new snapshot is written first and has the highest index. After a crash, [`Remains::read`] therefore finds either the old
 //!   state or the new one.
@@ -30,7 +30,7 @@ const RECOVERY_TERM_INCREMENT: u64 = 1_000_000;
 pub struct Remains {
     /// The last entry in the recovered state. When several nodes survive, the node with the greatest value has the newest state.
     pub last: Option<(Term, LogIndex)>,
-    /// How many entries after `last` the node is known to have held. These entries are damaged, or follow a damaged entry.
+    /// How many entries after `last` are known to be lost to damage. It is 0 if `damage` is empty.
     pub lost_count: u64,
     /// The voters and observers of the latest membership that can be read.
     pub members: BTreeMap<NodeId, Member>,

@@ -11,8 +11,8 @@ use crate::node::{LOG_DIR, Raft, SNAPSHOTS_DIR};
 use crate::snapshot::{self, CurrentSnapshot};
 use crate::types::NodeId;
 
-/// Checks the log and the snapshot in `dir` without changing them, and returns the reasons for which [`Raft::start`] would
-/// refuse them. Neither a missing directory nor an incomplete last write counts as a problem.
+/// Checks the log and the snapshot in `dir` without changing them. For each of the two, returns the first problem for which [`Raft::start`]
+/// would refuse it. Neither a missing directory nor an incomplete last write counts as a problem.
 pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
     let purged = log::verify(fs, &dir.join(LOG_DIR));
     match (purged, snapshot::read_newest(fs, &dir.join(SNAPSHOTS_DIR))) {
@@ -47,7 +47,7 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// The file system failed.
+    /// The file system failed, or the snapshot has a newer format.
     pub fn salvage(fs: &dyn Fs, dir: &Path, node: NodeId) -> io::Result<bool> {
         let snapshots = dir.join(SNAPSHOTS_DIR);
         let (snapshot, damaged) = match snapshot::read_newest(fs, &snapshots) {

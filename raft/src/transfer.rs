@@ -24,7 +24,7 @@ impl Raft {
     /// Transfers the leadership to the voter `to`, and returns once that voter is the leader.
     ///
     /// # Errors
-    /// This node is not the leader, or `to` is not a voter or was not elected in time.
+    /// This node cannot confirm that it is the leader, or `to` is not a voter or is not known to have been elected in time.
     pub async fn transfer(&self, to: NodeId) -> Result<(), OrderError> {
         let transferred = timeout(TRANSFER_TIMEOUT, self.transfer_without_timeout(to)).await;
         transferred.unwrap_or(Err(OrderError::OutcomeUnknown))

@@ -1,7 +1,7 @@
 //! Gives the admin handlers access to the controller, the quorum's state and new producer ids.
 //!
-//! Before it answers an admin request, the broker waits briefly until its own metadata and replicas reflect the change. A client can then
-//! create a topic and at once describe it or produce to it on the same connection.
+//! Before it reports a metadata change as done, the broker waits briefly until its own metadata and replicas reflect the change. A client
+//! can then create a topic and at once describe it or produce to it on the same connection.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const CONTROLLER_TIMEOUT_MAX: Duration = Duration::from_mins(5);
 const PRODUCER_ID_ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a request that is forwarded to the controller. It equals Kafka's default `request.timeout.ms`.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a response may wait for this broker to apply the change that the request made.
+/// The timeout for each wait until this broker's metadata, or its replicas, reflect a change that a request made.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that the admin handlers share.
@@ -98,7 +98,7 @@ impl Admin {
         &self.channel
     }
 
-    /// Returns the sender of the `watch` channel that holds the broker epoch of this process's registration.
+    /// Returns a handle for publishing the broker epoch with which this process is registered.
     pub(super) fn registration(&self) -> watch::Sender<Option<BrokerEpoch>> {
         self.channel.registration()
     }

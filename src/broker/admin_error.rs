@@ -152,7 +152,7 @@ impl ToErrorCode for AlterConfigsError {
 impl ToErrorCode for ChangeBrokerError {
     fn code(&self) -> ErrorCode {
         match self {
-            // `NotRegistered` also counts as a stale epoch, because the request's epoch belongs to a registration that has been removed.
+            // `NotRegistered` also counts as a stale epoch, because the request's epoch matches no current registration.
             Self::NotRegistered { .. } | Self::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }
     }

@@ -53,7 +53,7 @@ impl TimerState {
         !matches!(self.last, LastEvent::Candidacy(_) | LastEvent::ShorterLog)
     }
 
-    /// Returns the election timeout. `draw` is a random number between 0 and 1.
+    /// Returns the election timeout without any extra delays. `draw` is a random number between 0 and 1.
     fn base_timeout(self, timing: &Timing, draw: f64) -> Duration {
         // Wait at least 20 % of `spread` beyond the lease. Other voters may have heard the leader slightly later than this node, and they
         // refuse to vote until their own leases expire.
@@ -74,8 +74,8 @@ impl LastEvent {
     /// number of failed elections.
     fn extra_timeout(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
         let for_disks = match self {
-            // A leader keeps sending heartbeats until a write has taken `WRITE_TIME_MAX`, so only the time beyond `WRITE_TIME_MAX` is
-            // added.
+            // A leader's heartbeats stop only once a write has taken `WRITE_TIME_MAX`. Assume that the leader's writes take twice as
+            // long as this node's, and add the excess.
             Self::Leader => (write * 2).saturating_sub(WRITE_TIME_MAX),
             _ => write * WRITES_PER_ELECTION,
         };
@@ -100,7 +100,7 @@ struct SharedTimer {
     elections: AtomicU32,
     /// The last term in which this node was a candidate.
     stood_in: AtomicU64,
-    /// Whether any member has called this process.
+    /// Whether another node of this cluster has contacted this process.
     is_reached: AtomicBool,
     is_leader_lost: watch::Sender<bool>,
 }
@@ -170,7 +170,7 @@ impl ElectionTimer {
         self.restart_after(LastEvent::Leader);
     }
 
-    /// Records that this node has voted for another candidate, or will do so once its lease has expired.
+    /// Records that this node has voted for another candidate, or has refused the vote only because its lease has not expired.
     pub(crate) fn note_vote_granted(&self) {
         self.0.elections.fetch_add(1, Relaxed);
         self.restart_after(LastEvent::Vote);

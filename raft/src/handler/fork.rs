@@ -97,7 +97,7 @@ async fn clear_fork_when_leading(
 }
 
 impl Inner {
-    /// Refuses a call that would replace this node's committed entries with a different history.
+    /// Refuses a call that contradicts this node's committed entries, or that names a second leader for this node's term.
     pub(super) fn refuse_if_forked(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
         if self.conflicts_with_local_history(call) {
             self.fork.record_and_report(caller);

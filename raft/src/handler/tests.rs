@@ -1,4 +1,4 @@
-//! Tests how a node answers calls that a correct peer never makes.
+//! Tests how a node answers malformed calls, and calls that contradict its committed entries.
 
 use std::error::Error;
 use std::path::PathBuf;

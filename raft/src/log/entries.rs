@@ -90,15 +90,15 @@ impl Entries {
         Ok(())
     }
 
-    /// Drops the entries from `since` on.
+    /// Drops the entries whose index is `since` or higher.
     pub(super) fn truncate(&mut self, since: u64) {
         let keep = since.saturating_sub(self.first);
         self.slots
             .truncate(usize::try_from(keep).unwrap_or(usize::MAX));
     }
 
-    /// Replays a truncation during recovery. Unlike in [`Entries::truncate`], `since` may be an index that is already purged: the segment
-    /// with that entry was deleted by a later purge, which recovery has yet to replay.
+    /// Replays a truncation during recovery. Unlike in [`Entries::truncate`], the index `since` may precede the oldest segment. A later
+    /// purge, which recovery has yet to replay, has then deleted the segment with that entry.
     pub(super) fn replay_truncate(&mut self, since: u64) {
         self.truncate(since);
         if self.purged.is_some_and(|purged| purged.index >= since) {
@@ -128,7 +128,6 @@ impl Entries {
         self.purged = Some(upto);
     }
 
-    /// Returns whether the entry at `index` has been purged, is held, or has not been appended yet.
     pub(super) fn index_state(&self, index: u64) -> IndexState {
         if self.purged.is_some_and(|purged| index <= purged.index) {
             IndexState::Purged
@@ -152,8 +151,8 @@ impl Entries {
         is_held.then_some(last)
     }
 
-    /// Whether an entry with `id` conflicts with this log's entries up to `committed`. Terms never decrease within a log, so they can
-    /// reveal a conflict even at an index that is purged or uncommitted.
+    /// Whether an entry with `id` conflicts with this log's entries up to `committed`. Terms never decrease within a log, so comparing
+    /// terms can reveal a conflict even at an index that is purged or uncommitted.
     pub(super) fn contradicts_committed(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {
         if id.index > committed.index {
             return id.term < committed.term;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use tokio::sync::watch;
 
-/// The number of bytes of the active segment that commands may not use. Votes and the first entries of new leaders need this space.
+/// The bytes of the active segment that are kept for votes and for the first entries of new leaders, until the next segment is ready.
 const ELECTION_RESERVE_SIZE: usize = 64 << 10;
 /// The approximate overhead of the frame around a command, in bytes.
 const FRAME_OVERHEAD: usize = 128;

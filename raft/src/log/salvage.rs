@@ -26,8 +26,7 @@ pub(crate) struct IntactFrames {
     numbers: Vec<u64>,
     durable: Option<SyncedEnd>,
     entries: BTreeMap<u64, EntryRecord>,
-    /// The entries that were found before `entries`, in groups called runs. A new run starts wherever two or more consecutive frames are
-    /// lost.
+    /// Older runs of entries. Wherever two or more consecutive frames are lost, the scan moves `entries` here and starts a new run.
     earlier: Vec<BTreeMap<u64, EntryRecord>>,
     term: u64,
     /// The sequence number of the last intact frame. The next two fields are the sequence numbers of the last intact entry frame and of the
@@ -94,8 +93,8 @@ impl IntactFrames {
         fs::set_aside(fs, dir, self.numbers.iter().copied().map(segment::name))
     }
 
-    /// Takes all entries, in the order in which they were written. They are split into runs wherever two or more consecutive frames are
-    /// lost, because the lost frames may have replaced the last entries of the earlier run.
+    /// Takes the collected entries, oldest first. They are split into runs wherever two or more consecutive frames are lost, because the
+    /// lost frames may have replaced the last entries of the earlier run.
     pub(crate) fn take_entry_runs(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
         let mut runs = std::mem::take(&mut self.earlier);
         runs.push(std::mem::take(&mut self.entries));

@@ -34,7 +34,7 @@ use crate::snapshot::SnapshotCoverage;
 const PREALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum size of the entries in one call to a follower, in bytes. A single larger entry is still sent.
 const REPLICATION_BATCH_SIZE_MAX: usize = 1 << 20;
-/// How long the log delays writing a new committed index, in the hope that the index can share a sync with another write.
+/// How long a new committed index waits to share a sync with another write. After this delay, the log writes the index alone.
 const COMMIT_INDEX_FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// The capacity of the writer's job queue. openraft blocks while the queue is full.
 pub(super) const QUEUE_MAX: usize = 256;
@@ -52,8 +52,8 @@ pub(crate) struct LogStore {
     coverage: Option<watch::Receiver<SnapshotCoverage>>,
     /// A proposal holds this lock while it reserves space in the log, which keeps proposals in order.
     reservation_lock: Arc<tokio::sync::Mutex<()>>,
-    /// The most bytes of entries that a segment of the configured size accepts at once; the rest is kept for votes and elections. For more
-    /// bytes, the log may first have to enlarge its preallocated next segment.
+    /// Three quarters of the configured segment size. Before it accepts more bytes than this at once, the log may have to enlarge its
+    /// preallocated next segment.
     ordinary_size_max: usize,
     /// The time and the requested size of the last attempt to enlarge the preallocated next segment. `None` unless that attempt failed.
     failed_enlargement: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
@@ -137,7 +137,7 @@ impl Shared {
         });
     }
 
-    /// Drops the entries from `since` on in memory, and returns the operation that persists the truncation.
+    /// Drops the entries from index `since` on, in memory only. Returns the operation that persists the truncation.
     fn truncate(&self, state: &mut State, since: u64) -> Op {
         self.durable_end.send_modify(|end| *end = since.min(*end));
         state.entries.truncate(since);
@@ -353,7 +353,7 @@ impl LogStore {
         self.has_room_without_enlarging(0).await.then_some(claim)
     }
 
-    /// Wakes the writer, which then retries the preallocation of the next segment.
+    /// Wakes the writer, which then preallocates the next segment if that segment is missing.
     pub(crate) fn wake_writer(&self) {
         wake_writer(&self.queue);
     }
@@ -401,7 +401,7 @@ impl LogStore {
         self.shared.failure.subscribe()
     }
 
-    /// Waits until all earlier writes and the committed index are durable.
+    /// Waits until all queued writes and the committed index are durable. Does not write the truncations in `State::truncations`.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         self.submit_and_wait(Vec::new()).await
     }
@@ -422,7 +422,7 @@ impl LogStore {
     }
 
     /// Whether the next segment has been preallocated and no write is blocked. Waits for a running preallocation, and wakes the writer to
-    /// retry a failed preallocation.
+    /// retry a failed preallocation. May also return true if the log has failed.
     pub(crate) async fn has_spare(&self) -> bool {
         self.has_room_without_enlarging(usize::MAX).await
     }
@@ -578,8 +578,8 @@ impl LogStore {
 }
 
 impl RaftLogReader<Types> for LogStore {
-    /// Reads committed entries for openraft to apply. A majority without this node may have committed them, so the call waits until this
-    /// node has synced them too. This node's disk alone is then enough to recover every entry that the node has applied.
+    /// Reads entries once this node has synced them. openraft uses this call for the entries to apply, which the other voters may have
+    /// committed first. The wait ensures that this node's disk holds every entry that the node has applied.
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,

@@ -1,4 +1,4 @@
-//! The log's only writer. It combines the queued jobs into a *group*, which it persists with one write and one sync.
+//! The log's only writer. It combines the queued jobs into a *group*, which it persists with one write and one sync per segment.
 //!
 //! The writer runs on its own thread, or on the async runtime in simulations. A failed write or sync is fatal, so all pending and later
 //! jobs fail and the node stops. The exception is a write that finds the disk full, which the writer retries. On a copy-on-write file
@@ -55,7 +55,7 @@ pub(super) enum Completion {
     Nobody,
     Append(Flushed),
     Reply(oneshot::Sender<io::Result<()>>),
-    /// Asks the writer to enlarge the preallocated next segment by this many bytes. The reply is `false` if the disk is full.
+    /// Asks the writer for a next segment of at least the configured size plus this many bytes. The reply is `false` if the disk is full.
     Room(usize, oneshot::Sender<bool>),
     /// Replies with the highest entry index in the sealed segments.
     Sealed(oneshot::Sender<io::Result<Option<u64>>>),
@@ -444,7 +444,7 @@ impl Writer {
             && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
     }
 
-    /// Ensures that the preallocated next segment has at least `segment_size + extra` bytes. On a full disk, the smaller file is kept.
+    /// Ensures that the preallocated next segment has at least `segment_size + extra` bytes. On a full disk, an existing file is kept.
     fn enlarge_spare(&mut self, extra: usize) -> io::Result<()> {
         let size = extra.saturating_add(to_usize(self.segment_size));
         let size = u32::try_from(size).map_err(|_| file_too_large_error())?;

@@ -69,7 +69,7 @@ impl WriteTimer {
         self.recent_durations()[0].max(self.current_write_age())
     }
 
-    /// The shortest duration among the recent writes, so that a single slow sync does not affect the result.
+    /// The shortest duration among the last three writes, so that one slow sync has no effect. Missing or expired durations count as 0.
     pub(crate) fn shortest_recent_write(&self) -> Duration {
         self.recent_durations()
             .into_iter()

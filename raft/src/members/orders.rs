@@ -33,12 +33,12 @@ pub enum Order {
 /// Why an operator's request to change the voters or the leader failed. Except with [`OrderError::OutcomeUnknown`], nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
-    /// This node is not the leader, or has lost its majority.
+    /// This node is not the leader, or could not confirm its leadership with a majority.
     #[error(
         "the quorum's leader has changed or has no majority: check `ottla quorum status` and try again"
     )]
     NotLeader,
-    /// The cluster's feature level is too low, so some nodes may run a release that does not support the requested change.
+    /// The cluster's feature level is too low for the requested change, or the controller refused to store the request.
     #[error("the cluster's feature level is too low for this order")]
     Unsupported,
     /// Another change of the voters is in progress.

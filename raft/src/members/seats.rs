@@ -4,9 +4,9 @@
 //! Before the leader promotes a particular node, it can store a *promise* in the metadata. The promise reserves a vote for that node until
 //! it has caught up. A node has *joined* if it is not listed in its own `--peers`.
 //!
-//! - The number of voters never decreases on its own. A voter that is dead, or may no longer be a controller, keeps its vote until another
-//!   node can replace it in the same change.
-//! - A joined node becomes a voter only by an operator's order, as a replacement, or while there are fewer than three voters.
+//! - A voter that is dead or lacks the `controller` role keeps its vote until another node can replace it in the same change.
+//! - A joined node becomes a voter by an operator's order, as a replacement for another voter, or while there are fewer than three voters.
+//!   After a disk replacement, it regains its vote through a promise.
 //! - An order is stored before it is carried out, so the next leader can finish it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,7 +121,7 @@ impl Seating {
     ///
     /// - A reservation ends once its node is a healthy voter with its current disk.
     /// - The reservation of a non-voter that is dead or may not vote passes to a suitable observer. Without such an observer, it ends.
-    /// - A voter whose disk was replaced gets a reservation, unless it would be promoted again anyway.
+    /// - A voter whose disk was replaced gets a reservation if `can_promise`, unless it is `withdrawn` or would be promoted again anyway.
     fn next_promise_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
@@ -214,8 +214,8 @@ impl Seating {
     }
 }
 
-/// Whether the automatic promotion of nodes from `--peers` is off. It is off if there are at least three voters and one of them was added
-/// with `--join`. Promoting a node to keep the number odd would interfere with an operator who adds one voter and then removes another.
+/// Whether there are at least three voters and one of them was added with `--join`. The leader then no longer promotes nodes from `--peers`
+/// to keep the number of voters odd, because that would interfere with an operator who adds one voter and then removes another.
 pub fn are_voters_chosen(metrics: &Metrics, has_joined: impl Fn(NodeId) -> bool) -> bool {
     metrics.voters.len() >= VOTERS_MIN && metrics.voters.keys().copied().any(has_joined)
 }

@@ -93,7 +93,7 @@ impl PeerClient {
         answer
     }
 
-    /// Sends a heartbeat at every interval until the future is dropped, without waiting for responses.
+    /// Sends periodic heartbeats until the future is dropped, with up to `HEARTBEATS_IN_FLIGHT_MAX` of them unanswered.
     pub(super) async fn repeat_heartbeats(
         self: &Arc<Self>,
         vote: &Vote,

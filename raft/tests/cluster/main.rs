@@ -8,7 +8,7 @@
 //! A failure prints its seed. `OTTLA_SEED=n` runs that seed, and `OTTLA_SEEDS=n` runs the first n seeds. A seed does not fix the order in
 //! which tokio wakes the tasks that wait on one `watch` channel, so a failure may need several runs to recur.
 //!
-//! Without these variables, the tests run only a few seeds. The long-running test (proof) `cluster/simulated-quorum` runs many more.
+//! Without these variables, the tests run only a few seeds. The long-running test `cluster/simulated-quorum` runs many more.
 //!
 //! The histories in [`operated`] have less load, more nodes, and an operator who changes the voters and recovers the quorum.
 
@@ -36,8 +36,8 @@ use crate::history::EventCounts;
 use crate::operated::{EVENTS, OperatedCluster};
 use crate::world::World;
 
-/// The seeds below 100 in which the cluster grows from node 1, and the log is unpurged and too long for a single append. After its disk is
-/// wiped, node 1 first receives only the oldest entries, which list it as the sole voter. These seeds catch the deliberately planted bug
+/// Seeds in which the cluster grows from node 1, and the log is unpurged and too long for a single append. If its disk is wiped, node 1
+/// first receives only the oldest entries, which list it as the sole voter. These seeds are meant to catch the deliberately planted bug
 /// `a-voter-is-a-node-with-its-directory`, with which node 1 would then elect itself.
 const GROWN_CLUSTER_LONG_LOG_SEEDS: [u64; 23] = [
     10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
@@ -121,7 +121,7 @@ fn run_seeds<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
     run_in_parallel(seeds_from_env().unwrap_or(0..count), run)
 }
 
-/// Runs the seeds on all processors, and returns the result of each.
+/// Runs the seeds on all processors, and returns their results in no particular order.
 fn run_in_parallel<T: Send + 'static>(
     seeds: impl Iterator<Item = u64>,
     run: fn(u64) -> T,

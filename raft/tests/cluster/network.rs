@@ -159,7 +159,7 @@ impl Endpoint {
         tokio::time::sleep(self.network.message_delay(self.node, to)?).await;
         let (incarnation, raft) = self.network.process_of(to)?;
         let answer = raft.handle(&request).await;
-        // Drop the response if either process has died during the call.
+        // Drop the response if the recipient has stopped or either process was replaced during the call.
         let still = self
             .network
             .process_of(to)
@@ -184,7 +184,7 @@ impl Endpoint {
             .network
             .process_of(self.node)
             .map(|(incarnation, _)| incarnation);
-        // A process that is not attached yet is still starting, and counts as alive.
+        // While the node has no attached process, as during startup, this process counts as alive.
         own.is_none_or(|own| own == self.incarnation)
     }
 }

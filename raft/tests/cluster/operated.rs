@@ -22,7 +22,7 @@ use crate::history::{DigestMachine, DigestView, History};
 use crate::network::{Endpoint, Network};
 use crate::world::Disk;
 
-/// All simulated nodes. Nodes 1 to 3 create the cluster, and nodes 4 to 6 join later. Node 6 is only a broker, so it must never vote.
+/// All simulated nodes. Nodes 1 to 3 create the cluster, and nodes 4 to 6 join later. Node 6 is only a broker, so no leader may promote it.
 const NODES: [NodeId; 6] = [
     NodeId(1),
     NodeId(2),
@@ -227,7 +227,6 @@ impl OperatedCluster {
         tasks.spawn_local(self.clone().maintain_membership(process));
     }
 
-    /// Cuts the power of a node.
     fn cut_power(&self, node: NodeId) {
         let mut hosts = self.hosts.borrow_mut();
         if let Some(host) = hosts.get_mut(&node)

@@ -53,7 +53,7 @@ pub(crate) struct World {
     rng: RefCell<Rng>,
     /// The number of entries between snapshots. It is either small, or so large that a new node receives the log from its first entry.
     snapshot_every: u64,
-    /// The nodes that a background task is restarting. Other restarts skip these nodes.
+    /// The nodes that a background task is restarting. Random crashes and disk replacements skip these nodes.
     bouncing: RefCell<BTreeSet<NodeId>>,
     pub(crate) is_over: Cell<bool>,
 }
@@ -313,7 +313,7 @@ impl World {
         self.running.borrow().contains_key(&node)
     }
 
-    /// Kills the node's process. With `is_power_cut`, the disk also loses unsynced data.
+    /// Kills the node's process. With `is_power_cut`, the disk may also lose unsynced data.
     pub(crate) fn stop(&self, node: NodeId, is_power_cut: bool) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
@@ -342,7 +342,7 @@ impl World {
         self.node(NODES[index])
     }
 
-    /// Injects or heals one random fault.
+    /// Takes one random action: injects a fault, heals the network, or triggers a snapshot.
     pub(crate) async fn inject_or_heal_fault(self: &Rc<Self>) {
         match self.rng(|rng| rng.below(18)) {
             0..=2 => {
@@ -487,7 +487,8 @@ impl World {
         });
     }
 
-    /// Disconnects a node's old process without stopping it. After a while, that process can call the other nodes again.
+    /// Leaves a node's process running, but stops delivering calls to it. After a random delay, the process may make calls even though a
+    /// new process has its node id.
     fn detach_as_stale_process(&self, node: NodeId) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
@@ -503,7 +504,7 @@ impl World {
         self.stale_processes.borrow_mut().push(running);
     }
 
-    /// Whether a committed membership lists every node as a voter with its current disk.
+    /// Whether there is a leader whose committed membership lists every node as a voter with its current disk.
     pub(crate) fn are_all_nodes_voters(&self) -> bool {
         let metrics = NODES
             .into_iter()
@@ -565,7 +566,7 @@ impl World {
         }
     }
 
-    /// Heals all faults, and waits until every node is a voter again.
+    /// Tells the clients to stop, heals the network and the full disks, and waits until every node is a voter again.
     pub(crate) async fn heal_and_wait_for_voters(self: &Rc<Self>) {
         self.is_over.set(true);
         self.network.heal();

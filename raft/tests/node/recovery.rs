@@ -123,8 +123,8 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     });
 }
 
-/// A node refuses to start if a synced frame is damaged. The exception is damage in the last write, which looks like a torn write and is
-/// cut off.
+/// A node refuses to start if a synced frame is damaged. Damage to padding is ignored, and damage in the last write is cut off like a torn
+/// write, because this test empties the file `durable`.
 #[test]
 fn damage_before_the_last_frames_is_refused_at_every_byte() {
     runtime().block_on(async {

@@ -330,7 +330,7 @@ fn small_commands_succeed_after_a_large_command_is_refused_for_lack_of_space() {
             answer.expect("the log is blocked")
         };
         disk.limit_space(Some(0));
-        // The 61 KiB command would fit into the preallocated next segment, but is refused because it would leave no room for an election.
+        // The 61 KiB command would fit into the preallocated next segment, but is refused because it exceeds three quarters of a segment.
         for size in [400 << 10, 61 << 10] {
             assert!(matches!(propose(size).await, Err(ProposeError::DiskFull)));
             assert!(!raft.metrics().is_disk_full);

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{FOUNDER_COUNT, NODES, OperatedCluster, Process};
 
-/// A voter that is silent for this long is replaced.
+/// A voter that is silent for this long counts as dead, so the leader tries to replace it.
 const DEAD_VOTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Process {

@@ -78,7 +78,7 @@ impl OperatedCluster {
             .all(|(node, it)| *it == self.member(*node))
     }
 
-    /// Restarts the member `node` with an empty disk. Does nothing if there are fewer than three voters or a membership change is pending.
+    /// Restarts the member `node` with an empty disk, provided that the quorum has a leader, at least three voters and a stable membership.
     async fn replace_disk(self: &Rc<Self>, node: NodeId) {
         let is_safe = self.confirmed_leader().await.is_some_and(|leader| {
             let (metrics, seating) = (leader.raft.metrics(), leader.seating());
@@ -119,7 +119,7 @@ impl OperatedCluster {
         self.start(node).await;
     }
 
-    /// Recovers the quorum from the disk of `node`, which becomes the only voter.
+    /// Recovers the quorum from the disk of `node`, which becomes the only voter. Does nothing if `node` is down or has applied no command.
     async fn recover_quorum_from(self: &Rc<Self>, node: NodeId) {
         let Some(process) = self.process(node).filter(|it| it.state.now().last > 0) else {
             return;
