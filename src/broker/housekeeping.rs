@@ -13,7 +13,7 @@ use ottla_telemetry::holdings::Kind;
 
 use super::Broker;
 
-/// The number of partitions that `repeat_chore` visits before it yields to the thread's other tasks.
+/// The number of partitions that `run_periodically` visits before it yields to the thread's other tasks.
 const PARTITIONS_PER_YIELD: usize = 16;
 
 /// The maximum delay from startup to the first retention check, as in Kafka. A node that restarts often thus still deletes old data.
@@ -32,13 +32,13 @@ pub(super) async fn run(broker: &Arc<Broker>) {
     let first_retention = retention_interval.min(FIRST_RETENTION_DELAY_MAX);
     let expiration_interval = storage.producer_id_expiration_check_interval;
     tokio::join!(
-        repeat_chore(
+        run_periodically(
             broker,
             (isr_check_interval, isr_check_interval),
             Chore::CheckIsr
         ),
-        repeat_chore(broker, (first_retention, retention_interval), Chore::Retain),
-        repeat_chore(
+        run_periodically(broker, (first_retention, retention_interval), Chore::Retain),
+        run_periodically(
             broker,
             (expiration_interval, expiration_interval),
             Chore::ExpireProducers
@@ -62,7 +62,7 @@ async fn expire_sessions_and_client_metrics(broker: &Arc<Broker>) {
     }
 }
 
-async fn repeat_chore(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {
+async fn run_periodically(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {
     let mut wait = first;
     loop {
         tokio::time::sleep(wait.max(Duration::from_millis(1))).await;

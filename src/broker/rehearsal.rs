@@ -87,9 +87,9 @@ fn passed_dry_run(code: ErrorCode) -> bool {
 /// Forwards the items that passed the local dry run, and merges the controller's results into `rehearsed`, the dry run's response.
 /// This applies to the five APIs below, which authorize each item separately. For other APIs, `rehearsed` is returned unchanged.
 async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
-    macro_rules! narrow {
+    macro_rules! forward {
         ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {
-            narrow!($request, $results, |$it| [$key], |request, passed| request
+            forward!($request, $results, |$it| [$key], |request, passed| request
                 .$items
                 .retain(|$it| passed.contains(&$key)) $(, $redact)?)
         };
@@ -132,21 +132,21 @@ async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -
     }
     let key = |kind: i8, name: &dyn ToString| (kind, name.to_string());
     Some(match cx.api {
-        ApiKey::CreateTopics => narrow!(
+        ApiKey::CreateTopics => forward!(
             CreateTopicsRequest.topics,
             topics,
             |it| key(0, &it.name),
             redact
         ),
-        ApiKey::CreatePartitions => narrow!(CreatePartitionsRequest.topics, results, |it| key(
+        ApiKey::CreatePartitions => forward!(CreatePartitionsRequest.topics, results, |it| key(
             0, &it.name
         )),
-        ApiKey::AlterConfigs => narrow!(AlterConfigsRequest.resources, responses, |it| key(
+        ApiKey::AlterConfigs => forward!(AlterConfigsRequest.resources, responses, |it| key(
             it.resource_type,
             &it.resource_name
         )),
         ApiKey::IncrementalAlterConfigs => {
-            narrow!(IncrementalAlterConfigsRequest.resources, responses, |it| {
+            forward!(IncrementalAlterConfigsRequest.resources, responses, |it| {
                 key(it.resource_type, &it.resource_name)
             })
         }
@@ -159,7 +159,7 @@ async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -
                 ];
                 keys.into_iter().flatten().collect::<Vec<_>>()
             };
-            narrow!(
+            forward!(
                 DeleteTopicsRequest,
                 responses,
                 |it| keys(it.name.as_deref(), it.topic_id),

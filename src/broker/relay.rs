@@ -43,7 +43,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
         }
         let dispatcher = Dispatcher::new(own, core, connection);
         let reply = if is_metered {
-            metered_produce(&dispatcher, call.frame).await
+            produce_and_record_time(&dispatcher, call.frame).await
         } else {
             dispatcher.start(call.frame.into()).settled().await
         };
@@ -61,7 +61,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
 }
 
 /// Handles a relayed produce request, and records the handling time for the request metrics and the `request_percentage` quota.
-async fn metered_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
+async fn produce_and_record_time(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     let began = clock::uptime();
     let mut local = Duration::ZERO;
     let mut handling = pin!(async { dispatcher.start(frame.into()).settled().await });

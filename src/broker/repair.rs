@@ -110,7 +110,7 @@ impl Broker {
     /// The offset ranges in which this replica's missing records count as lost. Normally the repair task has found these ranges.
     /// If the partition has no other replica and is not mirrored, the result covers every offset not yet uploaded to the object store.
     fn lost_ranges(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
-        if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
+        if replicas_to_ask(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
             && !self.has_mirror_source(key)
         {
             let uploaded = self
@@ -125,7 +125,7 @@ impl Broker {
 
 /// The brokers to ask for a partition's missing records, in order: the leader, the in-sync followers, then the other replicas.
 /// The list excludes `me`. Returns `None` if `me` has no replica of the partition.
-fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<BrokerId>> {
+fn replicas_to_ask(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<BrokerId>> {
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
     let mut others = partition.replicas.clone();
     others.remove(others.iter().position(|id| *id == me)?);

@@ -47,9 +47,9 @@ const TOPIC_ID_FIELD_SINCE: i16 = 10;
 const TOPIC_ID_LOOKUP_SINCE: i16 = 12;
 
 /// If the cluster has more topics than this, the response for all topics is not built on a data core (a thread that serves connections).
-const ON_CORE_TOPICS_MAX: usize = 200;
+const INLINE_TOPICS_MAX: usize = 200;
 /// A response with more partitions than this is not built on a data core, where it would delay other connections.
-const ON_CORE_PARTITIONS_MAX: usize = 2000;
+const INLINE_PARTITIONS_MAX: usize = 2000;
 /// The maximum number of cached responses. Clients need different responses if, for example, they use different API versions.
 const CACHED_RESPONSES_MAX: usize = 16;
 
@@ -116,18 +116,18 @@ pub(crate) fn all_topics_cache_slot(cx: &Context, body: &Body) -> Option<CachedR
 pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
     let image = cx.broker.metadata.load();
     let topics = image.topics();
-    let has_many_partitions = topics.partition_count() > ON_CORE_PARTITIONS_MAX;
-    if !has_many_partitions && topics.iter().nth(ON_CORE_TOPICS_MAX).is_none() {
+    let has_many_partitions = topics.partition_count() > INLINE_PARTITIONS_MAX;
+    if !has_many_partitions && topics.iter().nth(INLINE_TOPICS_MAX).is_none() {
         return false;
     }
     match all_topics_cache_slot(cx, body) {
         Some(made) => !made.initialized(),
-        None => has_many_partitions && named_partition_count(cx, body) > ON_CORE_PARTITIONS_MAX,
+        None => has_many_partitions && requested_partition_count(cx, body) > INLINE_PARTITIONS_MAX,
     }
 }
 
 /// The total number of partitions in the topics that the request names.
-fn named_partition_count(cx: &Context, body: &Body) -> usize {
+fn requested_partition_count(cx: &Context, body: &Body) -> usize {
     let image = cx.broker.metadata.load();
     let request = MetadataRequest::decode(&mut body.reader(), cx.version);
     let named = request.ok().and_then(|it| it.topics).unwrap_or_default();

@@ -75,7 +75,7 @@ pub(crate) fn wait_for_cordon_change(
     }
 }
 
-fn check_cordon(cx: &Context, change: &ResourceChanges) -> Result<(), String> {
+fn check_cordoned_dirs(cx: &Context, change: &ResourceChanges) -> Result<(), String> {
     let named = change
         .values
         .iter()
@@ -100,7 +100,7 @@ fn check_cordon(cx: &Context, change: &ResourceChanges) -> Result<(), String> {
 }
 
 async fn check_paths(cx: &Context, change: &ResourceChanges) -> Result<(), String> {
-    check_cordon(cx, change)?;
+    check_cordoned_dirs(cx, change)?;
     let replaces_all = cx.api == ApiKey::AlterConfigs;
     let names_stores = change
         .values
@@ -189,7 +189,7 @@ fn decode_changes(cx: &Context, body: &Body) -> Option<Vec<ResourceChanges>> {
 }
 
 /// Builds an error response for `AlterConfigs` or `IncrementalAlterConfigs`, whose response types have the same fields.
-macro_rules! refuse {
+macro_rules! error_reply {
     ($module:ident :: $response:ident, $cx:ident, $changes:ident, $code:ident, $reason:ident) => {{
         let responses = $changes
             .iter()
@@ -214,7 +214,7 @@ fn respond_with_error(
     reason: &str,
 ) -> Reply {
     if cx.api == ApiKey::AlterConfigs {
-        refuse!(
+        error_reply!(
             alter_configs::AlterConfigsResponse,
             cx,
             changes,
@@ -222,7 +222,7 @@ fn respond_with_error(
             reason
         )
     } else {
-        refuse!(
+        error_reply!(
             incremental_alter_configs::IncrementalAlterConfigsResponse,
             cx,
             changes,

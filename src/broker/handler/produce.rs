@@ -106,7 +106,7 @@ struct Part {
 
 impl Plan {
     /// Sets the error `code` on every batch that has no error yet, so that nothing is appended.
-    fn refused(mut self, code: ErrorCode) -> Self {
+    fn reject_all(mut self, code: ErrorCode) -> Self {
         for part in self.parts.iter_mut().filter(|part| part.target.is_ok()) {
             part.target = Err(code);
         }
@@ -160,7 +160,7 @@ pub(crate) fn refuse_all<'r>(
     request: &'r ProduceRequest<'_>,
     code: ErrorCode,
 ) -> ProduceResponse<'r> {
-    let refused = |index| refused(index, code);
+    let refused = |index| partition_error(index, code);
     let topics = request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: Cow::Borrowed(&topic.name),
         topic_id: topic.topic_id,
@@ -176,7 +176,7 @@ pub(crate) fn refuse_all<'r>(
     }
 }
 
-fn refused(index: i32, error_code: ErrorCode) -> PartitionProduceResponse<'static> {
+fn partition_error(index: i32, error_code: ErrorCode) -> PartitionProduceResponse<'static> {
     let base_offset = -1;
     PartitionProduceResponse {
         index,
@@ -261,7 +261,7 @@ fn decode_plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         match request.transactional_id.as_deref().filter(may_write) {
             Some(id) => match transaction::identify_producer(cx, id, &transactional) {
                 Ok(claim) => plan.claim = claim,
-                Err(code) => plan = plan.refused(code),
+                Err(code) => plan = plan.reject_all(code),
             },
             None => {
                 for part in &mut plan.parts {
@@ -351,7 +351,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
 /// Submits each valid batch to its partition.
 fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     if cx.broker.contact.is_outdated() {
-        plan = plan.refused(ErrorCode::NotLeaderOrFollower);
+        plan = plan.reject_all(ErrorCode::NotLeaderOrFollower);
     }
     let wait = Wait::of_client(plan.parts.len(), charged_client(&cx));
     let image = cx.broker.metadata.load();
@@ -409,11 +409,11 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
         }
     }
     if left.is_empty() {
-        return answer_when_decided(cx, plan, wait);
+        return respond_when_complete(cx, plan, wait);
     }
     Reply::held(async move {
         submit_deferred(left, plan.deadline).await;
-        answer_when_decided(cx, plan, wait)
+        respond_when_complete(cx, plan, wait)
     })
 }
 
@@ -457,7 +457,7 @@ async fn submit_deferred(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMi
 }
 
 /// Responds once every batch has a result, or at the deadline. The wait does not hold up the connection's later requests.
-fn answer_when_decided(cx: Context, plan: Plan, wait: Arc<Wait>) -> Reply {
+fn respond_when_complete(cx: Context, plan: Plan, wait: Arc<Wait>) -> Reply {
     if wait.is_decided() {
         return build_reply(&cx, &plan, &wait);
     }
@@ -505,14 +505,14 @@ fn build_reply(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
             (Err(code @ ErrorCode::PolicyViolation), _) if image.read_only().is_some() => {
                 PartitionProduceResponse {
                     error_message: image.read_only().map(|it| it.to_string().into()),
-                    ..refused(part.partition, *code)
+                    ..partition_error(part.partition, *code)
                 }
             }
             (Err(code), _) => plan
                 .schema_refusals
                 .get(&index)
                 .cloned()
-                .unwrap_or_else(|| refused(part.partition, *code)),
+                .unwrap_or_else(|| partition_error(part.partition, *code)),
             (Ok(replica), outcome) => match outcome_or_timeout(outcome) {
                 Ok(done) => {
                     let (key, remote) = (replica.key(), image.remote());
@@ -583,7 +583,7 @@ fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceRes
     PartitionProduceResponse {
         record_errors,
         error_message: Some(Cow::Owned(error.to_string())),
-        ..refused(index, error_code)
+        ..partition_error(index, error_code)
     }
 }
 

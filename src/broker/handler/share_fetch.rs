@@ -196,7 +196,7 @@ async fn acquire_and_answer(cx: Context, begun: StartedFetch, limits: Limits) ->
     );
     for (key @ (topic_id, index), mut data) in partitions {
         let (leader_id, leader_epoch) =
-            leaders.hint(&cx, key, &[data.error_code, data.acknowledge_error_code]);
+            leaders.leader_hint(&cx, key, &[data.error_code, data.acknowledge_error_code]);
         data.partition_index = index;
         data.current_leader = LeaderIdAndEpoch {
             leader_id,

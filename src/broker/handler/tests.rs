@@ -213,7 +213,7 @@ impl World {
 }
 
 /// Calls a handler and returns its response, after checking that the response can be encoded in the request's version.
-macro_rules! answered {
+macro_rules! call_api {
     ($world:expr, $api:ident, $version:expr, $handle:path, $request:expr) => {{
         let cx = $world.context(ottla_wire::api::ApiKey::$api, $version);
         let response = $handle(&cx, $request).await;
@@ -226,7 +226,7 @@ macro_rules! answered {
         response
     }};
 }
-use answered;
+use call_api;
 
 #[test]
 fn a_client_that_expects_another_node_must_rebootstrap() {
@@ -245,7 +245,7 @@ fn a_client_that_expects_another_node_must_rebootstrap() {
             (request(Some(CLUSTER_ID), 2), ErrorCode::RebootstrapRequired),
             (request(Some("another"), 1), ErrorCode::RebootstrapRequired),
         ] {
-            let response = answered!(world, ApiVersions, 5, api_versions::handle, given);
+            let response = call_api!(world, ApiVersions, 5, api_versions::handle, given);
             assert_eq!(response.error_code, code);
             if code == ErrorCode::None {
                 let level = response.finalized_features[0].max_version_level;
@@ -269,7 +269,7 @@ fn producer_ids_are_unique_across_blocks() {
                 transactional_id: None,
                 ..InitProducerIdRequest::default()
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 InitProducerId,
                 version,
@@ -298,7 +298,7 @@ fn producer_ids_are_unique_across_blocks() {
             (named(7, -1), ErrorCode::InvalidRequest),
             (named(-1, 7), ErrorCode::InvalidRequest),
         ] {
-            let response = answered!(world, InitProducerId, 4, init_producer_id::handle, request);
+            let response = call_api!(world, InitProducerId, 4, init_producer_id::handle, request);
             assert_eq!((response.error_code, response.producer_id), (code, -1));
         }
     });
@@ -311,7 +311,7 @@ fn advertised_minimum_api_versions_match_kafka() {
     use ottla_wire::messages::api_versions::ApiVersionsRequest;
     with_world(&[], |world| async move {
         let request = ApiVersionsRequest::default();
-        let response = answered!(world, ApiVersions, 0, api_versions::handle, request);
+        let response = call_api!(world, ApiVersions, 0, api_versions::handle, request);
         let lowest = |api: ApiKey| {
             let mut rows = response.api_keys.iter();
             let row = rows.find(|row| row.api_key == api.code());

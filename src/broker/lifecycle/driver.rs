@@ -175,7 +175,7 @@ impl Driver {
                 DriverInput::End(end) => return (self.on_end)(end),
             };
             if let Event::Registered(epoch) = event {
-                self.on_registered(epoch);
+                self.record_registration(epoch);
             }
         }
     }
@@ -256,7 +256,7 @@ impl Driver {
     fn on_directory_failure(&self) -> DriverInput {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
-            return fatal(
+            return fatal_exit(
                 "every data directory has failed; the earlier log lines give the causes. Repair or \
                  replace the disks, and restart the node"
                     .to_owned(),
@@ -266,7 +266,7 @@ impl Driver {
         let of_quorum = directories.iter().find(of_quorum);
         let failure = of_quorum.and_then(|dir| dir.failure());
         if failure.is_some_and(|failure| failure.source.kind() == ErrorKind::TimedOut) {
-            return fatal(
+            return fatal_exit(
                 "the data directory that holds the quorum's log hangs: check the disk and the kernel's log, and restart the node"
                     .to_owned(),
             );
@@ -274,7 +274,7 @@ impl Driver {
         DriverInput::Event(Event::Urgent)
     }
 
-    fn on_registered(&mut self, epoch: BrokerEpoch) {
+    fn record_registration(&mut self, epoch: BrokerEpoch) {
         let before = self.broker.registration.send_replace(Some(epoch));
         if before != Some(epoch) {
             tracing::info!(%epoch, "registered with the controller");
@@ -372,7 +372,7 @@ async fn register(
         Err(Unanswered::NoController) if is_decommissioned(&broker) => {
             return DriverInput::End(End::Decommissioned);
         }
-        Err(error) => return on_unanswered(error, "register"),
+        Err(error) => return handle_unanswered_call(error, "register"),
     };
     let version = BrokerRegistrationRequest::API.served().max;
     let response = BrokerRegistrationResponse::decode(&mut Reader::new(&body), version);
@@ -391,7 +391,7 @@ async fn register(
             | ErrorCode::InvalidRegistration
             | ErrorCode::UnsupportedVersion),
             _,
-        ) => fatal(format!(
+        ) => fatal_exit(format!(
             "the controller rejected this broker's registration: {}",
             code.message()
         )),
@@ -424,7 +424,7 @@ async fn send_heartbeat(
     let is_waking = broker.contact.is_waking(sent);
     let answered = match channel.ask(&request, CONTROLLER_CALL_TIMEOUT).await {
         Ok(answered) => answered,
-        Err(error) => return on_unanswered(error, "heartbeat"),
+        Err(error) => return handle_unanswered_call(error, "heartbeat"),
     };
     let version = BrokerHeartbeatRequest::API.served().max;
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
@@ -478,13 +478,13 @@ fn confirms_unfenced(response: &BrokerHeartbeatResponse) -> bool {
     response.error_code == ErrorCode::None && !response.is_fenced
 }
 
-const fn fatal(reason: String) -> DriverInput {
+const fn fatal_exit(reason: String) -> DriverInput {
     DriverInput::End(End::Fatal(reason))
 }
 
-fn on_unanswered(error: Unanswered, what: &str) -> DriverInput {
+fn handle_unanswered_call(error: Unanswered, what: &str) -> DriverInput {
     if error == Unanswered::Diverged {
-        return fatal(error.to_string());
+        return fatal_exit(error.to_string());
     }
     tracing::info!(what, %error, "the controller did not answer, so this broker will retry; if this continues, see `ottla quorum status`");
     DriverInput::Event(Event::Failed)

@@ -76,7 +76,7 @@ impl Parsers {
 impl Queue {
     /// Runs `work` on this queue's threads. Returns the remaining work if its next step is too large for this queue.
     async fn run(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
-        let _place = self.reserve_place()?;
+        let _place = self.reserve_slot()?;
         loop {
             match self.schedule_time_slice(work).await {
                 SliceOutcome::Done => return Ok(None),
@@ -86,7 +86,7 @@ impl Queue {
         }
     }
 
-    fn reserve_place(&self) -> Result<SemaphorePermit<'_>, Refusal> {
+    fn reserve_slot(&self) -> Result<SemaphorePermit<'_>, Refusal> {
         self.places.try_acquire().map_err(|_| {
             Code::Unavailable.because(
                 "Too many calls are waiting for the registry to parse or compare their schemas: try again.",
@@ -157,7 +157,7 @@ mod tests {
             }));
         }
         let _taken: Vec<_> = (1..LARGE_POOL_CALLS_MAX)
-            .map(|_| parsers.large.reserve_place().unwrap())
+            .map(|_| parsers.large.reserve_slot().unwrap())
             .collect();
         let mut last = pin!(parsers.finish(parsing_work(SMALL_SCHEMA_BYTES_MAX)));
         let is_full = async {

@@ -39,9 +39,9 @@ const PROTECTION_MAX: Duration = Duration::from_mins(2);
 const CHUNK_IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// How many chunks are read ahead while a reader is in its first chunk.
-const READ_AHEAD_FIRST: usize = 2;
+const INITIAL_READ_AHEAD_CHUNKS: usize = 2;
 /// How many chunks are read ahead once a reader has continued from one chunk into the next.
-const READ_AHEAD_LATER: usize = 10;
+const SEQUENTIAL_READ_AHEAD_CHUNKS: usize = 10;
 
 /// A position in tiered storage: the partition, the `RemoteLog::lineage` of its remote log, and an offset.
 /// The cache stores each chunk under the position of the chunk's end offset.
@@ -145,9 +145,9 @@ impl Cache {
         let ahead = match before {
             Some(before) => {
                 before.usage = ChunkUsage::Passed;
-                READ_AHEAD_LATER
+                SEQUENTIAL_READ_AHEAD_CHUNKS
             }
-            None if reads_on => READ_AHEAD_FIRST,
+            None if reads_on => INITIAL_READ_AHEAD_CHUNKS,
             None => 0,
         };
         let mut later = self

@@ -11,7 +11,7 @@ use ottla_storage::Offset;
 
 use super::lending::{self, RANGE_RESPONSE_BYTES_MAX};
 use super::search::{Answer, Search, Step};
-use super::{donors, ranges};
+use super::{ranges, replicas_to_ask};
 use crate::Broker;
 
 /// The maximum number of times that the requested response size is halved.
@@ -26,7 +26,7 @@ pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bo
     if replica.condition().is_none() {
         replica.ask_open();
     }
-    let Some(donors) = donors(&broker.metadata.load(), replica.key(), broker.id) else {
+    let Some(donors) = replicas_to_ask(&broker.metadata.load(), replica.key(), broker.id) else {
         return false;
     };
     let mut attempt = Attempt {

@@ -13,7 +13,7 @@ use ottla_storage::Offset;
 use ottla_wire::error_code::ErrorCode;
 
 use super::search::{Answer, Search, Step};
-use super::{donors, lending, ranges};
+use super::{lending, ranges, replicas_to_ask};
 use crate::Broker;
 
 /// Why an operator's request to skip lost offsets was rejected.
@@ -111,7 +111,7 @@ async fn confirm_lost(
     force: bool,
 ) -> Result<(), SkipError> {
     let key = replica.key();
-    let donors = donors(&broker.metadata.load(), key, broker.id).ok_or(SkipError::Busy)?;
+    let donors = replicas_to_ask(&broker.metadata.load(), key, broker.id).ok_or(SkipError::Busy)?;
     let mut search = Search::new(hole.offsets, donors);
     let mut reasons = BTreeMap::new();
     while let Some(step) = search.step() {

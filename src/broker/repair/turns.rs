@@ -90,7 +90,7 @@ pub(super) mod tests {
         partition: PartitionIndex::ZERO,
     };
 
-    fn with_hole(start: u32) -> BTreeMap<ReplicaKey, Vec<Range<Offset>>> {
+    fn replica_with_hole(start: u32) -> BTreeMap<ReplicaKey, Vec<Range<Offset>>> {
         BTreeMap::from([(KEY, offsets(&[(start, 20)]))])
     }
 
@@ -99,7 +99,7 @@ pub(super) mod tests {
         let (mut turns, mut now, mut pauses) =
             (RepairSchedule::default(), MonoMillis::ZERO, Vec::new());
         for failures in 0..8 {
-            turns.set_damaged(with_hole(10));
+            turns.set_damaged(replica_with_hole(10));
             assert_eq!(turns.take_due(now), Some((KEY, failures)));
             turns.finish_attempt(KEY, false, now);
             assert_eq!(turns.take_due(now), None);
@@ -108,16 +108,16 @@ pub(super) mod tests {
             now = due;
         }
         assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
-        turns.set_damaged(with_hole(15));
+        turns.set_damaged(replica_with_hole(15));
         assert_eq!(turns.take_due(MonoMillis::ZERO), Some((KEY, 0)));
     }
 
     #[test]
     fn repair_attempts_never_overlap_and_stop_once_the_replica_is_repaired() {
         let mut turns = RepairSchedule::default();
-        turns.set_damaged(with_hole(10));
+        turns.set_damaged(replica_with_hole(10));
         assert!(turns.take_due(MonoMillis::ZERO).is_some());
-        turns.set_damaged(with_hole(15));
+        turns.set_damaged(replica_with_hole(15));
         assert_eq!(turns.next_due(), None);
         turns.set_damaged(BTreeMap::new());
         turns.finish_attempt(KEY, true, MonoMillis::ZERO);

@@ -15,7 +15,7 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 
 use super::checks::Checks;
-use super::{Plan, refused};
+use super::{Plan, partition_error};
 use crate::context::{Context, Unsent};
 use crate::registry::admission;
 use crate::workers::CORE_WORK;
@@ -66,7 +66,12 @@ pub(super) fn is_required(cx: &Context, plan: &Plan) -> bool {
 
 /// Returns the values that order a batch among its producer's batches: producer id, producer epoch, leader epoch and base sequence.
 /// Returns `None` if the batch is malformed or not idempotent, or if the partition is unknown.
-fn batch_order(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Option<Unsent> {
+fn position_in_producer_sequence(
+    cx: &Context,
+    topic: &str,
+    partition: i32,
+    batch: &[u8],
+) -> Option<Unsent> {
     let header = *BatchView::parse(batch).ok()?.header();
     let image = cx.broker.metadata.load();
     let partition = image
@@ -96,7 +101,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
         };
         let (key, place) = (
             replica.key(),
-            batch_order(cx, &topic.name, part.partition, &batch.bytes),
+            position_in_producer_sequence(cx, &topic.name, part.partition, &batch.bytes),
         );
         let earlier = first_unchecked
             .borrow_mut()
@@ -145,7 +150,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
         let response = PartitionProduceResponse {
             record_errors: record_error.into_iter().collect(),
             error_message: Some(message.into()),
-            ..refused(part.partition, code)
+            ..partition_error(part.partition, code)
         };
         plan.schema_refusals.insert(batch.part, response);
     }

@@ -34,7 +34,7 @@ fn value_and_source<'a>(result: &'a DescribeConfigsResult<'_>, key: &str) -> Opt
     Some((config.value.as_deref()?, config.config_source))
 }
 
-fn change<'a>(
+fn config_change<'a>(
     kind: i8,
     name: &'a str,
     key: &'a str,
@@ -57,15 +57,15 @@ fn values_are_described_with_their_source() {
     with_world(&[("log.retention.hours", "2")], |world| async move {
         world.create("t", 1).await;
         let resources = vec![
-            change(2, "t", "segment.bytes", 0, "1MiB"),
-            change(4, "", "message.max.bytes", 0, "2MiB"),
-            change(4, "1", "log.index.interval.bytes", 0, "8192"),
+            config_change(2, "t", "segment.bytes", 0, "1MiB"),
+            config_change(4, "", "message.max.bytes", 0, "2MiB"),
+            config_change(4, "1", "log.index.interval.bytes", 0, "8192"),
         ];
         let request = IncrementalAlterConfigsRequest {
             resources,
             validate_only: false,
         };
-        let response = answered!(
+        let response = call_api!(
             world,
             IncrementalAlterConfigs,
             1,
@@ -84,7 +84,7 @@ fn values_are_described_with_their_source() {
                 config_resource(4, "1"),
                 config_resource(4, ""),
             ]);
-            let response = answered!(
+            let response = call_api!(
                 world,
                 DescribeConfigs,
                 version,
@@ -138,7 +138,7 @@ fn keys_synonyms_and_documentation_are_described_only_if_requested() {
             include_synonyms: false,
             include_documentation: true,
         };
-        let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
+        let response = call_api!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [only] = response.results[0].configs.as_slice() else {
             panic!()
         };
@@ -164,7 +164,7 @@ fn each_invalid_resource_gets_its_own_error_code() {
             (config_resource(99, "1"), ErrorCode::InvalidRequest),
         ];
         let (resources, codes): (Vec<_>, Vec<_>) = table.into_iter().unzip();
-        let response = answered!(
+        let response = call_api!(
             world,
             DescribeConfigs,
             4,
@@ -186,28 +186,31 @@ fn invalid_config_changes_fail_and_valid_ones_are_applied() {
         world.create("t", 1).await;
         let table = [
             (
-                change(2, "t", "retention.ms", 9, "1"),
+                config_change(2, "t", "retention.ms", 9, "1"),
                 ErrorCode::InvalidRequest,
             ),
             (
-                change(2, "x", "retention.ms", 0, "1"),
+                config_change(2, "x", "retention.ms", 0, "1"),
                 ErrorCode::UnknownTopicOrPartition,
             ),
             (
-                change(4, "7", "message.max.bytes", 0, "1"),
+                config_change(4, "7", "message.max.bytes", 0, "1"),
                 ErrorCode::BrokerIdNotRegistered,
             ),
             (
-                change(4, "1", "num.partitions", 0, "1"),
+                config_change(4, "1", "num.partitions", 0, "1"),
                 ErrorCode::InvalidRequest,
             ),
             (
-                change(4, "", "num.partition", 0, "1"),
+                config_change(4, "", "num.partition", 0, "1"),
                 ErrorCode::InvalidConfig,
             ),
-            (change(16, "m", "k", 0, "1"), ErrorCode::InvalidRequest),
             (
-                change(2, "t", "cleanup.policy", 2, "compact"),
+                config_change(16, "m", "k", 0, "1"),
+                ErrorCode::InvalidRequest,
+            ),
+            (
+                config_change(2, "t", "cleanup.policy", 2, "compact"),
                 ErrorCode::None,
             ),
         ];
@@ -217,7 +220,7 @@ fn invalid_config_changes_fail_and_valid_ones_are_applied() {
                 resources: resources.clone(),
                 validate_only: false,
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 IncrementalAlterConfigs,
                 version,
@@ -265,7 +268,7 @@ fn legacy_alter_configs_replaces_all_overrides() {
                     validate_only: false,
                 };
                 let response =
-                    answered!(world, AlterConfigs, version, alter_configs::handle, request);
+                    call_api!(world, AlterConfigs, version, alter_configs::handle, request);
                 assert_eq!(response.responses[0].error_code, ErrorCode::None);
             }
             let image = world.broker.metadata.image();
@@ -283,10 +286,16 @@ fn legacy_alter_configs_replaces_all_overrides() {
 fn a_group_with_config_overrides_is_described_and_listed() {
     with_world(&[], |world| async move {
         let request = IncrementalAlterConfigsRequest {
-            resources: vec![change(32, "g", "consumer.session.timeout.ms", 0, "50000")],
+            resources: vec![config_change(
+                32,
+                "g",
+                "consumer.session.timeout.ms",
+                0,
+                "50000",
+            )],
             validate_only: false,
         };
-        let altered = answered!(
+        let altered = call_api!(
             world,
             IncrementalAlterConfigs,
             1,
@@ -299,7 +308,7 @@ fn a_group_with_config_overrides_is_described_and_listed() {
             config_resource(32, "h"),
             config_resource(32, ""),
         ]);
-        let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
+        let response = call_api!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [own, other, nameless] = response.results.as_slice() else {
             panic!()
         };
@@ -315,7 +324,7 @@ fn a_group_with_config_overrides_is_described_and_listed() {
             let request = ListConfigResourcesRequest {
                 resource_types: types,
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 ListConfigResources,
                 version,
@@ -335,7 +344,7 @@ fn a_group_with_config_overrides_is_described_and_listed() {
 fn a_broker_serves_only_its_own_loggers_and_validates_changes() {
     with_world(&[], |world| async move {
         let request = describe_request(vec![config_resource(8, "1"), config_resource(8, "2")]);
-        let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
+        let response = call_api!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let [own, other] = response.results.as_slice() else {
             panic!()
         };
@@ -343,14 +352,14 @@ fn a_broker_serves_only_its_own_loggers_and_validates_changes() {
         assert_eq!(other.error_code, ErrorCode::InvalidRequest);
         let request = IncrementalAlterConfigsRequest {
             resources: vec![
-                change(8, "1", "ottla::nothing", 0, "DEBUG"),
-                change(8, "1", "ottla.net", 0, "LOUD"),
-                change(8, "1", "root", 1, ""),
-                change(8, "1", "ottla.net", 0, "debug"),
+                config_change(8, "1", "ottla::nothing", 0, "DEBUG"),
+                config_change(8, "1", "ottla.net", 0, "LOUD"),
+                config_change(8, "1", "root", 1, ""),
+                config_change(8, "1", "ottla.net", 0, "debug"),
             ],
             validate_only: true,
         };
-        let altered = answered!(
+        let altered = call_api!(
             world,
             IncrementalAlterConfigs,
             1,
@@ -384,10 +393,10 @@ fn a_change_without_effect_is_rejected_with_the_reason() {
             ("log.cleaner.dedupe.buffer.size", "1MiB", "more than 1 MiB"),
         ] {
             let request = IncrementalAlterConfigsRequest {
-                resources: vec![change(4, "1", key, 0, new)],
+                resources: vec![config_change(4, "1", key, 0, new)],
                 validate_only: false,
             };
-            let altered = answered!(
+            let altered = call_api!(
                 world,
                 IncrementalAlterConfigs,
                 1,
@@ -401,7 +410,7 @@ fn a_change_without_effect_is_rejected_with_the_reason() {
             );
         }
         let request = describe_request(vec![config_resource(4, "1")]);
-        let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
+        let response = call_api!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let read_only = |name: &str| {
             let mut all = response.results[0].configs.iter();
             all.find(|config| config.name == name).unwrap().read_only
@@ -418,10 +427,10 @@ fn a_dynamic_setting_reaches_the_running_node() {
         let mut live = world.broker.live.subscribe();
         live.mark_unchanged();
         let request = IncrementalAlterConfigsRequest {
-            resources: vec![change(4, "1", "max.connections.per.ip", 0, "1")],
+            resources: vec![config_change(4, "1", "max.connections.per.ip", 0, "1")],
             validate_only: false,
         };
-        let altered = answered!(
+        let altered = call_api!(
             world,
             IncrementalAlterConfigs,
             1,
@@ -439,7 +448,7 @@ fn unregister_broker_removes_the_registration() {
     with_world(&[], |world| async move {
         for (broker_id, code) in [(9, ErrorCode::BrokerIdNotRegistered), (1, ErrorCode::None)] {
             let request = UnregisterBrokerRequest { broker_id };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 UnregisterBroker,
                 0,
@@ -483,7 +492,7 @@ fn the_feature_level_is_reported_and_changed() {
                 (99, 1, ErrorCode::InvalidUpdateVersion),
             ] {
                 let request = change(version, level, kind);
-                let response = answered!(
+                let response = call_api!(
                     world,
                     UpdateFeatures,
                     version,
@@ -503,17 +512,17 @@ fn the_feature_level_is_reported_and_changed() {
 fn an_ignored_dynamic_key_is_stored_and_described_as_unused() {
     with_world(&[], |world| async move {
         let unused = ["num.io.threads", "num.replica.fetchers"];
-        let mut both = change(4, "1", "log.retention.ms", 0, "1000");
+        let mut both = config_change(4, "1", "log.retention.ms", 0, "1000");
         both.configs.extend(
             unused
                 .iter()
-                .flat_map(|key| change(4, "1", key, 0, "10").configs),
+                .flat_map(|key| config_change(4, "1", key, 0, "10").configs),
         );
         let request = IncrementalAlterConfigsRequest {
             resources: vec![both],
             validate_only: false,
         };
-        let altered = answered!(
+        let altered = call_api!(
             world,
             IncrementalAlterConfigs,
             1,
@@ -525,7 +534,7 @@ fn an_ignored_dynamic_key_is_stored_and_described_as_unused() {
             include_documentation: true,
             ..describe_request(vec![config_resource(4, "1")])
         };
-        let response = answered!(world, DescribeConfigs, 4, describe_configs::handle, request);
+        let response = call_api!(world, DescribeConfigs, 4, describe_configs::handle, request);
         let broker = &response.results[0];
         assert_eq!(
             value_and_source(broker, "log.retention.ms"),

@@ -144,7 +144,7 @@ async fn await_outcome(mut reply: Reply) -> RequestOutcome {
 }
 
 /// Decodes a response, and asserts that no bytes are left over.
-fn decoded<R: Request>(bytes: &Bytes, version: i16) -> R::Response<'_> {
+fn decode_response<R: Request>(bytes: &Bytes, version: i16) -> R::Response<'_> {
     let mut reader = Reader::new(&bytes[4..]);
     assert_eq!(decode_response_header(&mut reader, R::API, version), Ok(9));
     let response = R::decode_response(&mut reader, version).unwrap();

@@ -35,7 +35,7 @@ fn pages_of_any_size_show_every_partition_once() {
                         response_partition_limit: limit,
                         cursor: cursor.take(),
                     };
-                    let response = answered!(
+                    let response = call_api!(
                         world,
                         DescribeTopicPartitions,
                         0,
@@ -87,7 +87,7 @@ fn a_cursor_outside_the_requested_partitions_is_rejected() {
                 cursor,
                 ..DescribeTopicPartitionsRequest::default()
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 DescribeTopicPartitions,
                 0,
@@ -105,7 +105,7 @@ fn eligible_leaders_are_shown() {
         world.create("a", 1).await;
         world.set_own_state(BrokerState::Fenced).await;
         let request = DescribeTopicPartitionsRequest::default();
-        let response = answered!(
+        let response = call_api!(
             world,
             DescribeTopicPartitions,
             0,
@@ -127,7 +127,7 @@ fn describe_cluster_lists_brokers_and_rejects_other_endpoint_types() {
     with_world(&[], |world| async move {
         for version in 0..=2 {
             let request = DescribeClusterRequest::default();
-            let response = answered!(
+            let response = call_api!(
                 world,
                 DescribeCluster,
                 version,
@@ -148,7 +148,7 @@ fn describe_cluster_lists_brokers_and_rejects_other_endpoint_types() {
                 endpoint_type,
                 ..DescribeClusterRequest::default()
             };
-            let response = answered!(world, DescribeCluster, 1, describe_cluster::handle, request);
+            let response = call_api!(world, DescribeCluster, 1, describe_cluster::handle, request);
             assert_eq!(response.error_code, code);
         }
         world.set_own_state(BrokerState::Fenced).await;
@@ -157,7 +157,7 @@ fn describe_cluster_lists_brokers_and_rejects_other_endpoint_types() {
                 include_fenced_brokers,
                 ..DescribeClusterRequest::default()
             };
-            let response = answered!(world, DescribeCluster, 2, describe_cluster::handle, request);
+            let response = call_api!(world, DescribeCluster, 2, describe_cluster::handle, request);
             assert_eq!(response.brokers.len(), count);
         }
     });
@@ -174,7 +174,7 @@ fn the_quorum_is_described_as_the_metadata_partition() {
         };
         for version in 0..=2 {
             let asked = request("__cluster_metadata", 0);
-            let response = answered!(
+            let response = call_api!(
                 world,
                 DescribeQuorum,
                 version,
@@ -189,7 +189,7 @@ fn the_quorum_is_described_as_the_metadata_partition() {
             assert_eq!((&*listener.host, listener.port), ("::1", 9093));
         }
         for asked in [request("t", 0), request("__cluster_metadata", 1)] {
-            let response = answered!(world, DescribeQuorum, 2, describe_quorum::handle, asked);
+            let response = call_api!(world, DescribeQuorum, 2, describe_quorum::handle, asked);
             let code = response.topics[0].partitions[0].error_code;
             assert_eq!(code, ErrorCode::UnknownTopicOrPartition);
         }

@@ -119,7 +119,7 @@ fn replicas_in_an_unusable_directory_are_shown_as_offline() {
             topics: Some(vec![topic]),
             ..MetadataRequest::default()
         };
-        let shown = answered!(world, Metadata, 13, super::super::metadata::handle, request);
+        let shown = call_api!(world, Metadata, 13, super::super::metadata::handle, request);
         let all = shown.topics[0].partitions.iter();
         let offline = all.filter(|partition| {
             let is_offline = partition.offline_replicas == [1];
@@ -130,7 +130,7 @@ fn replicas_in_an_unusable_directory_are_shown_as_offline() {
         first.give_up(Duration::from_secs(30));
         let handle = describe_log_dirs::handle;
         let request = DescribeLogDirsRequest { topics: None };
-        let dirs = answered!(world, DescribeLogDirs, 5, handle, request).results;
+        let dirs = call_api!(world, DescribeLogDirs, 5, handle, request).results;
         let counts = dirs.iter().map(|dir| {
             let partitions = dir.topics.iter().map(|topic| topic.partitions.len());
             (dir.error_code, partitions.sum::<usize>())
@@ -155,13 +155,13 @@ fn a_moving_replica_is_shown_in_both_directories() {
                 dirs: vec![AlterReplicaLogDir { path, topics }],
             };
             let handle = alter_replica_log_dirs::handle;
-            let answer = answered!(world, AlterReplicaLogDirs, 2, handle, request);
+            let answer = call_api!(world, AlterReplicaLogDirs, 2, handle, request);
             answer.results[0].partitions[0].error_code
         };
         let lies = async || {
             let request = DescribeLogDirsRequest { topics: None };
             let handle = describe_log_dirs::handle;
-            let answer = answered!(world, DescribeLogDirs, 5, handle, request);
+            let answer = call_api!(world, DescribeLogDirs, 5, handle, request);
             let all = answer.results.into_iter().flat_map(|dir| {
                 let partitions = dir.topics.into_iter().flat_map(|topic| topic.partitions);
                 let path = dir.log_dir.to_string();

@@ -16,7 +16,7 @@ fn the_consumer_protocol_is_refused_when_disabled() {
                 member_id: "m".into(),
                 ..ConsumerGroupHeartbeatRequest::default()
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 ConsumerGroupHeartbeat,
                 version,
@@ -28,7 +28,7 @@ fn the_consumer_protocol_is_refused_when_disabled() {
                 group_ids: vec!["g".into(), "h".into()],
                 ..ConsumerGroupDescribeRequest::default()
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 ConsumerGroupDescribe,
                 version,

@@ -31,7 +31,7 @@ fn a_single_broker_lists_itself_and_its_topics() {
         world.create("a", 1).await;
         for version in 0..=13 {
             let all = if version == 0 { Some(vec![]) } else { None };
-            let response = answered!(world, Metadata, version, handle, request(all, true));
+            let response = call_api!(world, Metadata, version, handle, request(all, true));
             let [own] = response.brokers.as_slice() else {
                 panic!()
             };
@@ -56,7 +56,7 @@ fn a_single_broker_lists_itself_and_its_topics() {
         for version in 1..=13 {
             let none = request(Some(vec![]), true);
             assert!(
-                answered!(world, Metadata, version, handle, none)
+                call_api!(world, Metadata, version, handle, none)
                     .topics
                     .is_empty()
             );
@@ -74,7 +74,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
                 topic_by_name("new"),
             ])
         };
-        let response = answered!(world, Metadata, 12, handle, request(topics(), false));
+        let response = call_api!(world, Metadata, 12, handle, request(topics(), false));
         let codes: Vec<_> = response
             .topics
             .iter()
@@ -87,7 +87,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
                 ErrorCode::InvalidTopicException
             ]
         );
-        let response = answered!(world, Metadata, 12, handle, request(topics(), true));
+        let response = call_api!(world, Metadata, 12, handle, request(topics(), true));
         let codes: Vec<_> = response
             .topics
             .iter()
@@ -97,7 +97,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
         assert_eq!(response.topics[0].partitions[0].leader_id, 1);
         // A metadata request does not create internal topics.
         let internal = request(Some(vec![topic_by_name("__consumer_offsets")]), true);
-        let response = answered!(world, Metadata, 12, handle, internal);
+        let response = call_api!(world, Metadata, 12, handle, internal);
         assert_eq!(
             response.topics[0].error_code,
             ErrorCode::UnknownTopicOrPartition
@@ -107,7 +107,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
     with_world(
         &[("auto.create.topics.enable", "false")],
         |world| async move {
-            let response = answered!(
+            let response = call_api!(
                 world,
                 Metadata,
                 4,
@@ -125,7 +125,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
 #[test]
 fn a_failed_auto_creation_returns_its_error_code() {
     with_world(&[("default.replication.factor", "3")], |world| async move {
-        let response = answered!(
+        let response = call_api!(
             world,
             Metadata,
             4,
@@ -151,7 +151,7 @@ fn topics_are_asked_for_by_id_from_version_12() {
         };
         for version in 12..=13 {
             let topics = Some(vec![by_id(id), by_id(Uuid::from_u128(7))]);
-            let response = answered!(world, Metadata, version, handle, request(topics, true));
+            let response = call_api!(world, Metadata, version, handle, request(topics, true));
             assert_eq!(response.topics[0].name.as_deref(), Some("t"));
             let unknown = &response.topics[1];
             assert_eq!(
@@ -169,7 +169,7 @@ fn topics_are_asked_for_by_id_from_version_12() {
                 },
             ] {
                 let topics = request(Some(vec![topic]), true);
-                let response = answered!(world, Metadata, version, handle, topics);
+                let response = call_api!(world, Metadata, version, handle, topics);
                 assert_eq!(response.topics[0].error_code, ErrorCode::InvalidRequest);
             }
         }
@@ -185,7 +185,7 @@ fn authorized_operations_are_included_on_request() {
             include_topic_authorized_operations: true,
             ..request(None, false)
         };
-        let response = answered!(world, Metadata, 8, handle, request);
+        let response = call_api!(world, Metadata, 8, handle, request);
         // One bit is set for each operation that applies to the resource, at the position of Kafka's code for that operation.
         assert_eq!(response.cluster_authorized_operations, 0b1_1111_1010_0000);
         assert_eq!(
@@ -201,7 +201,7 @@ fn a_broker_lists_itself_when_all_brokers_are_fenced() {
     with_world(&[], |world| async move {
         world.set_own_state(BrokerState::Fenced).await;
         for version in 0..=13 {
-            let response = answered!(world, Metadata, version, handle, request(None, false));
+            let response = call_api!(world, Metadata, version, handle, request(None, false));
             let shown: Vec<_> = response
                 .brokers
                 .iter()
@@ -221,7 +221,7 @@ fn fenced_brokers_are_not_advertised_to_clients() {
         world.set_own_state(BrokerState::Fenced).await;
         for version in 0..=13 {
             let topics = Some(vec![topic_by_name("t")]);
-            let response = answered!(world, Metadata, version, handle, request(topics, false));
+            let response = call_api!(world, Metadata, version, handle, request(topics, false));
             let shown: Vec<_> = response
                 .brokers
                 .iter()
@@ -238,7 +238,7 @@ fn fenced_brokers_are_not_advertised_to_clients() {
             endpoint_type: 1,
             ..DescribeClusterRequest::default()
         };
-        let response = answered!(world, DescribeCluster, 2, describe_cluster::handle, request);
+        let response = call_api!(world, DescribeCluster, 2, describe_cluster::handle, request);
         let shown: Vec<_> = response.brokers.iter().map(|b| b.broker_id).collect();
         assert_eq!(shown, [2]);
         let (cx, image) = (

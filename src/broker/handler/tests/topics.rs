@@ -39,7 +39,7 @@ fn create_topics_returns_the_id_and_settings_of_the_new_topic() {
                 value: Some("1h".into()),
             }];
             let request = create_request(vec![topic, creatable_topic("bad name", 1)]);
-            let response = answered!(world, CreateTopics, version, create_topics::handle, request);
+            let response = call_api!(world, CreateTopics, version, create_topics::handle, request);
             let [good, bad] = response.topics.as_slice() else {
                 panic!("{response:?}")
             };
@@ -75,7 +75,7 @@ fn a_duplicate_topic_name_gets_a_single_error() {
             creatable_topic("b", 1),
             creatable_topic("a", 2),
         ]);
-        let response = answered!(world, CreateTopics, 7, create_topics::handle, request);
+        let response = call_api!(world, CreateTopics, 7, create_topics::handle, request);
         let codes: Vec<_> = response
             .topics
             .iter()
@@ -98,7 +98,7 @@ fn topics_are_deleted_by_name_and_from_version_6_by_id() {
             topic_names: vec!["a".into(), "x".into()],
             ..DeleteTopicsRequest::default()
         };
-        let response = answered!(world, DeleteTopics, 1, delete_topics::handle, request);
+        let response = call_api!(world, DeleteTopics, 1, delete_topics::handle, request);
         let codes: Vec<_> = response.responses.iter().map(|r| r.error_code).collect();
         assert_eq!(codes, [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
         let image = world.broker.metadata.image();
@@ -117,7 +117,7 @@ fn topics_are_deleted_by_name_and_from_version_6_by_id() {
             ],
             ..DeleteTopicsRequest::default()
         };
-        let response = answered!(world, DeleteTopics, 6, delete_topics::handle, request);
+        let response = call_api!(world, DeleteTopics, 6, delete_topics::handle, request);
         let answers: Vec<_> = response
             .responses
             .iter()
@@ -149,7 +149,7 @@ fn deletion_can_be_switched_off() {
                 topic_names: vec!["a".into()],
                 ..DeleteTopicsRequest::default()
             };
-            let response = answered!(world, DeleteTopics, version, delete_topics::handle, request);
+            let response = call_api!(world, DeleteTopics, version, delete_topics::handle, request);
             assert_eq!(response.responses[0].error_code, code);
         }
     });
@@ -169,7 +169,7 @@ fn create_partitions_grows_a_topic_and_rejects_invalid_requests() {
                 topics: vec![topic("t", count), topic("x", 2)],
                 ..CreatePartitionsRequest::default()
             };
-            let response = answered!(
+            let response = call_api!(
                 world,
                 CreatePartitions,
                 version,
@@ -201,7 +201,7 @@ fn create_partitions_grows_a_topic_and_rejects_invalid_requests() {
             topics: vec![wrong],
             ..CreatePartitionsRequest::default()
         };
-        let response = answered!(
+        let response = call_api!(
             world,
             CreatePartitions,
             3,
@@ -230,19 +230,19 @@ fn elect_leaders_rejects_unneeded_and_invalid_elections() {
                 ..ElectLeadersRequest::default()
             };
             let asked = request(0, Some(vec![named.clone()]));
-            let response = answered!(world, ElectLeaders, version, elect_leaders::handle, asked);
+            let response = call_api!(world, ElectLeaders, version, elect_leaders::handle, asked);
             assert_eq!(response.error_code, ErrorCode::None);
             let results = &response.replica_election_results[0].partition_result;
             let codes: Vec<_> = results.iter().map(|result| result.error_code).collect();
             let unknown = ErrorCode::UnknownTopicOrPartition;
             assert_eq!(codes, [ErrorCode::ElectionNotNeeded, unknown]);
             let all = request(0, None);
-            let response = answered!(world, ElectLeaders, version, elect_leaders::handle, all);
+            let response = call_api!(world, ElectLeaders, version, elect_leaders::handle, all);
             assert!(response.replica_election_results.is_empty());
             if version > 0 {
                 let wrong = request(2, Some(vec![named]));
                 let response =
-                    answered!(world, ElectLeaders, version, elect_leaders::handle, wrong);
+                    call_api!(world, ElectLeaders, version, elect_leaders::handle, wrong);
                 assert_eq!(response.error_code, ErrorCode::InvalidRequest);
                 let result = &response.replica_election_results[0].partition_result[0];
                 assert_eq!(result.error_code, ErrorCode::InvalidRequest);
@@ -262,7 +262,7 @@ fn without_a_controller_the_answer_is_retriable() {
                 node: None,
             });
         let request = create_request(vec![creatable_topic("a", 1)]);
-        let response = answered!(world, CreateTopics, 7, create_topics::handle, request);
+        let response = call_api!(world, CreateTopics, 7, create_topics::handle, request);
         assert_eq!(response.topics[0].error_code, ErrorCode::NotController);
         assert!(response.topics[0].error_code.is_retriable());
     });

@@ -12,7 +12,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 /// How long a transaction may exceed the maximum transaction timeout before it is reported. This allows for a coordinator failover.
 const ABORT_GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// Compaction counts as stalled after this many `log.cleaner.backoff.ms` periods without progress, but not before `STALL_TIMEOUT_MIN`.
-const STALL_TIMEOUT_BACKOFFS: u32 = 20;
+const BACKOFFS_UNTIL_STALLED: u32 = 20;
 const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// The minimum number of consecutive failed compaction passes for a problem to be reported.
 /// A single failure is normal after a log truncation or a config change.
@@ -161,7 +161,7 @@ impl PartitionFacts<'_> {
     fn stall_timeout(&self) -> Option<Duration> {
         Some(
             self.backoff?
-                .saturating_mul(STALL_TIMEOUT_BACKOFFS)
+                .saturating_mul(BACKOFFS_UNTIL_STALLED)
                 .max(STALL_TIMEOUT_MIN),
         )
     }

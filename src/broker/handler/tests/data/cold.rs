@@ -15,7 +15,7 @@ async fn produce_to_partition(world: &World, index: i32, batch: &[u8]) {
     let mut request = produce::request("t", world.topic_id("t"), -1, batch);
     request.topic_data[0].partition_data[0].index = index;
     let bytes = world.client().call(&request, 9).await;
-    let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+    let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
     assert_eq!(
         response.responses[0].partition_responses[0].error_code,
         ErrorCode::None
@@ -41,7 +41,7 @@ fn mark_cold(world: &World, index: i32) {
 /// The size of each partition's records in a fetch response, in bytes.
 async fn record_sizes(answer: impl Future<Output = RequestOutcome>) -> Vec<usize> {
     let bytes = answer.await.unwrap().unwrap();
-    let response = decoded::<FetchRequest<'_>>(&bytes, 12);
+    let response = decode_response::<FetchRequest<'_>>(&bytes, 12);
     let partitions = response.responses[0].partitions.iter();
     let records = partitions.map(|it| it.records.as_ref().and_then(Records::as_slice));
     records.map(|it| it.unwrap().len()).collect()

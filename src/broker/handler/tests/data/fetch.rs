@@ -37,7 +37,7 @@ pub(super) fn request(world: &World, partitions: Vec<FetchPartition>) -> FetchRe
 
 async fn fetch_one(client: &Client, request: &FetchRequest<'_>, version: i16) -> PartitionSummary {
     let bytes = client.call(request, version).await;
-    let response = decoded::<FetchRequest<'_>>(&bytes, version);
+    let response = decode_response::<FetchRequest<'_>>(&bytes, version);
     assert_eq!(response.error_code, ErrorCode::None);
     PartitionSummary::of(&response.responses[0].partitions[0])
 }
@@ -78,7 +78,7 @@ fn every_version_returns_what_was_produced() {
         for version in 4..=18 {
             let ask = request(&world, vec![partition(0, 0)]);
             let bytes = client.call(&ask, version).await;
-            let response = decoded::<FetchRequest<'_>>(&bytes, version);
+            let response = decode_response::<FetchRequest<'_>>(&bytes, version);
             let data = &response.responses[0].partitions[0];
             assert_eq!(
                 data.records.as_ref().unwrap().as_slice(),
@@ -145,7 +145,7 @@ fn size_limits_do_not_apply_to_the_first_batch() {
         let mut ask = request(&world, vec![partition(0, 0), partition(1, 0)]);
         ask.max_bytes = 10;
         let bytes = client.call(&ask, 11).await;
-        let response = decoded::<FetchRequest<'_>>(&bytes, 11);
+        let response = decode_response::<FetchRequest<'_>>(&bytes, 11);
         let sizes: Vec<_> = response.responses[0]
             .partitions
             .iter()
@@ -204,7 +204,7 @@ fn a_fetch_waits_for_min_bytes() {
         assert_waiting(&mut waiting).await;
         produce(&world, &client, 9, &batch).await;
         let bytes = waiting.await.unwrap().unwrap();
-        let response = decoded::<FetchRequest<'_>>(&bytes, 11);
+        let response = decode_response::<FetchRequest<'_>>(&bytes, 11);
         let seen = PartitionSummary::of(&response.responses[0].partitions[0]);
         assert_eq!((seen.bytes, seen.high_watermark), (2 * batch.len(), 3));
         assert_eq!(world.broker.purgatory.parked(), 0);
@@ -234,7 +234,7 @@ fn an_unknown_partition_does_not_end_a_consumers_wait() {
             // In contrast, an offset that is out of range ends the wait at once.
             ask.topics[1].partitions[0].fetch_offset = 7;
             let bytes = client.call(&ask, version).await;
-            let response = decoded::<FetchRequest<'_>>(&bytes, version);
+            let response = decode_response::<FetchRequest<'_>>(&bytes, version);
             let partitions = response.responses.iter().flat_map(|t| &t.partitions);
             let codes: Vec<_> = partitions.map(|data| data.error_code).collect();
             let unknown = if version < 13 {
@@ -312,7 +312,7 @@ fn a_closed_log_does_not_delay_the_other_partitions() {
         let reply = client.start(&ask, 11);
         assert!(matches!(reply, Reply::Ready(_)), "{reply:?}");
         let bytes = await_outcome(reply).await.unwrap().unwrap();
-        let response = decoded::<FetchRequest<'_>>(&bytes, 11);
+        let response = decode_response::<FetchRequest<'_>>(&bytes, 11);
         let [full, closed] = &response.responses[0].partitions[..] else {
             panic!("{response:?}");
         };
@@ -334,7 +334,7 @@ fn only_a_consumer_waits_for_a_log_to_be_opened() {
         let follower = client.start(&ask, 11);
         assert!(matches!(follower, Reply::Ready(_)), "{follower:?}");
         let bytes = await_outcome(consumer).await.unwrap().unwrap();
-        let response = decoded::<FetchRequest<'_>>(&bytes, 11);
+        let response = decode_response::<FetchRequest<'_>>(&bytes, 11);
         let code = response.responses[0].partitions[0].error_code;
         assert_eq!(code, ErrorCode::None, "it was opened meanwhile");
     });
@@ -374,7 +374,7 @@ fn deleting_a_topic_completes_a_waiting_fetch() {
             ottla_replica::request::Refusal::Gone,
         );
         let bytes = waiting.await.unwrap().unwrap();
-        let response = decoded::<FetchRequest<'_>>(&bytes, 11);
+        let response = decode_response::<FetchRequest<'_>>(&bytes, 11);
         let code = response.responses[0].partitions[0].error_code;
         assert_eq!(code, ErrorCode::UnknownTopicOrPartition);
     });
@@ -400,7 +400,7 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
             let mut ask = request(&world, vec![partition(0, 0), partition(1, 0)]);
             (ask.session_id, ask.session_epoch) = (0, 0);
             let bytes = client.call(&ask, version).await;
-            let first = decoded::<FetchRequest<'_>>(&bytes, version);
+            let first = decode_response::<FetchRequest<'_>>(&bytes, version);
             assert_eq!(partition_sizes(&first), [(0, 0), (1, 0)]);
             assert!(first.session_id > 0);
 
@@ -409,7 +409,7 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
             (next.session_id, next.session_epoch) = (first.session_id, 1);
             let bytes = client.call(&next, version).await;
             assert_eq!(
-                partition_sizes(&decoded::<FetchRequest<'_>>(&bytes, version)),
+                partition_sizes(&decode_response::<FetchRequest<'_>>(&bytes, version)),
                 []
             );
 
@@ -417,14 +417,14 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
             produce(&world, &client, 9, &batch).await;
             next.session_epoch = 2;
             let bytes = client.call(&next, version).await;
-            let third = decoded::<FetchRequest<'_>>(&bytes, version);
+            let third = decode_response::<FetchRequest<'_>>(&bytes, version);
             assert_eq!(
                 (partition_sizes(&third), third.session_id),
                 (vec![(0, batch.len())], next.session_id)
             );
 
             let wrong = client.call(&next, version).await;
-            let wrong = decoded::<FetchRequest<'_>>(&wrong, version);
+            let wrong = decode_response::<FetchRequest<'_>>(&wrong, version);
             assert_eq!(wrong.error_code, ErrorCode::InvalidFetchSessionEpoch);
 
             // Forgotten partitions are no longer read, and a session that has no partitions left is closed.
@@ -435,10 +435,13 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
                 partitions: vec![0, 1],
             }];
             let bytes = client.call(&next, version).await;
-            assert_eq!(decoded::<FetchRequest<'_>>(&bytes, version).session_id, 0);
+            assert_eq!(
+                decode_response::<FetchRequest<'_>>(&bytes, version).session_id,
+                0
+            );
             next.session_epoch = 4;
             let gone = client.call(&next, version).await;
-            let gone = decoded::<FetchRequest<'_>>(&gone, version);
+            let gone = decode_response::<FetchRequest<'_>>(&gone, version);
             assert_eq!(gone.error_code, ErrorCode::FetchSessionIdNotFound);
         });
     }
@@ -454,7 +457,7 @@ fn a_superseded_fetch_is_rejected_at_once() {
         let mut ask = request(&world, vec![partition(0, 1)]);
         (ask.session_id, ask.session_epoch) = (0, 0);
         let bytes = client.call(&ask, 17).await;
-        let session_id = decoded::<FetchRequest<'_>>(&bytes, 17).session_id;
+        let session_id = decode_response::<FetchRequest<'_>>(&bytes, 17).session_id;
         let mut next = request(&world, Vec::new());
         next.topics.clear();
         next.max_wait_ms = 60_000;
@@ -465,7 +468,7 @@ fn a_superseded_fetch_is_rejected_at_once() {
         let mut second = pin!(await_outcome(client.start(&next, 17)));
         assert_waiting(&mut second).await;
         let bytes = first.await.unwrap().unwrap();
-        let refused = decoded::<FetchRequest<'_>>(&bytes, 17);
+        let refused = decode_response::<FetchRequest<'_>>(&bytes, 17);
         assert_eq!(refused.error_code, ErrorCode::InvalidFetchSessionEpoch);
         assert_waiting(&mut second).await;
     });
@@ -535,7 +538,7 @@ fn an_old_topic_id_does_not_reach_a_recreated_topic() {
         let mut ask = request(&world, vec![partition(0, 0)]);
         (ask.session_id, ask.session_epoch) = (0, 0);
         let bytes = client.call(&ask, 17).await;
-        let session_id = decoded::<FetchRequest<'_>>(&bytes, 17).session_id;
+        let session_id = decode_response::<FetchRequest<'_>>(&bytes, 17).session_id;
         let old = world.topic_id("t");
         let delete = DeleteTopics {
             topics: vec![TopicRef::Name("t".to_owned())],
@@ -560,12 +563,12 @@ fn an_old_topic_id_does_not_reach_a_recreated_topic() {
         // A session that uses topic ids cannot switch to topic names.
         ask.session_epoch = 2;
         let bytes = client.call(&ask, 12).await;
-        let refused = decoded::<FetchRequest<'_>>(&bytes, 12);
+        let refused = decode_response::<FetchRequest<'_>>(&bytes, 12);
         assert_eq!(refused.error_code, ErrorCode::FetchSessionTopicIdError);
         let records = batch_of(1, 1);
         let late = produce::request("t", old, 1, &records);
         let bytes = client.call(&late, 13).await;
-        let answer = decoded::<ProduceRequest<'_>>(&bytes, 13);
+        let answer = decode_response::<ProduceRequest<'_>>(&bytes, 13);
         let code = answer.responses[0].partition_responses[0].error_code;
         assert_eq!(code, ErrorCode::UnknownTopicId);
     });

@@ -23,11 +23,12 @@ async fn wait_for_coordinator(client: &Client) {
         ..FindCoordinatorRequest::default()
     };
     let answer = client.call(&request, 3).await;
-    let found: FindCoordinatorResponse<'_> = decoded::<FindCoordinatorRequest<'_>>(&answer, 3);
+    let found: FindCoordinatorResponse<'_> =
+        decode_response::<FindCoordinatorRequest<'_>>(&answer, 3);
     assert_eq!((found.error_code, found.node_id), (ErrorCode::None, 1));
     loop {
         let answer = client.call(&ListGroupsRequest::default(), 5).await;
-        let listed = decoded::<ListGroupsRequest<'_>>(&answer, 5);
+        let listed = decode_response::<ListGroupsRequest<'_>>(&answer, 5);
         match listed.error_code {
             ErrorCode::None => return,
             ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
@@ -53,7 +54,7 @@ async fn commit_offset(world: &World, client: &Client, version: i16, offset: i64
         ..OffsetCommitRequest::default()
     };
     let answer = client.call(&request, version).await;
-    let response = decoded::<OffsetCommitRequest<'_>>(&answer, version);
+    let response = decode_response::<OffsetCommitRequest<'_>>(&answer, version);
     response.topics[0].partitions[0].error_code
 }
 
@@ -77,7 +78,7 @@ async fn fetch_committed_offset(world: &World, client: &Client, version: i16) ->
         require_stable: true,
     };
     let answer = client.call(&request, version).await;
-    let response = decoded::<OffsetFetchRequest<'_>>(&answer, version);
+    let response = decode_response::<OffsetFetchRequest<'_>>(&answer, version);
     if version >= 8 {
         let group = &response.groups[0];
         let partition = group.topics.first().map(|topic| &topic.partitions[0]);
@@ -176,7 +177,7 @@ fn offsets_of_partitions_that_do_not_exist_are_refused() {
             ..OffsetCommitRequest::default()
         };
         let answer = client.call(&request, 9).await;
-        let response = decoded::<OffsetCommitRequest<'_>>(&answer, 9);
+        let response = decode_response::<OffsetCommitRequest<'_>>(&answer, 9);
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let codes: Vec<_> = partitions.map(|partition| partition.error_code).collect();
         let unknown = ErrorCode::UnknownTopicOrPartition;
@@ -197,7 +198,7 @@ fn groups_and_topics_are_answered_in_the_order_of_the_request() {
             ..Default::default()
         };
         let answer = client.call(&request, 6).await;
-        let groups = decoded::<DescribeGroupsRequest<'_>>(&answer, 6).groups;
+        let groups = decode_response::<DescribeGroupsRequest<'_>>(&answer, 6).groups;
         let names: Vec<_> = groups.iter().map(|group| &*group.group_id).collect();
         assert_eq!(names, ["z", "g", "a"]);
         assert_eq!(
@@ -214,7 +215,7 @@ fn groups_and_topics_are_answered_in_the_order_of_the_request() {
             ..Default::default()
         };
         let answer = client.call(&request, 7).await;
-        let topics = decoded::<OffsetFetchRequest<'_>>(&answer, 7).topics;
+        let topics = decode_response::<OffsetFetchRequest<'_>>(&answer, 7).topics;
         let offsets: Vec<_> = topics
             .iter()
             .map(|topic| (&*topic.name, topic.partitions[1].committed_offset))
@@ -245,7 +246,7 @@ fn consumer_group_errors_match_those_of_kafka() {
                 ..Default::default()
             };
             let answer = client.call(&request, 1).await;
-            let heard = decoded::<ConsumerGroupHeartbeatRequest<'_>>(&answer, 1);
+            let heard = decode_response::<ConsumerGroupHeartbeatRequest<'_>>(&answer, 1);
             assert_eq!(heard.error_message.as_deref(), message);
         }
         let request = DescribeGroupsRequest {
@@ -253,7 +254,7 @@ fn consumer_group_errors_match_those_of_kafka() {
             ..Default::default()
         };
         let answer = client.call(&request, 6).await;
-        let groups = decoded::<DescribeGroupsRequest<'_>>(&answer, 6).groups;
+        let groups = decode_response::<DescribeGroupsRequest<'_>>(&answer, 6).groups;
         assert_eq!(
             groups[0].error_message.as_deref(),
             Some("Group g is not a classic group.")
@@ -265,7 +266,7 @@ fn consumer_group_errors_match_those_of_kafka() {
             ..Default::default()
         };
         let answer = client.call(&request, 9).await;
-        let joined = decoded::<JoinGroupRequest<'_>>(&answer, 9);
+        let joined = decode_response::<JoinGroupRequest<'_>>(&answer, 9);
         assert_eq!(
             (joined.error_code, &*joined.member_id),
             (ErrorCode::InconsistentGroupProtocol, "")
@@ -286,7 +287,7 @@ fn consumer_group_errors_match_those_of_kafka() {
                 9,
             )
             .await;
-        let fetched = decoded::<OffsetFetchRequest<'_>>(&answer, 9);
+        let fetched = decode_response::<OffsetFetchRequest<'_>>(&answer, 9);
         assert_eq!(fetched.groups[0].error_code, ErrorCode::UnknownMemberId);
     });
 }
@@ -306,7 +307,7 @@ fn all_offsets_of_a_repeated_group_are_listed_once() {
             ..OffsetFetchRequest::default()
         };
         let answer = client.call(&request, 8).await;
-        let groups = decoded::<OffsetFetchRequest<'_>>(&answer, 8).groups;
+        let groups = decode_response::<OffsetFetchRequest<'_>>(&answer, 8).groups;
         let names: Vec<&str> = groups.iter().map(|group| &*group.group_id).collect();
         assert_eq!(names, ["g", "h"]);
     });

@@ -31,7 +31,7 @@ async fn list_offset(client: &Client, version: i16, timestamp: i64) -> (ErrorCod
         ..ListOffsetsRequest::default()
     };
     let bytes = client.call(&request, version).await;
-    let response = decoded::<ListOffsetsRequest<'_>>(&bytes, version);
+    let response = decode_response::<ListOffsetsRequest<'_>>(&bytes, version);
     let found = &response.topics[0].partitions[0];
     (found.error_code, found.offset, found.leader_epoch)
 }
@@ -109,7 +109,7 @@ fn list_offsets_rejects_a_duplicate_partition() {
             ..ListOffsetsRequest::default()
         };
         let bytes = world.client().call(&request, 5).await;
-        let response = decoded::<ListOffsetsRequest<'_>>(&bytes, 5);
+        let response = decode_response::<ListOffsetsRequest<'_>>(&bytes, 5);
         let codes: Vec<_> = response.topics[0]
             .partitions
             .iter()
@@ -145,7 +145,7 @@ fn only_a_known_leader_epoch_has_an_end_offset() {
                     ..OffsetForLeaderEpochRequest::default()
                 };
                 let bytes = client.call(&request, version).await;
-                let response = decoded::<OffsetForLeaderEpochRequest<'_>>(&bytes, version);
+                let response = decode_response::<OffsetForLeaderEpochRequest<'_>>(&bytes, version);
                 let found = &response.topics[0].partitions[0];
                 let found = (found.error_code, found.leader_epoch, found.end_offset);
                 assert_eq!(found, expected, "version {version}, epoch {asked}");
@@ -166,7 +166,7 @@ async fn delete_records_before(client: &Client, version: i16, offset: i64) -> (E
         timeout_ms: 10_000,
     };
     let bytes = client.call(&request, version).await;
-    let response = decoded::<DeleteRecordsRequest<'_>>(&bytes, version);
+    let response = decode_response::<DeleteRecordsRequest<'_>>(&bytes, version);
     let found = &response.topics[0].partitions[0];
     (found.error_code, found.low_watermark)
 }
@@ -215,7 +215,7 @@ fn log_directories_report_their_sizes() {
         for version in 1..=5 {
             let request = DescribeLogDirsRequest { topics: None };
             let bytes = client.call(&request, version).await;
-            let response = decoded::<DescribeLogDirsRequest<'_>>(&bytes, version);
+            let response = decode_response::<DescribeLogDirsRequest<'_>>(&bytes, version);
             let [dir] = response.results.as_slice() else {
                 panic!("{response:?}")
             };
@@ -341,7 +341,7 @@ fn a_follower_checks_the_leader_epoch_and_serves_only_the_debugging_replica_id()
                 ..ListOffsetsRequest::default()
             };
             let bytes = client.call(&request, 5).await;
-            let response = decoded::<ListOffsetsRequest<'_>>(&bytes, 5);
+            let response = decode_response::<ListOffsetsRequest<'_>>(&bytes, 5);
             let found = &response.topics[0].partitions[0];
             let offset = if code.is_error() { -1 } else { 0 };
             assert_eq!((found.error_code, found.offset), (code, offset));
@@ -359,7 +359,7 @@ fn a_follower_checks_the_leader_epoch_and_serves_only_the_debugging_replica_id()
                     ..Default::default()
                 };
                 let bytes = client.call(&request, 4).await;
-                let response = decoded::<OffsetForLeaderEpochRequest<'_>>(&bytes, 4);
+                let response = decode_response::<OffsetForLeaderEpochRequest<'_>>(&bytes, 4);
                 assert_eq!(response.topics[0].partitions[0].error_code, code);
             }
         }

@@ -45,7 +45,7 @@ pub(super) async fn produce(
 ) -> PartitionProduceResponse<'static> {
     let request = request("t", world.topic_id("t"), -1, records);
     let bytes = client.call(&request, version).await;
-    let response = decoded::<ProduceRequest<'_>>(&bytes, version);
+    let response = decode_response::<ProduceRequest<'_>>(&bytes, version);
     let found = &response.responses[0].partition_responses[0];
     PartitionProduceResponse {
         index: found.index,
@@ -201,7 +201,7 @@ fn record_errors_list_each_invalid_record() {
             .client()
             .call(&request("t", Uuid::nil(), -1, &records), 8)
             .await;
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 8);
+        let response = decode_response::<ProduceRequest<'_>>(&bytes, 8);
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(part.error_code, ErrorCode::InvalidRecord);
         let named: Vec<_> = part.record_errors.iter().map(|e| e.batch_index).collect();
@@ -230,7 +230,7 @@ fn a_long_validation_runs_outside_the_data_core() {
         let reply = client.start(&request("t", Uuid::nil(), -1, &long), 9);
         assert!(matches!(reply, Reply::Held(_)), "{reply:?}");
         let bytes = await_outcome(reply).await.unwrap().unwrap();
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+        let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
         let code = response.responses[0].partition_responses[0].error_code;
         assert_eq!(code, ErrorCode::None);
         let short = build_batch(
@@ -291,7 +291,7 @@ fn unknown_partitions_invalid_acks_and_internal_topics_are_refused() {
         let records = batch_of(1, 1);
         let ask = async |version, request: ProduceRequest<'_>| {
             let bytes = client.call(&request, version).await;
-            let response = decoded::<ProduceRequest<'_>>(&bytes, version);
+            let response = decode_response::<ProduceRequest<'_>>(&bytes, version);
             response.responses[0].partition_responses[0].error_code
         };
         let id = world.topic_id("t");
@@ -340,7 +340,7 @@ fn a_batch_with_zero_timeout_still_creates_an_unwritten_log() {
         let mut ask = request("t", world.topic_id("t"), 1, &records);
         ask.timeout_ms = 0;
         let bytes = world.client().call(&ask, 9).await;
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+        let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
         let part = &response.responses[0].partition_responses[0];
         assert_eq!((part.error_code, part.base_offset), (ErrorCode::None, 0));
     });
@@ -381,7 +381,7 @@ fn partitions_succeed_or_fail_independently() {
             })
             .into();
         let bytes = client.call(&ask, 12).await;
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 12);
+        let response = decode_response::<ProduceRequest<'_>>(&bytes, 12);
         let codes: Vec<_> = response.responses[0]
             .partition_responses
             .iter()
@@ -437,7 +437,7 @@ fn a_produce_times_out_if_its_flush_misses_the_deadline() {
         let mut ask = request("t", world.topic_id("t"), -1, &records);
         ask.timeout_ms = 0;
         let bytes = client.call(&ask, 9).await;
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+        let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(part.error_code, ErrorCode::RequestTimedOut);
         // The HTTP listener relies on the error message to recognize a batch that has reached the replica, and so may have been appended.
@@ -488,7 +488,7 @@ fn after_a_pause_a_write_waits_for_the_controller() {
             }
             contact.caught_up(woke);
             let bytes = await_outcome(unanswered).await.unwrap().expect("an answer");
-            let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+            let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
             let part = &response.responses[0].partition_responses[0];
             assert_eq!(part.error_code, expected);
             assert_eq!(part.error_message, None);
@@ -533,7 +533,7 @@ fn a_batch_with_zero_timeout_is_appended_to_a_just_created_partition() {
         });
         world.create("t", 1).await;
         let bytes = producing.await.unwrap();
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+        let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
         let part = &response.responses[0].partition_responses[0];
         assert_eq!((part.error_code, part.base_offset), (ErrorCode::None, 0));
     });

@@ -34,7 +34,7 @@ impl Consumer {
 
     async fn fetch(&mut self) -> Bytes {
         let bytes = self.client.call(&self.ask, 17).await;
-        let session_id = decoded::<FetchRequest<'_>>(&bytes, 17).session_id;
+        let session_id = decode_response::<FetchRequest<'_>>(&bytes, 17).session_id;
         if session_id != 0 {
             self.ask.topics.clear();
             self.ask.session_id = session_id;
@@ -45,7 +45,7 @@ impl Consumer {
 }
 
 fn decode_partition_sizes(bytes: &Bytes) -> Vec<(i32, usize)> {
-    partition_sizes(&decoded::<FetchRequest<'_>>(bytes, 17))
+    partition_sizes(&decode_response::<FetchRequest<'_>>(bytes, 17))
 }
 
 /// The total number of partition reads that fetches have made.
@@ -101,7 +101,7 @@ fn a_full_fetch_reports_an_idle_partition_without_reading_it() {
         let repeated = consumer.fetch().await;
         assert_eq!(partition_read_count(&world), before);
         let [looked_at, repeated] =
-            [&looked_at, &repeated].map(|bytes| decoded::<FetchRequest<'_>>(bytes, 17));
+            [&looked_at, &repeated].map(|bytes| decode_response::<FetchRequest<'_>>(bytes, 17));
         assert_eq!(repeated, looked_at);
         assert_eq!(repeated.responses[0].partitions[0].last_stable_offset, 2);
     });
@@ -120,7 +120,7 @@ fn deleting_an_idle_topic_fails_a_waiting_fetch() {
             let deleted = controller.delete_topics(DeleteTopics { topics }).await;
             assert!(deleted.unwrap()[0].is_ok());
             let bytes = waiting.await.unwrap().unwrap();
-            let response = decoded::<FetchRequest<'_>>(&bytes, 17);
+            let response = decode_response::<FetchRequest<'_>>(&bytes, 17);
             let partitions = response.responses[0].partitions.iter();
             let codes: Vec<_> = partitions.map(|data| data.error_code).collect();
             assert_eq!(codes, [ErrorCode::UnknownTopicId; 3]);

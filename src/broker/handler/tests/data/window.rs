@@ -31,7 +31,8 @@ impl Follower {
             in_flight: 0,
         };
         let client = world.client();
-        ask.session_id = decoded::<FetchRequest<'_>>(&client.call(&ask, 18).await, 18).session_id;
+        ask.session_id =
+            decode_response::<FetchRequest<'_>>(&client.call(&ask, 18).await, 18).session_id;
         ask.max_wait_ms = 600_000;
         Self { client, ask }
     }
@@ -54,7 +55,7 @@ impl Follower {
 /// Returns `(stream id, offset at which the read started, number of batches)` for the first partition of a fetch response.
 fn stream_position_and_batch_count(answer: RequestOutcome) -> (i32, i64, usize) {
     let bytes = answer.unwrap().unwrap();
-    let response = decoded::<FetchRequest<'_>>(&bytes, 18);
+    let response = decode_response::<FetchRequest<'_>>(&bytes, 18);
     let stream = &response.responses[0].partitions[0].stream;
     (
         stream.id,
