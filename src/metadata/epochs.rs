@@ -27,7 +27,7 @@ impl Era {
         Self::of(epoch).first_epoch() == epoch
     }
 
-    const fn later(self, count: i32) -> Self {
+    const fn plus_eras(self, count: i32) -> Self {
         Self(self.0 + count)
     }
 
@@ -40,18 +40,18 @@ impl Era {
 /// may have used that era. The minimum result rises with `generation`, the recovery's number, to stay above earlier recoveries.
 pub(crate) fn after_recovery(epoch: i32, generation: u16) -> i32 {
     let least = Era(2 * i32::from(generation));
-    Era::of(epoch).later(2).max(least).first_epoch()
+    Era::of(epoch).plus_eras(2).max(least).first_epoch()
 }
 
 /// Returns the first leader epoch of a partition that is imported from Kafka.
 pub fn after_import(epoch: i32) -> i32 {
-    Era::of(epoch).later(1).first_epoch()
+    Era::of(epoch).plus_eras(1).first_epoch()
 }
 
 /// Returns the first leader epoch of a partition that is restored from a backup. The result is above the original cluster's epochs,
 /// even if that cluster's quorum was recovered twice after the backup.
 pub fn after_restore(epoch: i32) -> i32 {
-    Era::of(epoch).later(5).first_epoch()
+    Era::of(epoch).plus_eras(5).first_epoch()
 }
 
 /// Returns the first leader epoch for the local copy of a mirrored topic (invariant X2). Returns `None` if `source`, the leader epoch in

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::record::{Entry, FEATURE, Record};
 
-    fn next(image: &MetadataImage, record: Record) -> Arc<MetadataImage> {
+    fn image_with_record(image: &MetadataImage, record: Record) -> Arc<MetadataImage> {
         let entry = Entry {
             decided_on: image.version().0,
             records: vec![record],
@@ -120,7 +120,7 @@ mod tests {
         Arc::new(outcome.image)
     }
 
-    fn topic(n: u8) -> Record {
+    fn topic_record(n: u8) -> Record {
         Record::Topic {
             id: [n; 16],
             name: format!("t{n}"),
@@ -134,13 +134,13 @@ mod tests {
             name: FEATURE.to_owned(),
             level: 1,
         };
-        publisher.publish(next(&publisher.image(), feature));
-        publisher.publish(next(&publisher.image(), topic(1)));
+        publisher.publish(image_with_record(&publisher.image(), feature));
+        publisher.publish(image_with_record(&publisher.image(), topic_record(1)));
         let mut subscription = publisher.subscribe();
         let first = subscription.next().await.unwrap();
         assert_eq!(first.delta.topics_created.len(), 1);
-        publisher.publish(next(&publisher.image(), topic(2)));
-        publisher.publish(next(&publisher.image(), topic(3)));
+        publisher.publish(image_with_record(&publisher.image(), topic_record(2)));
+        publisher.publish(image_with_record(&publisher.image(), topic_record(3)));
         let second = subscription.next().await.unwrap();
         assert_eq!(
             second.delta.topics_created.len(),
@@ -162,7 +162,7 @@ mod tests {
         );
         let waiting = publisher.reached(ImageVersion(1), Duration::from_mins(1));
         let (reached, ()) = tokio::join!(waiting, async {
-            publisher.publish(next(&publisher.image(), topic(1)));
+            publisher.publish(image_with_record(&publisher.image(), topic_record(1)));
         });
         assert!(reached);
     }

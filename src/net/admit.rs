@@ -51,7 +51,7 @@ pub(super) struct Admitted {
     pub(super) session: Option<Rc<Session>>,
 }
 
-fn refused(reason: impl Into<String>) -> End {
+fn end_with_refusal(reason: impl Into<String>) -> End {
     End::Closed(CloseReason::Refused(Refusal(reason.into())))
 }
 
@@ -80,14 +80,15 @@ impl Admission {
         // Box the `authenticate` future. Otherwise the connection's task would hold that future's memory until the connection closes.
         let stream = tokio::select! {
             stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
-            () = tokio::time::sleep(AUTHENTICATION_TIMEOUT) => Err(refused(format!("the client did not finish its \
+            () = tokio::time::sleep(AUTHENTICATION_TIMEOUT) => Err(end_with_refusal(format!("the client did not finish its \
                 handshake and login within {} s", AUTHENTICATION_TIMEOUT.as_secs()))),
-            _ = displaced => Err(refused("too many connections have not finished their handshake and login")),
+            _ = displaced => Err(end_with_refusal("too many connections have not finished their handshake and login")),
         };
         let coming = session
             .as_ref()
             .and_then(|session| session.predicted_login_failure());
-        let stream = stream.map_err(|end| coming.map_or(end, |refusal| refused(refusal.0)))?;
+        let stream =
+            stream.map_err(|end| coming.map_or(end, |refusal| end_with_refusal(refusal.0)))?;
         Ok(Admitted { stream, session })
     }
 
@@ -131,7 +132,7 @@ impl Admission {
         let accepting = tls::naming_refused_certificate(accepting);
         let accepted = self.policy.aside(accepting).await.ok_or(End::Stopping)?;
         let (stream, certificate) =
-            accepted.map_err(|error| refused(format!("TLS: {}", tls::explain(&error))))?;
+            accepted.map_err(|error| end_with_refusal(format!("TLS: {}", tls::explain(&error))))?;
         // With SASL, the principal comes from the login and not from the certificate.
         let certified = if self.policy.requires_login {
             Ok(None)

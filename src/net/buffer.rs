@@ -25,7 +25,7 @@ const POOLED_SMALL_BUFFERS_MAX: usize = 32;
 const POOLED_LARGE_BUFFERS_MAX: usize = 8;
 const PAGE_BYTES: usize = 4096;
 /// How often the pool frees the buffers that were not used during the last interval.
-const IDLE_BUFFER_TIMEOUT: Duration = Duration::from_secs(5);
+const POOL_SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The idle receive buffers of one data-plane thread.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ pub(crate) async fn free_unused(pool: &RefCell<Pool>) {
     loop {
         grown.notified().await;
         while pool.borrow().is_shrink_task_active {
-            tokio::time::sleep(IDLE_BUFFER_TIMEOUT).await;
+            tokio::time::sleep(POOL_SHRINK_INTERVAL).await;
             pool.borrow_mut().shrink();
         }
     }
@@ -189,7 +189,7 @@ impl Budget {
     /// the root budget's limit. `overdraws` is set if this reservation gets that permission.
     fn reserve(&self, more: usize, held: usize, overdraws: &mut bool) -> bool {
         let Some(parent) = &self.parent else {
-            if self.take(more, held, *overdraws) {
+            if self.try_add_used_bytes(more, held, *overdraws) {
                 return true;
             }
             self.is_awaited.store(true, Ordering::Release);
@@ -197,9 +197,9 @@ impl Budget {
                 return false;
             }
             *overdraws = true;
-            return self.take(more, held, true);
+            return self.try_add_used_bytes(more, held, true);
         };
-        if !self.take(more, held, false) {
+        if !self.try_add_used_bytes(more, held, false) {
             return false;
         }
         let is_wide_enough = parent.reserve(more, held, overdraws);
@@ -209,7 +209,7 @@ impl Budget {
         is_wide_enough
     }
 
-    fn take(&self, more: usize, held: usize, is_beyond: bool) -> bool {
+    fn try_add_used_bytes(&self, more: usize, held: usize, is_beyond: bool) -> bool {
         let fits = |used: usize| {
             let after = used.saturating_add(more);
             (is_beyond || used <= held || after <= self.limit).then_some(after)

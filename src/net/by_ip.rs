@@ -61,13 +61,13 @@ impl ConnectionQuota {
 
 /// Tracks the rate of new connections on one listener.
 #[derive(Debug, Default)]
-pub(super) struct Rates {
+pub(super) struct ConnectionRates {
     all: Option<Bucket>,
     by_ip: HashMap<IpAddr, Bucket>,
     cleanup_at_address_count: usize,
 }
 
-impl Rates {
+impl ConnectionRates {
     /// Counts a new connection against the listener's overall rate. Returns how long the listener must pause before its next `accept`.
     pub(super) fn pause(&mut self, quota: &ConnectionQuota) -> Duration {
         let Some(rate) = quota.0.load().rate else {
@@ -104,7 +104,7 @@ impl Rates {
 
 /// The number of open connections from each address. Addresses without connections have no entry.
 #[derive(Debug)]
-pub(super) struct ByIp {
+pub(super) struct ConnectionCountsByIp {
     counts: Mutex<HashMap<IpAddr, usize>>,
     quota: Arc<ConnectionQuota>,
 }
@@ -112,11 +112,11 @@ pub(super) struct ByIp {
 /// A guard that counts one connection towards its address's limit until it is dropped.
 #[derive(Debug)]
 pub(super) struct IpCountGuard {
-    table: Arc<ByIp>,
+    table: Arc<ConnectionCountsByIp>,
     ip: IpAddr,
 }
 
-impl ByIp {
+impl ConnectionCountsByIp {
     pub(super) fn new(quota: Arc<ConnectionQuota>) -> Arc<Self> {
         Arc::new(Self {
             counts: Mutex::default(),
@@ -174,7 +174,7 @@ mod tests {
             rate_by_ip: [(slow, 1.0)].into(),
             ..ConnectionRules::default()
         });
-        let mut rates = Rates::default();
+        let mut rates = ConnectionRates::default();
         let delays: Vec<_> = (0..100).map(|_| rates.delay(&quota, slow)).collect();
         assert_eq!(delays[0], Some(Duration::ZERO));
         assert!(delays.iter().flatten().any(|delay| !delay.is_zero()) && delays.contains(&None));
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn closed_connections_stop_counting_towards_the_per_ip_limit() {
         let quota = Arc::new(ConnectionQuota::new(10, 2));
-        let table = ByIp::new(quota.clone());
+        let table = ConnectionCountsByIp::new(quota.clone());
         let [one, other] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse().unwrap());
         let first = table.admit(one).unwrap();
         let second = table.admit(one).unwrap();

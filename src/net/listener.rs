@@ -18,7 +18,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::sync::Notify;
 
 use super::buffer::{Budget, SMALL_BUFFER_BYTES};
-use super::by_ip::{ByIp, ConnectionQuota, Rates};
+use super::by_ip::{ConnectionCountsByIp, ConnectionQuota, ConnectionRates};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
 use super::descriptors::{Descriptors, ListenerDescriptors};
@@ -300,8 +300,8 @@ impl Server {
             accepting: accepting.clone(),
             name: listener.name,
             quota: config.quota.clone(),
-            by_ip: ByIp::new(config.quota.clone()),
-            rates: Rates::default(),
+            by_ip: ConnectionCountsByIp::new(config.quota.clone()),
+            rates: ConnectionRates::default(),
             descriptors: listener.descriptors.map(ListenerDescriptors::new),
             cores,
         };
@@ -374,8 +374,8 @@ struct AcceptLoop {
     accepting: Arc<AtomicBool>,
     name: String,
     quota: Arc<ConnectionQuota>,
-    by_ip: Arc<ByIp>,
-    rates: Rates,
+    by_ip: Arc<ConnectionCountsByIp>,
+    rates: ConnectionRates,
     descriptors: Option<ListenerDescriptors>,
     cores: Vec<CoreHandle>,
 }

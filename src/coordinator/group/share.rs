@@ -23,7 +23,7 @@ use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
 use super::request::Listed;
 use crate::core::deadlines::Deadlines;
-use crate::share::{Logged, Span};
+use crate::share::{LoggedState, Span};
 
 pub use messages::{
     AlterShareOffsets, DeleteShareOffsets, DescribeShare, FetchShareOffsets, ShareDescribed,
@@ -36,7 +36,7 @@ pub(super) struct ShareGroup {
     id: GroupId,
     value: ShareGroupValue,
     members: BTreeMap<MemberId, ShareMember>,
-    partitions: BTreeMap<SharePartition, Logged>,
+    partitions: BTreeMap<SharePartition, LoggedState>,
     /// How many members subscribe to each topic.
     subscribed: Counts<Arc<str>>,
     /// The target assignment. It is used only if the group divides its partitions among the members.
@@ -77,9 +77,9 @@ impl ShareGroup {
                 self.apply_fact(fact);
             }
             &(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
-                self.span_count -= self.partitions.get(&of).map_or(0, Logged::span_count);
+                self.span_count -= self.partitions.get(&of).map_or(0, LoggedState::span_count);
                 self.apply_fact(fact);
-                self.span_count += self.partitions.get(&of).map_or(0, Logged::span_count);
+                self.span_count += self.partitions.get(&of).map_or(0, LoggedState::span_count);
             }
         }
     }
@@ -185,7 +185,7 @@ impl ShareGroup {
     /// Returns the number of partitions for which the group stores delivery progress, and the estimated memory use of that progress.
     pub(super) fn progress_count_and_heap_bytes(&self) -> (usize, usize) {
         let count = self.partitions.len();
-        let entry_bytes = heap::OFFSET + size_of::<Logged>();
+        let entry_bytes = heap::OFFSET + size_of::<LoggedState>();
         (
             count,
             entry_bytes * count + size_of::<Span>() * self.span_count,

@@ -7,7 +7,7 @@ const RANGES_MAX: usize = 1 << 15;
 
 /// The type of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum AckType {
     /// The member has processed the record, or has found a gap at the offset.
     Accept,
     Release,
@@ -36,7 +36,7 @@ pub enum AckError {
 
 /// A member's acknowledgements for one partition: ascending offset ranges, each with its acknowledgement type.
 #[derive(Clone, Debug, Default)]
-pub struct Acknowledgements(pub(super) Vec<(Range<i64>, Verdict)>);
+pub struct Acknowledgements(pub(super) Vec<(Range<i64>, AckType)>);
 
 impl Acknowledgements {
     /// The lowest offset, or `None` if nothing is acknowledged.
@@ -67,10 +67,10 @@ impl Acknowledgements {
         let mut from = first;
         for same in types.chunk_by(|a, b| a == b) {
             let verdict = match same[0] {
-                0 | 1 => Verdict::Accept,
-                2 => Verdict::Release,
-                3 => Verdict::Reject,
-                4 if is_renewal => Verdict::Renew,
+                0 | 1 => AckType::Accept,
+                2 => AckType::Release,
+                3 => AckType::Reject,
+                4 if is_renewal => AckType::Renew,
                 _ => {
                     return malformed(
                         "An acknowledgement type must be 0 to 3, or 4 in a request with IsRenewAck.",

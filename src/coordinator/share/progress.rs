@@ -154,7 +154,7 @@ impl Stored {
 
     /// Returns the stored state after a leader's load or save. Returns `None` if the request's fencing token (`claim`) is not accepted,
     /// or if a save has an outdated revision (invariant C4).
-    pub(crate) fn after(&self, request: Self) -> Option<Self> {
+    pub(crate) fn updated_with(&self, request: Self) -> Option<Self> {
         if request.progress.is_some() {
             return (request.claim == self.claim && request.revision > self.revision)
                 .then_some(request);

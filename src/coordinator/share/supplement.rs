@@ -55,7 +55,7 @@ impl Supplement {
 
 /// A partition's latest snapshot and supplement in the log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Logged {
+pub(crate) struct LoggedState {
     snapshot: Stored,
     supplement: Option<Supplement>,
     /// The total number of spans written in supplements since the snapshot. When this total approaches the size of a full snapshot,
@@ -63,7 +63,7 @@ pub(crate) struct Logged {
     supplement_spans_written: usize,
 }
 
-impl Logged {
+impl LoggedState {
     pub(crate) fn set_snapshot(&mut self, snapshot: Stored) {
         (self.snapshot, self.supplement_spans_written) = (snapshot, 0);
     }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// Stores `next` in `logged`, as the coordinator would. Returns the number of spans that were written.
-    fn save(logged: &mut Logged, next: &Stored) -> usize {
+    fn save(logged: &mut LoggedState, next: &Stored) -> usize {
         let (snapshot, supplement) = logged.plan(next, true);
         let mut count = supplement.as_ref().map_or(0, Supplement::span_count);
         if let Some(snapshot) = snapshot {
@@ -173,7 +173,7 @@ mod tests {
         /// Regression: every save wrote all spans.
         #[test]
         fn small_changes_to_a_large_state_are_cheap_and_lose_nothing(edits in prop::collection::vec((0..1000_usize, 0..3_i8), 100)) {
-            let (mut logged, mut failures, mut written) = (Logged::default(), [1; 1000], 0);
+            let (mut logged, mut failures, mut written) = (LoggedState::default(), [1; 1000], 0);
             for (revision, (at, value)) in (1..).zip(edits) {
                 failures[at] = value;
                 let next = state_with_failures(revision, &failures);
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_lower_feature_level_writes_a_snapshot_that_invalidates_the_supplement() {
-        let mut logged = Logged::default();
+        let mut logged = LoggedState::default();
         save(&mut logged, &state_with_failures(1, &[1; 100]));
         let (Some(snapshot), None) = logged.plan(&state_with_failures(2, &[1; 99]), false) else {
             panic!("the level has no supplements");

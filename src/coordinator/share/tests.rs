@@ -10,9 +10,9 @@ use super::*;
 const NOW: MonoMillis = MonoMillis::ZERO;
 
 /// A window over a log of 10 batches of 8 records, with a lock limit of 20 records.
-struct Queue(Window, ShareRules);
+struct TestWindow(Window, ShareRules);
 
-impl Queue {
+impl TestWindow {
     fn new(progress: &Progress, valid_end: i64) -> Self {
         let rules = ShareRules {
             locks_max: 20,
@@ -65,13 +65,13 @@ impl Queue {
     }
 }
 
-fn queue() -> Queue {
-    Queue::new(&Progress::at(0), 80)
+fn new_window() -> TestWindow {
+    TestWindow::new(&Progress::at(0), 80)
 }
 
 #[test]
 fn non_strict_fetches_end_at_a_batch_boundary_and_a_held_record_blocks_no_others() {
-    let mut queue = queue();
+    let mut queue = new_window();
     assert_eq!(queue.fetch(3, true), [(0, 2, 1)]);
     assert_eq!(queue.fetch(3, false), [(3, 7, 1)]);
     assert_eq!(queue.fetch(500, false), [(8, 23, 1)]);
@@ -87,7 +87,7 @@ fn non_strict_fetches_end_at_a_batch_boundary_and_a_held_record_blocks_no_others
 #[test]
 fn c6_only_the_poison_record_reaches_the_delivery_limit() {
     for limit in 2..=25 {
-        let mut queue = queue();
+        let mut queue = new_window();
         queue.1.delivery_limit = limit;
         while let lent @ [_, ..] = &queue.fetch(500, false)[..] {
             let is_bad = lent.iter().any(|it| (it.0..=it.1).contains(&2));
@@ -109,7 +109,7 @@ fn c6_only_the_poison_record_reaches_the_delivery_limit() {
 
 #[test]
 fn a_retry_delay_doubles_up_to_its_maximum_and_survives_a_leader_change() {
-    let mut queue = queue();
+    let mut queue = new_window();
     (queue.1.retry_delay, queue.1.retry_delay_max) =
         (Duration::from_secs(1), Duration::from_secs(5));
     for (count, delay) in (1..).zip([1000, 2000, 4000, 5000]) {
@@ -128,7 +128,7 @@ fn a_retry_delay_doubles_up_to_its_maximum_and_survives_a_leader_change() {
 
 #[test]
 fn delayed_records_do_not_hold_up_new_ones() {
-    let mut queue = queue();
+    let mut queue = new_window();
     queue.1.retry_delay = Duration::from_secs(1);
     assert_eq!(queue.fetch(500, true), [(0, 19, 1)]);
     queue.0.expire(queue.0.next_deadline().unwrap(), &queue.1);
@@ -139,7 +139,7 @@ fn delayed_records_do_not_hold_up_new_ones() {
 /// Invariant C4: if one acknowledged range is invalid, none of the request's acknowledgements for the partition takes effect.
 #[test]
 fn c4_a_bad_acknowledgement_changes_nothing() {
-    let mut queue = queue();
+    let mut queue = new_window();
     queue.fetch(8, false);
     for bad in [
         (3, 2, &[1][..]),
@@ -172,20 +172,20 @@ fn c4_a_bad_acknowledgement_changes_nothing() {
 /// Invariant C6: after an unclean election, acknowledged offsets may hold new records, which must be delivered.
 #[test]
 fn c6_offsets_that_an_unclean_election_has_reused_are_delivered() {
-    let mut queue = queue();
+    let mut queue = new_window();
     queue.fetch(16, false);
     queue.ack(&[(0, 3, &[1]), (5, 15, &[1])]).unwrap();
     let progress = queue.save();
     assert_eq!(
-        Queue::new(&progress, 8).fetch(3, true),
+        TestWindow::new(&progress, 8).fetch(3, true),
         [(4, 4, 1), (8, 9, 1)]
     );
-    assert_eq!(Queue::new(&progress, 2).fetch(3, true), [(2, 4, 1)]);
+    assert_eq!(TestWindow::new(&progress, 2).fetch(3, true), [(2, 4, 1)]);
 }
 
 #[test]
 fn retention_expires_available_records_once_and_keeps_acquired_records() {
-    let mut queue = queue();
+    let mut queue = new_window();
     queue.fetch(8, false);
     queue.ack(&[(0, 2, &[2, 1, 2])]).unwrap();
     assert_eq!(queue.0.follow_log_start(12), 6);

@@ -13,7 +13,7 @@ use ottla_config::share::ShareRules;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 
-use super::acknowledgements::{AckError, Acknowledgements, Verdict};
+use super::acknowledgements::{AckError, AckType, Acknowledgements};
 use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Tally};
 use crate::group::names::MemberId;
 
@@ -376,19 +376,19 @@ impl Window {
             if let Some(run) = runs.find(|run| !run.is_held_by(member)) {
                 return Err(AckError::NotHeld(run.offsets.start.max(first)));
             }
-            if *verdict == Verdict::Renew && !rules.may_renew {
+            if *verdict == AckType::Renew && !rules.may_renew {
                 return Err(AckError::RenewalDisabled);
             }
             checked = offsets.end;
         }
         self.edit_ranges(&acks.0, |run, verdict| match verdict {
-            Verdict::Accept => run.finish(),
-            Verdict::Release => run.fail_delivery(rules),
-            Verdict::Reject => {
+            AckType::Accept => run.finish(),
+            AckType::Release => run.fail_delivery(rules),
+            AckType::Reject => {
                 run.fail_delivery(rules);
                 run.state = State::Dying(Cause::Rejected);
             }
-            Verdict::Renew => {
+            AckType::Renew => {
                 run.state = State::Lent(member.clone(), now.saturating_add(rules.lock_duration));
             }
         });

@@ -45,7 +45,7 @@ const UNCOMMITTED_RECORDS_MAX: usize = 20_000;
 const DEADLINES_PER_TICK_MAX: usize = 64;
 /// While this many records are uncommitted, the shard postpones transaction timeouts and idle-id expiries. This keeps most of
 /// `UNCOMMITTED_RECORDS_MAX` free for clients' requests.
-const EXPIRY_BACKLOG_RECORDS_MAX: usize = UNCOMMITTED_RECORDS_MAX / 4;
+const UNCOMMITTED_RECORDS_TO_PAUSE_EXPIRY: usize = UNCOMMITTED_RECORDS_MAX / 4;
 /// The maximum number of transactional ids that one call of `schedule_deadlines` handles.
 const IDS_SCHEDULED_PER_STEP_MAX: usize = 256;
 /// The number of ids that one page of a listing scans.
@@ -165,7 +165,7 @@ impl Shard {
     }
 
     fn has_room_for_expiries(&self) -> bool {
-        self.uncommitted_record_count() < EXPIRY_BACKLOG_RECORDS_MAX
+        self.uncommitted_record_count() < UNCOMMITTED_RECORDS_TO_PAUSE_EXPIRY
     }
 
     /// Handles one event. The resulting records are normally buffered until [`Shard::flush`], so that several events share a batch.

@@ -171,7 +171,7 @@ fn end(producer: Producer, is_commit: bool, version: TxnVersion) -> Operation {
 
 /// The state of the transactional id at the start of a test case. The setup uses a producer that starts at epoch 5.
 #[derive(Clone, Copy, Debug)]
-enum Start {
+enum InitialState {
     Unknown,
     Empty,
     Ongoing,
@@ -181,7 +181,7 @@ enum Start {
     TimedOut,
 }
 
-impl Start {
+impl InitialState {
     fn world(self) -> World {
         if matches!(self, Self::Unknown) {
             return World::default();
@@ -207,7 +207,7 @@ impl Start {
 /// Invariant C4: a fenced producer cannot change a transaction. The table also covers valid requests and retries.
 #[test]
 fn c4_each_request_gets_the_expected_response_in_each_state() {
-    use Start::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
+    use InitialState::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
     let (p, other) = (producer, Producer { id: 99, epoch: 5 });
     let told = |epoch| Ok(Answer::Producer(p(epoch)));
     let verify = |producer, partition| Operation::Verify(partitions(producer, partition));
@@ -221,7 +221,7 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
     };
     // Columns: initial state, request, expected response, state that is written (if any).
     #[rustfmt::skip]
-    let table: Vec<(Start, Operation, Response, Option<&str>)> = vec![
+    let table: Vec<(InitialState, Operation, Response, Option<&str>)> = vec![
         (Unknown, init(None, None), Err(NeedsProducerId), None),
         (Unknown, init(None, Some(PID)), told(0), Some("Empty")),
         (Unknown, init(Some(other), Some(PID)), told(0), Some("Empty")),
@@ -332,7 +332,7 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
 /// Invariant C3: the coordinator confirms no `EndTxn` and sends no marker before the record with the outcome is committed.
 #[test]
 fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
-    let mut world = Start::Ongoing.world();
+    let mut world = InitialState::Ongoing.world();
     let commit = world.send_request(ID, end(producer(5), true, V2));
     let again = world.send_request(ID, end(producer(5), true, V2));
     assert!(world.answers.is_empty() && world.markers.is_empty());
@@ -350,7 +350,7 @@ fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
 
 #[test]
 fn a_waiting_request_continues_once_the_markers_are_written() {
-    let mut world = Start::Ongoing.world();
+    let mut world = InitialState::Ongoing.world();
     let second = world.send_request(ID, init(None, None));
     world.commit();
     assert_eq!(
@@ -366,7 +366,7 @@ fn a_waiting_request_continues_once_the_markers_are_written() {
 
 #[test]
 fn a_request_fails_if_its_record_is_not_committed_in_time() {
-    let mut world = Start::Ongoing.world();
+    let mut world = InitialState::Ongoing.world();
     let commit = world.send_request(ID, end(producer(5), true, V2));
     world.now += 5000;
     world.handle_event(Event::Tick);
@@ -378,7 +378,7 @@ fn a_request_fails_if_its_record_is_not_committed_in_time() {
 
 #[test]
 fn a_timeout_runs_from_the_transactions_start_even_after_a_failover() {
-    let mut world = Start::Ongoing.world();
+    let mut world = InitialState::Ongoing.world();
     world.advance_millis(6000);
     world
         .ask(Operation::Add(partitions(producer(5), 1), V1))
@@ -398,7 +398,7 @@ fn a_timeout_runs_from_the_transactions_start_even_after_a_failover() {
 #[test]
 fn an_idle_id_expires_and_one_that_waits_for_markers_does_not() {
     let week = u64::try_from(Duration::from_hours(7 * 24).as_millis()).unwrap();
-    let mut world = Start::Prepared(true, V1).world();
+    let mut world = InitialState::Prepared(true, V1).world();
     world.advance_millis(2 * week);
     world.write_markers();
     world.advance_millis(week - 1);
@@ -454,7 +454,7 @@ fn exhausting_the_epochs_assigns_a_new_producer_id() {
 
 #[test]
 fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
-    let mut world = Start::Empty.world();
+    let mut world = InitialState::Empty.world();
     let ask = world.send_request("", init(None, Some(PID)));
     assert_eq!(world.answers[&ask], Err(EmptyId));
     world.settings.topic.segment_bytes = 400;
@@ -463,7 +463,7 @@ fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
 }
 
 /// Returns a coordinator that has just loaded `count` idle transactional ids from its log.
-fn with_idle_ids(count: usize) -> World {
+fn world_with_idle_ids(count: usize) -> World {
     let mut world = World::at_epoch(0);
     let value = world.log.pop().unwrap().value;
     let records = (0..count).map(|index| Record {
@@ -483,7 +483,7 @@ fn is_tick_due(world: &World) -> bool {
 /// Regression: `start` set the deadlines of all ids in one step.
 #[test]
 fn loaded_ids_get_their_deadlines_in_several_steps() {
-    let mut world = with_idle_ids(2_000);
+    let mut world = world_with_idle_ids(2_000);
     let mut step_count = 0;
     while is_tick_due(&world) {
         world.advance_millis(0);
@@ -504,7 +504,7 @@ fn loaded_ids_get_their_deadlines_in_several_steps() {
 fn idle_ids_follow_a_changed_expiration() {
     let day = Duration::from_hours(24);
     for (expiration, passed, expected) in [(day, day, 0), (day * 30, day * 8, 2_000)] {
-        let mut world = with_idle_ids(2_000);
+        let mut world = world_with_idle_ids(2_000);
         while is_tick_due(&world) {
             world.advance_millis(0);
         }
@@ -525,7 +525,7 @@ fn idle_ids_follow_a_changed_expiration() {
 /// records, so all producers were rejected.
 #[test]
 fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
-    let mut world = with_idle_ids(21_000);
+    let mut world = world_with_idle_ids(21_000);
     world.now += u64::try_from(world.settings.id_expiration.as_millis()).unwrap();
     while is_tick_due(&world) {
         world.handle_event(Event::Tick);
@@ -541,7 +541,7 @@ fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
 #[test]
 fn the_pages_of_a_listing_have_every_id_once() {
     for (count, expected_pages) in [(1, 1), (1_024, 2), (2_500, 3)] {
-        let mut world = with_idle_ids(count);
+        let mut world = world_with_idle_ids(count);
         let mut all = Vec::new();
         let mut after = None;
         for page in 1..=expected_pages {

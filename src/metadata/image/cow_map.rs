@@ -165,7 +165,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         }
         let (mut old, mut new) = (Cursor::new(&self.chunks), Cursor::new(&newer.chunks));
         loop {
-            if old.skip_shared(&mut new) {
+            if old.skip_shared_chunk(&mut new) {
                 continue;
             }
             match (old.peek(), new.peek()) {
@@ -254,7 +254,7 @@ impl<'a, K, V> Cursor<'a, K, V> {
     }
 
     /// Skips a chunk that both maps share, if both cursors are at its start.
-    fn skip_shared(&mut self, other: &mut Self) -> bool {
+    fn skip_shared_chunk(&mut self, other: &mut Self) -> bool {
         let (Some(ours), Some(theirs)) =
             (self.chunks.get(self.chunk), other.chunks.get(other.chunk))
         else {

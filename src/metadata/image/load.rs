@@ -25,9 +25,9 @@ pub struct BrokerLoad {
 
 /// The partition counts of each broker that has a replica. The counts are derived data, so digests and snapshots omit them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Loads(BTreeMap<BrokerId, BrokerLoad>);
+pub(super) struct LoadsByBroker(BTreeMap<BrokerId, BrokerLoad>);
 
-impl Loads {
+impl LoadsByBroker {
     pub(super) fn of(&self, broker: BrokerId) -> BrokerLoad {
         self.0.get(&broker).copied().unwrap_or_default()
     }

@@ -27,7 +27,7 @@ pub const COUNTER_MARGIN: i64 = 1_000_000_000;
 /// metadata change that was lost.
 const DELETED_TOPIC_RETENTION_MIN: Duration = Duration::from_hours(30 * 24);
 /// A quorum recovery resolves a name conflict by renaming a topic to `NAME-ID`. `NAME` is cut to this length to leave room for the id.
-const RENAMED_LENGTH_MAX: usize = 200;
+const NAME_PREFIX_LENGTH_MAX: usize = 200;
 /// The topic settings under which no record expires or is compacted away.
 pub const KEEPING_SETTINGS: &[(&str, &str)] = &[
     ("cleanup.policy", "delete"),
@@ -295,7 +295,7 @@ impl QuorumRecovery {
         let is_taken =
             image.topics.by_name(&name).is_some() || image.topics.colliding_name(&name).is_some();
         if is_taken || !owns_name {
-            name = format!("{name:.RENAMED_LENGTH_MAX$}-{id}");
+            name = format!("{name:.NAME_PREFIX_LENGTH_MAX$}-{id}");
         }
         let internal = self.internal_topics.iter().find(|it| it.0 == name);
         let settings: &[_] = match internal {

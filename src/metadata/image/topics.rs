@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
-use crate::image::load::{BrokerLoad, Loads};
+use crate::image::load::{BrokerLoad, LoadsByBroker};
 use crate::image::{PartitionImage, RecordError};
 use crate::record::{PartitionChange, PartitionState, Record};
 use crate::{BrokerId, PartitionIndex, TopicId};
@@ -108,7 +108,7 @@ pub struct TopicsImage {
     /// An index for finding name collisions. It holds `(squashed_name(name), name)` for every topic whose name contains '.' or '_'.
     squashed: CowMap<(Arc<str>, Arc<str>), ()>,
     partition_count: usize,
-    loads: Loads,
+    loads: LoadsByBroker,
     digest: u64,
 }
 

@@ -11,7 +11,7 @@ use crate::group::effects::Effects;
 use crate::group::error::GroupError;
 use crate::group::kept;
 use crate::group::names::GroupId;
-use crate::share::{Logged, Progress, Stored};
+use crate::share::{LoggedState, Progress, Stored};
 
 impl ShareGroup {
     /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must call `write_group_record`.
@@ -58,14 +58,16 @@ impl ShareGroup {
     ) -> Result<Stored, GroupError> {
         let is_load = request.progress.is_none();
         let stored = self.stored(of).ok_or(GroupError::GroupIdNotFound)?;
-        let next = stored.after(request).ok_or(GroupError::FencedStateEpoch)?;
+        let next = stored
+            .updated_with(request)
+            .ok_or(GroupError::FencedStateEpoch)?;
         self.write_state(image, of, &next, fx);
         Ok(if is_load { next } else { Stored::default() })
     }
 
     /// The state that was last written for the partition, if any.
     pub(in crate::group) fn last_written_state(&self, of: SharePartition) -> Option<Stored> {
-        self.partitions.get(&of).map(Logged::current)
+        self.partitions.get(&of).map(LoggedState::current)
     }
 
     pub(in crate::group) fn write_state(
