@@ -59,8 +59,8 @@ pub use config::{
 };
 pub use follower::{FollowerAppend, FollowerAppendError};
 pub use retention::Removed;
-pub(crate) use retention::{expires_at, log_deletion, postdated, removable};
-pub(crate) use shared::{Extension, LogShared, Opened};
+pub(crate) use retention::{deletion_reasons, expires_at, log_deletion, postdated_segment};
+pub(crate) use shared::{Extension, InitialState, LogShared};
 pub(crate) use transactions::{CrossedHole, Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
 pub(crate) use truncate::{TruncationSlot, add_batch_to_index};

@@ -167,7 +167,7 @@ pub enum LogStatus {
 pub struct LogDir {
     directory: Arc<Directory>,
     catalog: Arc<Catalog>,
-    waiting: Arc<retain::Waiting>,
+    waiting: Arc<retain::PendingChecks>,
     identity: identity::Identity,
     clean_epoch: Option<i64>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -358,13 +358,13 @@ impl LogDir {
     /// Clears the mark that a log may have lost synced records. Call this when its replica is in sync again.
     pub fn end_doubt(&self, key: LogKey) {
         if self.directory.doubts.clear_mark(key) {
-            self.write_doubts(Doubts::save);
+            self.post_possible_loss_write(Doubts::save);
         }
     }
 
     /// Enables the file that lists the logs that may have lost synced records. The directory keeps updating that file after a restart.
     pub fn store_doubts(&self) {
-        self.write_doubts(Doubts::start_persisting);
+        self.post_possible_loss_write(Doubts::start_persisting);
     }
 
     /// Sets whether logs may append to their checksum files and skip large producer snapshots. This needs feature level 21.
@@ -391,7 +391,7 @@ impl LogDir {
         self.directory.cheap_rolls.include_small_files();
     }
 
-    fn write_doubts(&self, write: fn(&Doubts) -> Result<(), Fault>) {
+    fn post_possible_loss_write(&self, write: fn(&Doubts) -> Result<(), Fault>) {
         self.directory.queue.post(Box::new(move |directory| {
             if !directory.is_offline()
                 && let Err(fault) = write(&directory.doubts)
@@ -515,7 +515,7 @@ impl LogDir {
     }
 
     /// Releases the lock file, so that another process can use the directory.
-    fn release(&self) {
+    fn release_lock_file(&self) {
         *self.lock.lock() = None;
     }
 
@@ -532,7 +532,7 @@ impl Drop for LogDir {
     }
 }
 
-fn refuse<T>(done: Done<Result<T, OpenError>>, error: impl Into<OpenError>) {
+fn fail_open_request<T>(done: Done<Result<T, OpenError>>, error: impl Into<OpenError>) {
     done(Err(error.into()));
 }
 

@@ -17,7 +17,7 @@ use crate::log::aborted_files::FLAG_FILE_NAME;
 use crate::log_dir::names;
 use crate::meta_properties::guard::MetaFiles;
 use crate::producer_state::ProducerStates;
-use crate::recovery::intact::{self, Outline};
+use crate::recovery::intact::{self, SegmentConstraints};
 use crate::recovery::{epochs, read_topic_id};
 use crate::segment::{FileKind, Segment, SegmentDir};
 use crate::time::WallMillis;
@@ -332,7 +332,7 @@ impl DirectoryChecker<'_> {
                 .map_err(read_error(&path))?
                 .map_or(0, |stat| stat.len);
             self.summary.bytes += size;
-            let outline = Outline {
+            let outline = SegmentConstraints {
                 base,
                 next: bases.get(at + 1).copied(),
                 recovery_point,

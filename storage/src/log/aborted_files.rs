@@ -94,7 +94,7 @@ fn segment_ranges(
 }
 
 /// Whether the log has an aborted transaction, according to either `view` or the flag file on disk.
-pub(super) fn are_in_use(home: &SegmentDir, view: &LogView) -> Result<bool, Fault> {
+pub(super) fn has_aborted_transactions(home: &SegmentDir, view: &LogView) -> Result<bool, Fault> {
     Ok(!view.transactions.aborted.is_empty() || has_flag_file(home).map_err(Fault::of_call)?)
 }
 

@@ -24,9 +24,9 @@ use crate::view::{LogView, ReadError};
 use crate::write_ahead;
 
 /// The suffix of a file that is to be removed.
-pub(crate) const DELETED: &str = "deleted";
+pub(crate) const DELETED_SUFFIX: &str = "deleted";
 
-/// The size limit for `is_small`. Reading this many bytes usually takes less time than one sync.
+/// The size limit for `is_small_log`. Reading this many bytes usually takes less time than one sync.
 const SMALL_LOG_BYTES_MAX: u64 = 64 << 10;
 
 /// The minimum lifetime of a producer loaded from a snapshot or segment, counted from the file's last write and capped by the producer
@@ -39,7 +39,7 @@ const RECENT_BATCHES_MAX: usize = 10_000;
 
 /// Whether a log is so small that it needs no index file and no producer snapshot to open quickly. The log must start at offset 0,
 /// because only a snapshot remembers the producers of deleted records.
-pub(crate) fn is_small(log_start: Offset, segment_count: usize, active_size: u64) -> bool {
+pub(crate) fn is_small_log(log_start: Offset, segment_count: usize, active_size: u64) -> bool {
     log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_LOG_BYTES_MAX
 }
 
@@ -75,8 +75,11 @@ impl RemovedSegment {
         self.pin_for_readers()?;
         for kind in FileKind::ALL {
             let path = home.path(self.base, kind);
-            ignore_missing(home.fs.rename(&path, &path.with_added_extension(DELETED)))
-                .map_err(Fault::of_call)?;
+            ignore_missing(
+                home.fs
+                    .rename(&path, &path.with_added_extension(DELETED_SUFFIX)),
+            )
+            .map_err(Fault::of_call)?;
         }
         let names = FileKind::ALL.map(|kind| kind.name(self.base));
         home.checksums.forget(names).map_err(Fault::of_call)
@@ -84,7 +87,9 @@ impl RemovedSegment {
 
     fn remove(&self, home: &SegmentDir) -> io::Result<()> {
         for kind in FileKind::ALL {
-            let path = home.path(self.base, kind).with_added_extension(DELETED);
+            let path = home
+                .path(self.base, kind)
+                .with_added_extension(DELETED_SUFFIX);
             ignore_missing(home.fs.remove(&path))?;
         }
         Ok(())
@@ -405,7 +410,7 @@ impl PartitionLog {
         let snapshot = shared.home.path(view.log_end, FileKind::ProducerSnapshot);
         let is_quick_to_open = || shared.home.fs.open(&snapshot, OpenMode::Read).is_ok();
         let directory = &shared.directory;
-        let is_small = is_small(view.log_start, view.segments.len(), view.active.size);
+        let is_small = is_small_log(view.log_start, view.segments.len(), view.active.size);
         if is_small && is_ready && shared.jobs() == 0 && directory.is_crowded() {
             // A small log opens quickly without an index or a snapshot, so save those writes and only sync the records.
             let state = directory.journal.state(shared.key);

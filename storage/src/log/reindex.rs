@@ -14,12 +14,12 @@ impl PartitionLog {
     /// Has the I/O thread rebuild the indexes that have failed a check, after [`LogEvent::Damaged`](crate::LogEvent).
     pub fn rebuild_indexes(&self) {
         if self.segments.iter().any(|segment| segment.has_bad_index()) {
-            self.shared.post(rebuild);
+            self.shared.post(rebuild_bad_indexes);
         }
     }
 }
 
-fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
+fn rebuild_bad_indexes(directory: &Arc<Directory>, log: &Arc<LogShared>) {
     let view = log.view.load_full();
     for at in 0..view.segments.len().saturating_sub(1) {
         let Some(visible) = view.visible_segment(at) else {
@@ -50,7 +50,7 @@ fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
             Ok(()) => segment.accept_index(),
             Err(fault) => {
                 if fault.is_passing() {
-                    log.post_retry(rebuild);
+                    log.post_retry(rebuild_bad_indexes);
                 }
                 return directory.handle(fault);
             }

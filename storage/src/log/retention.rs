@@ -82,7 +82,7 @@ impl PartitionLog {
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
         let config = Arc::clone(&self.config);
         let removed = self.remove_due_segments(&config.retention, now, high_watermark);
-        let postdated = postdated(&config.retention, &self.view(), 0, now);
+        let postdated = postdated_segment(&config.retention, &self.view(), 0, now);
         // A segment with a timestamp far in the future never rolls by age. Roll it now, so that later records go to a new segment and
         // the old segment can be deleted on its own.
         let is_active = postdated.is_some() && self.segments.len() == 1;
@@ -145,7 +145,7 @@ impl PartitionLog {
         self.roll_and_clean_if_idle(now);
         let view = self.shared.view.load_full();
         let expiry = now.min(self.shared.directory.clock.confirmed());
-        let due = removable(limits, &view, expiry, high_watermark);
+        let due = deletion_reasons(limits, &view, expiry, high_watermark);
         let count = due.len();
         let is_all = count == view.segments.len();
         // Deleting all segments would start a new active segment. If the log has too many pending file jobs, wait for the next pass.
@@ -192,7 +192,7 @@ impl PartitionLog {
             .chain(self.compaction_roll_deadline())
             .chain(idle)
             .min();
-        let is_done = removable(limits, &view, now, view.log_end).is_empty();
+        let is_done = deletion_reasons(limits, &view, now, view.log_end).is_empty();
         is_done.then(|| first.unwrap_or(WallMillis::MAX))
     }
 
@@ -214,7 +214,7 @@ impl PartitionLog {
 }
 
 /// Finds the oldest segments that retention may delete, and returns the reason for each. An empty active segment is never included.
-pub(crate) fn removable(
+pub(crate) fn deletion_reasons(
     limits: &RetentionConfig,
     view: &LogView,
     now: WallMillis,
@@ -308,7 +308,7 @@ pub(crate) fn expires_at(
 }
 
 /// Describes the segment at index `at` if a timestamp far in the future keeps it from expiring. Returns `None` otherwise.
-pub(crate) fn postdated(
+pub(crate) fn postdated_segment(
     limits: &RetentionConfig,
     view: &LogView,
     at: usize,

@@ -110,7 +110,7 @@ struct DurabilityState {
 
 /// The initial state for [`LogShared::new`].
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub(crate) struct InitialState {
     pub(crate) view: LogView,
     /// The leader epochs in the checkpoint file. `view` has different epochs if recovery had to rebuild some epochs from the batches.
     pub(crate) written_epochs: Arc<EpochCache>,
@@ -162,7 +162,7 @@ impl LogShared {
         topic: Arc<str>,
         home: Arc<SegmentDir>,
         directory: Arc<Directory>,
-        opened: Opened,
+        opened: InitialState,
     ) -> Self {
         let synced = FlushPosition {
             end: opened.flushed,
@@ -328,7 +328,7 @@ impl LogShared {
     /// Records a truncation, and lowers the flushed and synced offsets to the new log end. `view` is the new view, not yet published.
     ///
     /// This writes a journal record that marks the log dirty. On success, the caller must post the job that truncates the files with
-    /// [`LogShared::post_counted`]. That job syncs the journal record before it touches a segment. After an error, nothing has changed.
+    /// [`LogShared::post_counted_job`]. That job syncs the journal record before it touches a segment. After an error, nothing has changed.
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
         let before = durable.synced;
@@ -593,11 +593,11 @@ impl LogShared {
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
     ) {
         self.home.jobs.fetch_add(1, Ordering::AcqRel);
-        self.post_counted(job);
+        self.post_counted_job(job);
     }
 
     /// Posts a job that the caller has already added to the log's count of pending jobs.
-    pub(super) fn post_counted(
+    pub(super) fn post_counted_job(
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
     ) {

@@ -93,7 +93,7 @@ impl SnapshotJob {
                 .segments
                 .iter()
                 .any(|segment| segment.has_disowned_index_files());
-        let is_unsafe = is_out_of_order && aborted_files::are_in_use(home, view)?;
+        let is_unsafe = is_out_of_order && aborted_files::has_aborted_transactions(home, view)?;
         if is_unsafe || view.transactions.is_partial {
             return Ok(());
         }

@@ -355,7 +355,7 @@ impl PartitionLog {
             outdated: Some((producers, snapshots)),
         };
         self.shared
-            .post_counted(move |directory, log| truncation.run(directory, log));
+            .post_counted_job(move |directory, log| truncation.run(directory, log));
         Ok(())
     }
 }

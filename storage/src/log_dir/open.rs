@@ -7,13 +7,13 @@ use std::sync::Arc;
 use ottla_platform::sync::Mutex;
 
 use super::recover::recover;
-use super::{Catalog, Config, LogDir, LogStatus, OpenDone, names, refuse, rename};
+use super::{Catalog, Config, LogDir, LogStatus, OpenDone, fail_open_request, names, rename};
 use crate::directory::group::LogJob;
 use crate::directory::queue::{Job, QueuedJob};
 use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
-use crate::log::{LoadedLog, LogShared, Opened, PartitionLog, aside};
+use crate::log::{InitialState, LoadedLog, LogShared, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, LogContext, OpenError};
 
@@ -22,7 +22,7 @@ use crate::recovery::{self, LogContext, OpenError};
 const OPEN_COST_BYTES_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
-type Loaded = (LogContext, LogState, LoadedLog);
+type LoadedLogWithContext = (LogContext, LogState, LoadedLog);
 
 impl LogDir {
     /// Opens an existing log. `done` runs on the I/O thread, or at once on the calling thread if the queue refuses the request.
@@ -77,7 +77,7 @@ impl LogDir {
         if let Err(full) = self.offer(job)
             && let Some(done) = answer.take()
         {
-            refuse(done, full);
+            fail_open_request(done, full);
         }
     }
 }
@@ -153,7 +153,7 @@ fn load_without_renaming(
     key: LogKey,
     topic: &Arc<str>,
     config: &Config,
-) -> Result<Option<Loaded>, OpenError> {
+) -> Result<Option<LoadedLogWithContext>, OpenError> {
     create_if_name_is_free(directory, key, topic)?;
     let has_name = directory
         .journal
@@ -253,7 +253,7 @@ fn open(
 fn finish_open(
     directory: &Arc<Directory>,
     catalog: &Catalog,
-    loaded: Loaded,
+    loaded: LoadedLogWithContext,
 ) -> Result<PartitionLog, OpenError> {
     let key = loaded.0.key;
     let log = build_writer(directory, loaded)?;
@@ -266,7 +266,7 @@ fn load_if_closed(
     catalog: &Catalog,
     key: LogKey,
     config: &Config,
-) -> Result<Loaded, OpenError> {
+) -> Result<LoadedLogWithContext, OpenError> {
     directory.journal.state(key).ok_or(OpenError::Unknown)?;
     if catalog.is_being_removed(key) {
         return Err(OpenError::Leaving);
@@ -303,7 +303,7 @@ fn load(
     catalog: &Catalog,
     key: LogKey,
     config: &Config,
-) -> Result<Loaded, OpenError> {
+) -> Result<LoadedLogWithContext, OpenError> {
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     // A closed log can still be dirty, for example if it was closed while a file job awaited a retry. Recover it as after a crash.
     if state.is_dirty {
@@ -349,7 +349,7 @@ pub(super) fn load_writer(
 /// Builds the writer of a loaded log. Do not call this from a parallel job, because it writes the cleaner checkpoint that all logs share.
 fn build_writer(
     directory: &Arc<Directory>,
-    (site, state, mut found): Loaded,
+    (site, state, mut found): LoadedLogWithContext,
 ) -> Result<PartitionLog, OpenError> {
     let (key, config) = (site.key, &site.config);
     // Schedule the deletion of the `.aside` files only if no records are missing. The files may hold the last copy of missing records.
@@ -359,7 +359,7 @@ fn build_writer(
     // A crash during a truncation can leave the cleaner's checkpoint above the log end. Correct it now, before the log grows past it.
     directory.cleaned.lower(key, found.log_end);
     directory.cleaned.write(directory)?;
-    let opened = Opened {
+    let opened = InitialState {
         view: found.view(),
         written_epochs: Arc::new(found.written_epochs.clone()),
         flushed: state.recovery_point.min(found.log_end),

@@ -17,7 +17,7 @@ use crate::holdup::{Holdup, Kind};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::files::{self, RemovedSegment};
-use crate::log::{expires_at, log_deletion, postdated, removable};
+use crate::log::{deletion_reasons, expires_at, log_deletion, postdated_segment};
 use crate::recovery::{self, LogContext, OpenError};
 use crate::segment::FileKind;
 use crate::time::WallMillis;
@@ -29,7 +29,7 @@ pub type NeedsLeader = Box<dyn FnOnce() + Send>;
 
 /// The closed logs that are waiting for a retention check.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Mutex<CheckQueue>);
+pub(super) struct PendingChecks(Mutex<CheckQueue>);
 
 #[derive(Default)]
 struct CheckQueue {
@@ -53,7 +53,7 @@ pub(super) struct RetentionCheck {
     due: WallMillis,
 }
 
-impl Waiting {
+impl PendingChecks {
     fn lock(&self) -> MutexGuard<'_, CheckQueue> {
         self.0.lock()
     }
@@ -103,7 +103,7 @@ impl LogDir {
     }
 }
 
-fn post_next_check(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<Waiting>) {
+fn post_next_check(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<PendingChecks>) {
     let (catalog, waiting) = (Arc::clone(catalog), Arc::clone(waiting));
     directory.queue.post(Box::new(move |directory| {
         let mut line = waiting.lock();
@@ -162,7 +162,7 @@ fn retain(
         _ => return Ok(None),
     };
     let view = found.view();
-    let reasons = removable(
+    let reasons = deletion_reasons(
         &config.retention,
         &view,
         directory.clock.expiry(),
@@ -189,7 +189,7 @@ fn retain(
         files::remove_later(directory, &site.home, removed, delay);
         log_deletion(&site.home, &view, &reasons);
     }
-    let postdated = postdated(&config.retention, &view, count, directory.clock.wall());
+    let postdated = postdated_segment(&config.retention, &view, count, directory.clock.wall());
     let holdup = postdated.map(Holdup::RetentionTimestamp);
     directory
         .holdups

@@ -96,7 +96,7 @@ impl LogDir {
     pub fn stop(&self, broker_epoch: i64) -> Result<(), StopError> {
         self.join_threads();
         let result = self.write_shutdown_files(broker_epoch);
-        self.release();
+        self.release_lock_file();
         result
     }
 

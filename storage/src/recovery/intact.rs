@@ -21,7 +21,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The offsets and leader epochs that a segment's batches must agree with. These values come from outside the segment's file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outline<'a> {
+pub(crate) struct SegmentConstraints<'a> {
     pub(crate) base: Offset,
     /// The base offset of the next segment, if there is one.
     pub(crate) next: Option<Offset>,
@@ -31,7 +31,7 @@ pub(crate) struct Outline<'a> {
 
 /// Intact batches that lie one after the other in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Piece {
+pub(crate) struct IntactRange {
     pub(crate) bytes: Range<u64>,
     pub(crate) offsets: Range<Offset>,
 }
@@ -42,7 +42,7 @@ pub(crate) type Hole = (Range<Offset>, Option<LeaderEpoch>);
 /// The ranges of intact batches in a segment's file, and the ranges of offsets that are lost.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
-    pub(crate) pieces: Vec<Piece>,
+    pub(crate) pieces: Vec<IntactRange>,
     pub(crate) holes: Vec<Hole>,
     /// Whether several batches in a row contradict the leader epoch checkpoint. The checkpoint is then taken to be wrong.
     pub(crate) are_epochs_wrong: bool,
@@ -67,7 +67,7 @@ struct BatchRun {
 /// or is `None` if the file is missing.
 pub(crate) fn survey(
     home: &Arc<SegmentDir>,
-    outline: Outline<'_>,
+    outline: SegmentConstraints<'_>,
     file: Option<(&dyn File, u64)>,
 ) -> Result<Contents, ScanError> {
     let mut runs = match file {
@@ -93,7 +93,7 @@ pub(crate) fn survey(
 
 fn read_runs(
     home: &Arc<SegmentDir>,
-    Outline { base, next, .. }: Outline<'_>,
+    SegmentConstraints { base, next, .. }: SegmentConstraints<'_>,
     file: &dyn File,
     size: u64,
 ) -> Result<Vec<BatchRun>, ScanError> {
@@ -228,7 +228,7 @@ fn is_well_formed(batch: &BatchView<'_>) -> bool {
     LogOrder::new(Offset::ZERO, None).check(batch).is_ok()
 }
 
-fn confirm_offsets(runs: &mut [BatchRun], outline: Outline<'_>) {
+fn confirm_offsets(runs: &mut [BatchRun], outline: SegmentConstraints<'_>) {
     let end = outline.next.unwrap_or(outline.recovery_point);
     for at in 0..runs.len() {
         let run = &runs[at];
@@ -243,7 +243,7 @@ fn confirm_offsets(runs: &mut [BatchRun], outline: Outline<'_>) {
     }
 }
 
-impl Outline<'_> {
+impl SegmentConstraints<'_> {
     fn contradicts_epoch_checkpoint(&self, run: &BatchRun) -> bool {
         // The checkpoint is reliable only below the recovery point.
         let known = self
@@ -293,7 +293,7 @@ fn push_resolving_conflicts(kept: &mut Vec<BatchRun>, run: BatchRun) {
     kept.push(run);
 }
 
-fn pieces_and_holes(runs: &[BatchRun], outline: Outline<'_>, size: u64) -> Contents {
+fn pieces_and_holes(runs: &[BatchRun], outline: SegmentConstraints<'_>, size: u64) -> Contents {
     let mut contents = Contents::default();
     let (mut position, mut offset, mut epoch) = (0, outline.base, None);
     for run in runs {
@@ -311,7 +311,7 @@ fn pieces_and_holes(runs: &[BatchRun], outline: Outline<'_>, size: u64) -> Conte
             }
             _ => {
                 let start = if follows { offset } else { run.offsets.start };
-                contents.pieces.push(Piece {
+                contents.pieces.push(IntactRange {
                     bytes: run.bytes.clone(),
                     offsets: start..run.offsets.end,
                 });

@@ -4,7 +4,7 @@ use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir};
 use crate::compact::swap::{CLEANED_SUFFIX, INDEX_KINDS, SWAP_SUFFIX};
 use crate::fs::OpenMode;
 use crate::log::aside;
-use crate::log::files::{DELETED, ignore_missing};
+use crate::log::files::{DELETED_SUFFIX, ignore_missing};
 use crate::segment::scan::HeaderScan;
 
 /// The segment files in a log's directory, in ascending order of base offset.
@@ -42,7 +42,7 @@ pub(super) fn clean_up_and_list(home: &SegmentDir) -> Result<Listing, OpenError>
                 Some((base, FileKind::Log)) => swaps.push(base),
                 _ => remove(home, &entry.name)?,
             },
-            DELETED | CLEANED_SUFFIX | "tmp" => remove(home, &entry.name)?,
+            DELETED_SUFFIX | CLEANED_SUFFIX | "tmp" => remove(home, &entry.name)?,
             aside::SUFFIX => set_aside.push(entry.name),
             _ => files.extend(FileKind::parse(&entry.name)),
         }

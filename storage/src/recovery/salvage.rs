@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::intact::{self, Contents, Hole, Outline, Piece};
+use super::intact::{self, Contents, Hole, IntactRange, SegmentConstraints};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, SegmentDir,
     epochs, leftovers, load,
@@ -44,7 +44,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .bases
         .into_iter()
         .find(|other| *other > base);
-    let file = open(home, base)?;
+    let file = open_segment_if_exists(home, base)?;
     let stat = file
         .as_ref()
         .map(|file| file.stat())
@@ -52,7 +52,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
         .map_err(Fault::of_call)?;
     let size = stat.map_or(0, |stat| stat.len);
     let mut epochs = epochs::read(home)?;
-    let outline = Outline {
+    let outline = SegmentConstraints {
         base,
         next,
         recovery_point: state.recovery_point,
@@ -72,7 +72,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
     }
     // Keep an apparently intact file only if it is intact on the disk too. If only the page cache has the right bytes, the file is
     // replaced with a copy of the cached bytes.
-    let is_whole = matches!(&pieces[..], [Piece { bytes, .. }] if *bytes == (0..size))
+    let is_whole = matches!(&pieces[..], [IntactRange { bytes, .. }] if *bytes == (0..size))
         && is_intact_on_disk(home, base, size)?;
     let copies = pieces.iter().filter(|_| !is_whole).zip(file.iter().cycle());
     let mut parts: Vec<_> = copies
@@ -141,7 +141,7 @@ pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Resu
     Ok(())
 }
 
-fn open(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
+fn open_segment_if_exists(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
     open_if_exists(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
         .map_err(Fault::of_call)
 }
@@ -152,14 +152,20 @@ pub(super) fn modified_time(
     home: &SegmentDir,
     base: Option<Offset>,
 ) -> Result<Option<WallMillis>, Fault> {
-    let file = base.map(|base| open(home, base)).transpose()?.flatten();
+    let file = base
+        .map(|base| open_segment_if_exists(home, base))
+        .transpose()?
+        .flatten();
     file.map(|file| Ok(file.stat().map_err(Fault::of_call)?.modified))
         .transpose()
 }
 
 /// Whether the segment has the same batches on the disk as in the page cache. Assumes so if the page cache cannot be bypassed.
 fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
-    let (Some(cached), Some(stored)) = (open(home, base)?, open(home, base)?) else {
+    let (Some(cached), Some(stored)) = (
+        open_segment_if_exists(home, base)?,
+        open_segment_if_exists(home, base)?,
+    ) else {
         return Ok(false);
     };
     if !bypass_cache(&*stored) {

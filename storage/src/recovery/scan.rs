@@ -294,7 +294,7 @@ impl ScannedLog {
             listing.has(base, FileKind::OffsetIndex) || listing.has(base, FileKind::TimeIndex)
         };
         self.scanned.last().is_some_and(|last| {
-            files::is_small(state.log_start, listing.bases.len(), last.size)
+            files::is_small_log(state.log_start, listing.bases.len(), last.size)
                 && !has_index(last.base)
         })
     }

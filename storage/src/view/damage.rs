@@ -10,7 +10,7 @@ use crate::checksums::is_damage;
 use crate::fs::{OpenMode, bypass_cache};
 use crate::ids::Offset;
 use crate::index::INDEX_BYTES_MAX;
-use crate::log::files::is_small;
+use crate::log::files::is_small_log;
 use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Segment};
@@ -120,7 +120,7 @@ impl LogView {
         let name = FileKind::OffsetIndex.name(segment.base());
         let home = segment.home();
         home.log.get().is_none()
-            && is_small(self.log_start, count, self.size_bytes())
+            && is_small_log(self.log_start, count, self.size_bytes())
             && matches!(home.checksums.expected_crc(&name), Ok(None))
     }
 }
