@@ -139,7 +139,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 self.waiting.push_front(request);
             }
             if let Err(error) = self.activate().await {
-                self.refuse_all(error);
+                self.fail_all_requests(error);
                 if error == ControllerError::Stopping {
                     return;
                 }
@@ -213,7 +213,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 Ok(Applied::Done(_)) => return self.finish_group(&image, taken, group).await,
                 // Another entry was applied first, so decide the commands again on the new image.
                 Ok(Applied::Stale) => self.requeue_at_front(taken),
-                Ok(Applied::Invalid) => return refuse(taken, ControllerError::Internal),
+                Ok(Applied::Invalid) => return fail_requests(taken, ControllerError::Internal),
                 Err(ControllerError::TooLarge { .. }) if taken.len() > 1 => {
                     // The group is too large, but each command may fit on its own.
                     return self.process_one_by_one(taken).await;
@@ -225,11 +225,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                     if !is_disk_full && !is_too_large {
                         self.active_term = None;
                     }
-                    return refuse(taken, error);
+                    return fail_requests(taken, error);
                 }
             }
         }
-        self.refuse_all(ControllerError::NotController { leader: None });
+        self.fail_all_requests(ControllerError::NotController { leader: None });
     }
 
     /// Processes the commands of an oversized group one at a time.
@@ -244,8 +244,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             match self.commit_group(&image, &mut group).await {
                 Ok(Applied::Done(_)) => self.finish_group(&image, alone, group).await,
                 Ok(Applied::Stale) => self.requeue_at_front(alone),
-                Ok(Applied::Invalid) => refuse(alone, ControllerError::Internal),
-                Err(error) => refuse(alone, error),
+                Ok(Applied::Invalid) => fail_requests(alone, ControllerError::Internal),
+                Err(error) => fail_requests(alone, error),
             }
         }
         self.requeue_at_front(requests.collect());
@@ -399,10 +399,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    fn refuse_all(&mut self, error: ControllerError) {
+    fn fail_all_requests(&mut self, error: ControllerError) {
         self.drain_request_queues();
-        refuse(self.watch.take_parked_registrations(), error);
-        refuse(self.waiting.drain(..).collect(), error);
+        fail_requests(self.watch.take_parked_registrations(), error);
+        fail_requests(self.waiting.drain(..).collect(), error);
     }
 }
 
@@ -422,7 +422,7 @@ fn decide_next_group(
     group.decided()
 }
 
-fn refuse(requests: Vec<Request>, error: ControllerError) {
+fn fail_requests(requests: Vec<Request>, error: ControllerError) {
     for request in requests {
         let _ = request.answer.send(Err(error));
     }

@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    fn change(&mut self, id: u8, to: BrokerState) {
+    fn change_broker(&mut self, id: u8, to: BrokerState) {
         let broker = broker(i32::from(id));
         let epoch = self.image.brokers().find(broker).unwrap().epoch;
         let outcome = self.run(Command::ChangeBroker(ChangeBroker { broker, epoch, to }));
@@ -166,7 +166,7 @@ impl World {
     fn join(&mut self, command: RegisterBroker) {
         let id = u8::try_from(command.broker.get()).unwrap();
         self.register(command).unwrap();
-        self.change(id, BrokerState::Unfenced);
+        self.change_broker(id, BrokerState::Unfenced);
     }
 
     /// Sets the highest feature level at which brokers cannot yet report their logs for an unclean recovery.
@@ -193,7 +193,7 @@ impl World {
     }
 
     /// Creates the topic "t" with one partition, using these replicas and settings.
-    fn with_settings(mut self, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
+    fn with_configured_topic(mut self, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
         let assignments = vec![Assignment {
             partition: 0,
             brokers: replicas.to_vec(),
@@ -211,7 +211,7 @@ impl World {
 
     /// Creates the topic "t" with one partition on these replicas.
     fn with_replicas(self, replicas: &[i32]) -> Self {
-        self.with_settings(replicas, &[])
+        self.with_configured_topic(replicas, &[])
     }
 
     /// Reports the directory that holds the broker's replica of partition 0.

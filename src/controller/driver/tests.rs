@@ -346,7 +346,7 @@ fn a_change_of_many_partitions_takes_several_entries_and_one_answer() {
 }
 
 #[test]
-fn every_command_is_answered_when_the_quorum_stops() {
+fn a_stopped_error_from_the_quorum_fails_only_the_proposed_command() {
     with_driver(|world| async move {
         join(&world).await;
         world.fake.fail_next.set(Some(QuorumError::Stopped));

@@ -22,7 +22,7 @@ fn run(image: &mut MetadataImage, command: &Command) {
     image.apply_records(&decision.records).unwrap();
 }
 
-fn change(image: &mut MetadataImage, id: i32, to: BrokerState) {
+fn change_broker(image: &mut MetadataImage, id: i32, to: BrokerState) {
     let broker = broker(id);
     let epoch = image.brokers().find(broker).unwrap().epoch;
     let change = ChangeBroker { broker, epoch, to };
@@ -37,7 +37,7 @@ fn image(count: u8) -> MetadataImage {
         .unwrap();
     for id in 1..=count {
         run(&mut image, &Command::RegisterBroker(registration(id)));
-        change(&mut image, i32::from(id), BrokerState::Unfenced);
+        change_broker(&mut image, i32::from(id), BrokerState::Unfenced);
     }
     image
 }
@@ -115,7 +115,7 @@ fn sessions_expire_one_at_a_time_oldest_first() {
     sessions.touch(at(20), &heartbeat(&image, 2));
     for id in [3, 1, 2] {
         assert_eq!(take_expired_broker(&mut sessions, 500, &image), Some(id));
-        change(&mut image, id, BrokerState::Fenced);
+        change_broker(&mut image, id, BrokerState::Fenced);
         sessions.observe(at(500), &image);
     }
     assert_eq!(sessions.next_deadline(&image), None);
@@ -148,7 +148,7 @@ fn a_heartbeat_with_a_stale_epoch_is_ignored() {
             ..registration(1)
         }),
     );
-    change(&mut image, 1, BrokerState::Unfenced);
+    change_broker(&mut image, 1, BrokerState::Unfenced);
     sessions.observe(at(50), &image);
     sessions.touch(at(90), &old);
     // The new process's session started when its registration was observed, and the old heartbeat did not renew it.
@@ -179,7 +179,7 @@ fn a_registration_from_another_disk_conflicts_only_with_a_live_session() {
     assert!(!rival(0, &image, &same_disk));
     assert!(!rival(0, &image, &same_process));
     assert!(!rival(0, &image, &registration(2)));
-    change(&mut image, 1, BrokerState::Fenced);
+    change_broker(&mut image, 1, BrokerState::Fenced);
     assert!(!rival(0, &image, &other_disk));
 }
 
@@ -199,10 +199,10 @@ fn a_heartbeat_after_a_fence_by_probe_suspends_probing_for_a_session() {
         take_expired_broker(&mut sessions.clone(), 500, &image),
         Some(1)
     );
-    change(&mut image, 1, BrokerState::Fenced);
+    change_broker(&mut image, 1, BrokerState::Fenced);
     assert!(!is_suspect(&sessions, 1, &image));
     sessions.touch(at(10), &heartbeat(&image, 1));
-    change(&mut image, 1, BrokerState::Unfenced);
+    change_broker(&mut image, 1, BrokerState::Unfenced);
     sessions.touch(at(60), &heartbeat(&image, 1));
     assert!(!is_suspect(&sessions, 109, &image));
     assert!(is_suspect(&sessions, 110, &image));

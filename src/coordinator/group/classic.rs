@@ -113,7 +113,7 @@ impl ClassicGroup {
         }
         let protocol = value.protocol.unwrap_or_default();
         for member in value.members {
-            let known = ClassicMember::restored(member, Arc::clone(&protocol));
+            let known = ClassicMember::from_record(member, Arc::clone(&protocol));
             group.members.insert(Member::new(known, false));
         }
         if let Some(leader) = value.leader {

@@ -1,6 +1,6 @@
 //! Tests draining, decommissioning and automatic balancing.
 
-use super::reassignments::{set_isr, settled, state, with_replicas};
+use super::reassignments::{lists_without_move, replica_lists, set_isr, with_replicas};
 use super::*;
 
 fn set_assignments(
@@ -34,10 +34,13 @@ fn a_drained_broker_leads_only_if_no_other_replica_can() {
     let mut world = with_replicas(&[1, 2]);
     set_assignments(&mut world, "1", Some("replicas")).unwrap();
     world.run(Command::Balance(None));
-    assert_eq!((leader(&world), state(&world)), (Some(2), settled(&[1, 2])));
-    world.change(2, BrokerState::Fenced);
+    assert_eq!(
+        (leader(&world), replica_lists(&world)),
+        (Some(2), lists_without_move(&[1, 2]))
+    );
+    world.change_broker(2, BrokerState::Fenced);
     assert_eq!(leader(&world), Some(1), "better than nobody");
-    world.change(2, BrokerState::Unfenced);
+    world.change_broker(2, BrokerState::Unfenced);
     set_isr(&mut world, &[1, 2]);
     assert_eq!(leader(&world), Some(2), "as soon as another one can");
     let created = world.create_one(sized_topic("new", 12, 3)).unwrap();
@@ -57,18 +60,18 @@ fn a_decommissioned_broker_loses_its_replicas_and_needs_recommissioning_to_rejoi
     let mut world = with_replicas(&[1, 2]);
     set_assignments(&mut world, "1", Some("none")).unwrap();
     world.run(Command::Balance(None));
-    let [replicas, adding, removing, _] = state(&world);
+    let [replicas, adding, removing, _] = replica_lists(&world);
     assert_eq!((replicas, removing), (vec![3, 2, 1], vec![1]));
     assert_eq!(adding, [3]);
     assert_eq!(leader(&world), Some(2));
-    let moving = state(&world);
+    let moving = replica_lists(&world);
     world.run(Command::Balance(None));
-    assert_eq!(state(&world), moving, "it is on its way");
+    assert_eq!(replica_lists(&world), moving, "it is on its way");
     set_isr(&mut world, &[1, 2, 3]);
     assert!(!world.image.has_any_replica(broker(1)));
     let created = world.create_one(sized_topic("new", 20, 3));
     assert!(created.is_ok() && !world.image.has_any_replica(broker(1)));
-    world.change(1, BrokerState::Unregistered);
+    world.change_broker(1, BrokerState::Unregistered);
     let refused = world.register(registration(1));
     assert_eq!(
         refused,

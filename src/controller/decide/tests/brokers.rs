@@ -4,7 +4,11 @@ use ottla_metadata::RecoveryState;
 
 use super::*;
 
-fn restarted(id: u8, incarnation: u8, previous_epoch: Option<BrokerEpoch>) -> RegisterBroker {
+fn restart_registration(
+    id: u8,
+    incarnation: u8,
+    previous_epoch: Option<BrokerEpoch>,
+) -> RegisterBroker {
     let incarnation = Incarnation(Uuid::from_bytes([incarnation; 16]));
     RegisterBroker {
         incarnation,
@@ -27,7 +31,7 @@ fn a_newly_registered_broker_starts_fenced() {
     assert!(own.is_fenced && !own.in_controlled_shutdown);
     // `registered_at` is the first image version that contains the registration.
     assert_eq!(own.registered_at, world.image.version());
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Unfenced);
     assert!(world.image.brokers().is_active(broker(1)));
 }
 
@@ -40,7 +44,7 @@ fn a_restarted_broker_loses_its_leaderships_and_isr_memberships() {
         let before = world.partition("t", 0).clone();
         assert_eq!((before.leader, before.isr.len()), (Some(broker(1)), 3));
         let proof = is_clean.then(|| epoch(&world, 1));
-        world.register(restarted(1, 9, proof)).unwrap();
+        world.register(restart_registration(1, 9, proof)).unwrap();
         let after = world.partition("t", 0);
         assert_eq!((after.leader, &after.isr), (Some(broker(2)), &ids(&[2, 3])));
         assert!(after.leader_epoch > before.leader_epoch);
@@ -162,11 +166,13 @@ fn a_clean_restart_of_a_single_node_is_a_clean_election() {
     world.create_one(topic("t")).unwrap();
     let before = world.partition("t", 0).clone();
     let proof = epoch(&world, 1);
-    world.register(restarted(1, 9, Some(proof))).unwrap();
+    world
+        .register(restart_registration(1, 9, Some(proof)))
+        .unwrap();
     let fenced = world.partition("t", 0).clone();
     assert_eq!((fenced.leader, fenced.isr.len()), (None, 0));
     assert_eq!(fenced.elr, ids(&[1]));
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Unfenced);
     let after = world.partition("t", 0);
     assert_eq!((after.leader, &after.isr), (Some(broker(1)), &ids(&[1])));
     assert!(after.elr.is_empty());
@@ -181,14 +187,18 @@ fn a_clean_restart_of_a_single_node_is_a_clean_election() {
 fn an_unclean_restart_of_a_single_node_is_an_unclean_election() {
     let mut world = World::with_brokers(settings(), 1);
     let earlier = epoch(&world, 1);
-    world.register(restarted(1, 8, Some(earlier))).unwrap();
-    world.change(1, BrokerState::Unfenced);
+    world
+        .register(restart_registration(1, 8, Some(earlier)))
+        .unwrap();
+    world.change_broker(1, BrokerState::Unfenced);
     world.create_one(topic("t")).unwrap();
-    world.register(restarted(1, 9, Some(earlier))).unwrap();
+    world
+        .register(restart_registration(1, 9, Some(earlier)))
+        .unwrap();
     let fenced = world.partition("t", 0);
     assert!(fenced.isr.is_empty() && fenced.elr.is_empty());
     assert_eq!(fenced.last_known_elr, ids(&[1]));
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Unfenced);
     let after = world.partition("t", 0);
     assert_eq!(after.leader, Some(broker(1)));
     assert_eq!(after.recovery_state, RecoveryState::Recovering);
@@ -208,7 +218,7 @@ fn fencing_moves_leaderships_and_fills_the_elr_below_min_isr() {
             ..topic("t")
         })
         .unwrap();
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     let one_gone = world.partition("t", 0).clone();
     assert_eq!(
         (one_gone.leader, &one_gone.isr),
@@ -217,20 +227,20 @@ fn fencing_moves_leaderships_and_fills_the_elr_below_min_isr() {
     // The ISR still has its minimum of two members, so the ELR stays empty.
     assert!(one_gone.elr.is_empty());
     assert_eq!(one_gone.leader_epoch.get(), 1);
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     let two_gone = world.partition("t", 0).clone();
     assert_eq!((&two_gone.isr, &two_gone.elr), (&ids(&[2]), &ids(&[3])));
     // KAFKA-15021: removing a follower from the ISR does not raise the leader epoch.
     assert_eq!(two_gone.leader_epoch.get(), 1);
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     let all_gone = world.partition("t", 0).clone();
     assert_eq!(all_gone.leader, None);
     assert_eq!(all_gone.elr, ids(&[3, 2]));
     assert_eq!(all_gone.last_known_elr, ids(&[2]));
     // Broker 1 cannot lead, because brokers 2 and 3 may have committed records without it. Broker 3 can lead, because it is in the ELR.
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None);
-    world.change(3, BrokerState::Unfenced);
+    world.change_broker(3, BrokerState::Unfenced);
     let back = world.partition("t", 0).clone();
     assert_eq!(
         (back.leader, &back.isr, &back.elr),
@@ -238,7 +248,7 @@ fn fencing_moves_leaderships_and_fills_the_elr_below_min_isr() {
     );
     assert_eq!(back.recovery_state, RecoveryState::Recovered);
     // An unclean restart removes broker 2 from the ELR, because it may have lost unflushed records.
-    world.register(restarted(2, 9, None)).unwrap();
+    world.register(restart_registration(2, 9, None)).unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
 }
 
@@ -255,7 +265,7 @@ fn a_controlled_shutdown_hands_over_before_the_broker_goes() {
             ..topic("t")
         })
         .unwrap();
-    world.change(1, BrokerState::ShuttingDown);
+    world.change_broker(1, BrokerState::ShuttingDown);
     let partition = world.partition("t", 0);
     assert_eq!(
         (partition.leader, &partition.isr),
@@ -266,7 +276,7 @@ fn a_controlled_shutdown_hands_over_before_the_broker_goes() {
     // The new replica goes to broker 2, because broker 1 is shutting down.
     world.create_one(sized_topic("u", 1, 1)).unwrap();
     assert_eq!(world.partition("u", 0).replicas, ids(&[2]));
-    world.change(1, BrokerState::Unregistered);
+    world.change_broker(1, BrokerState::Unregistered);
     assert!(world.image.brokers().find(broker(1)).is_none());
     assert_eq!(world.partition("t", 0).replicas, ids(&[1, 2]));
 }

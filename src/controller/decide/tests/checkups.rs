@@ -6,7 +6,8 @@ use ottla_metadata::image::Ailment;
 use super::*;
 
 fn world(replicas: &[i32], minimum: &str) -> World {
-    World::with_brokers(settings(), 3).with_settings(replicas, &[("min.insync.replicas", minimum)])
+    World::with_brokers(settings(), 3)
+        .with_configured_topic(replicas, &[("min.insync.replicas", minimum)])
 }
 
 fn report_health(world: &mut World, id: i32, ailment: Option<Ailment>) {
@@ -98,8 +99,8 @@ fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
     reassignments::move_to(&mut world, &[1, 3]);
     reassignments::set_isr(&mut world, &[1, 2, 3]);
     assert_eq!(
-        reassignments::state(&world),
-        reassignments::settled(&[1, 3])
+        reassignments::replica_lists(&world),
+        reassignments::lists_without_move(&[1, 3])
     );
 }
 

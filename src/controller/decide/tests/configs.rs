@@ -330,7 +330,7 @@ fn changing_min_isr_updates_the_elr() {
     let leader = world.partition("t", 0).leader.unwrap();
     for id in 1..=3_u8 {
         if broker(i32::from(id)) != leader {
-            world.change(id, BrokerState::Fenced);
+            world.change_broker(id, BrokerState::Fenced);
         }
     }
     let partition = world.partition("t", 0);
@@ -345,7 +345,7 @@ fn a_lower_minimum_takes_effect_only_after_the_elrs_are_cleared() {
     let mut world = World::with_brokers(settings(), 3);
     world.create_one(sized_topic("t", 5_000, 3)).unwrap();
     for id in [2, 3] {
-        world.change(id, BrokerState::Fenced);
+        world.change_broker(id, BrokerState::Fenced);
     }
     let eligible = |world: &World| {
         let topic = world.topic("t");
@@ -380,9 +380,9 @@ fn below_level_7_allowing_unclean_elections_elects_at_once() {
     world.create_one(sized_topic("t", 1, 2)).unwrap();
     let leader = world.partition("t", 0).leader.unwrap();
     let (leading, other) = if leader == broker(1) { (1, 2) } else { (2, 1) };
-    world.change(other, BrokerState::Fenced);
-    world.change(leading, BrokerState::Fenced);
-    world.change(other, BrokerState::Unfenced);
+    world.change_broker(other, BrokerState::Fenced);
+    world.change_broker(leading, BrokerState::Fenced);
+    world.change_broker(other, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None);
     alter_topic(
         &mut world,

@@ -6,7 +6,8 @@ use ottla_metadata::ids::DIRECTORY_DAMAGED;
 use super::*;
 
 fn world(replicas: &[i32]) -> World {
-    World::with_brokers(settings(), 3).with_settings(replicas, &[("min.insync.replicas", "2")])
+    World::with_brokers(settings(), 3)
+        .with_configured_topic(replicas, &[("min.insync.replicas", "2")])
 }
 
 impl World {
@@ -106,10 +107,10 @@ fn a_damaged_last_isr_member_leads_until_an_intact_replica_is_in_sync() {
 #[test]
 fn a_damaged_leader_hands_over_to_a_member_of_the_elr_when_it_returns() {
     let mut world = world(&[1, 2]);
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     world.damage(1);
     assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![2]));
-    world.change(2, BrokerState::Unfenced);
+    world.change_broker(2, BrokerState::Unfenced);
     assert_eq!(world.leader_isr_elr(), (2, vec![2], vec![]));
 }
 
@@ -117,11 +118,11 @@ fn a_damaged_leader_hands_over_to_a_member_of_the_elr_when_it_returns() {
 fn a_damaged_replica_in_the_elr_leads_only_if_no_intact_one_returns_first() {
     for (first, expected) in [(1, (1, vec![1], vec![2])), (2, (2, vec![2], vec![]))] {
         let mut world = world(&[1, 2]);
-        world.change(2, BrokerState::Fenced);
+        world.change_broker(2, BrokerState::Fenced);
         world.damage(1);
-        world.change(1, BrokerState::Fenced);
+        world.change_broker(1, BrokerState::Fenced);
         assert_eq!(world.leader_isr_elr(), (-1, vec![], vec![2, 1]));
-        world.change(first, BrokerState::Unfenced);
+        world.change_broker(first, BrokerState::Unfenced);
         assert_eq!(world.leader_isr_elr(), expected);
     }
 }
@@ -145,7 +146,7 @@ fn a_damaged_only_replica_leads_again_after_any_restart() {
 #[test]
 fn a_move_to_a_damaged_replica_waits_for_its_repair() {
     let mut world = world(&[1, 2]);
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     world.damage(1);
     world.reassign(Some(&[1])).unwrap();
     assert_eq!(world.partition("t", 0).replicas, ids(&[1, 2]));
@@ -156,10 +157,10 @@ fn a_move_to_a_damaged_replica_waits_for_its_repair() {
 #[test]
 fn cancelling_a_move_does_not_remove_the_last_intact_replica() {
     let mut world = world(&[1, 2]);
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     world.reassign(Some(&[2, 3])).unwrap();
     world.propose_isr(&[1, 3]).unwrap();
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     world.damage(1);
     assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![3]));
     let refused = world.reassign(None);

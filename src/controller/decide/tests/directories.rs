@@ -173,7 +173,7 @@ fn an_unassigned_replica_counts_as_lost_until_its_directory_is_reported() {
         assert_eq!(world.directory("t", 3), Some(DIRECTORY_LOST));
         let home = both_dirs()[usize::from(is_left)];
         world.report_directory(3, home, "t").unwrap();
-        world.change(1, BrokerState::Fenced);
+        world.change_broker(1, BrokerState::Fenced);
         // Broker 3 cannot lead: it did not join the ELR, because the ISR still had its minimum size of one when broker 3 left.
         assert_eq!(world.partition("t", 0).leader, None);
         // If broker 3 has the only replica, it leads again once it reports that the replica is in the healthy directory.
@@ -214,7 +214,7 @@ fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
         world
             .register(restart_registration(9, Some(proof), dirs))
             .unwrap();
-        world.change(3, BrokerState::Unfenced);
+        world.change_broker(3, BrokerState::Unfenced);
         world
     };
     // Nothing is lost if the replica is in the remaining directory, or if both directories are present.
@@ -245,7 +245,7 @@ fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
         world
             .register(restart_registration(10, Some(proof), &both_dirs()))
             .unwrap();
-        world.change(3, BrokerState::Unfenced);
+        world.change_broker(3, BrokerState::Unfenced);
         if at.is_none() {
             world.report_directory(3, both_dirs()[0], "t").unwrap();
         }
@@ -260,13 +260,13 @@ fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
 fn a_new_copy_does_not_inherit_elr_membership() {
     let mut world = world(&[1, 2, 3]);
     world.report_directory(3, both_dirs()[0], "t").unwrap();
-    world.change(3, BrokerState::Fenced);
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).elr, ids(&[2]));
     // In this second cluster, broker 3 is in the ELR, and then restarts without its failed directory.
     let mut world = self::world(&[1, 2, 3]);
     world.report_directory(3, both_dirs()[0], "t").unwrap();
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     fail_directories(&mut world, &both_dirs()[..1]);
     assert_eq!(world.partition("t", 0).elr, ids(&[3]));
     let proof = world.epoch(3);
@@ -277,11 +277,11 @@ fn a_new_copy_does_not_inherit_elr_membership() {
     // The new copy is also ineligible if the broker creates it without a restart.
     let mut world = self::world(&[1, 2, 3]);
     world.report_directory(3, both_dirs()[0], "t").unwrap();
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     fail_directories(&mut world, &both_dirs()[..1]);
     world.report_directory(3, both_dirs()[1], "t").unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, None);
 }
 

@@ -9,8 +9,8 @@ use crate::follow_ups::FollowUps;
 /// A cluster of three brokers in which broker 2 leads "t", because the preferred replica 1 was temporarily fenced.
 fn with_non_preferred_leader(settings: Settings) -> World {
     let mut world = World::with_brokers(settings, 3).with_replicas(&[1, 2, 3]);
-    world.change(1, BrokerState::Fenced);
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     world
 }
@@ -96,11 +96,11 @@ fn a_requested_unclean_election_overrides_the_topic_setting() {
     let unclean = ElectionKind::Unclean;
     let not_needed = Err(ElectionError::NotNeeded);
     assert_eq!(elect_one(&mut world, unclean), not_needed);
-    world.change(2, BrokerState::Fenced);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     let nobody = Err(ElectionError::NobodyAvailable);
     assert_eq!(elect_one(&mut world, unclean), nobody);
-    world.change(2, BrokerState::Unfenced);
+    world.change_broker(2, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None, "1 may have more");
     assert_eq!(elect_one(&mut world, unclean), Ok(()));
     let partition = world.partition("t", 0);
@@ -187,8 +187,8 @@ fn no_leadership_returns_early_to_a_broker_that_lags_in_another_topic() {
         ..settings()
     });
     world.create_one(sized_topic("other", 1, 3)).unwrap();
-    world.change(1, BrokerState::Fenced);
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Unfenced);
     catch_up(&mut world);
     let mut timers = FollowUps::default();
     for second in [0, 100] {

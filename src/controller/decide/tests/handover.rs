@@ -12,12 +12,12 @@ fn world(replicas: &[i32]) -> World {
     world
 }
 
-fn sideline(world: &mut World, ailment: Option<Ailment>) {
+fn report_broker_1_health(world: &mut World, ailment: Option<Ailment>) {
     let checkup = Checkup::Health(broker(1), world.epoch(1), ailment);
     world.run(Command::Checkup(checkup));
 }
 
-fn elect_second(world: &mut World) {
+fn request_broker_2_as_leader(world: &mut World) {
     world.reassign(Some(&[2, 1, 3])).unwrap();
     let (kind, partitions) = (ElectionKind::Preferred, None);
     world.run(Command::ElectLeaders(ElectLeaders { kind, partitions }));
@@ -31,10 +31,13 @@ fn is_handing_over(world: &World) -> bool {
 fn a_planned_leader_change_waits_for_the_old_leaders_consent() {
     type Plan = fn(&mut World);
     let plans: [(Plan, &[i32]); 5] = [
-        (|it| sideline(it, Some(Ailment::Slow)), &[2, 3]),
-        (|it| it.change(1, BrokerState::ShuttingDown), &[2, 3]),
+        (
+            |it| report_broker_1_health(it, Some(Ailment::Slow)),
+            &[2, 3],
+        ),
+        (|it| it.change_broker(1, BrokerState::ShuttingDown), &[2, 3]),
         (|it| it.reassign(Some(&[2, 3])).unwrap(), &[2, 3]),
-        (elect_second, &[1, 2, 3]),
+        (request_broker_2_as_leader, &[1, 2, 3]),
         (
             |it| {
                 it.reassign(Some(&[2, 3, 4])).unwrap();
@@ -61,8 +64,8 @@ fn a_planned_leader_change_waits_for_the_old_leaders_consent() {
 #[test]
 fn fencing_a_follower_does_not_complete_a_pending_handover() {
     let mut world = world(&[1, 2, 3]);
-    sideline(&mut world, Some(Ailment::Slow));
-    world.change(3, BrokerState::Fenced);
+    report_broker_1_health(&mut world, Some(Ailment::Slow));
+    world.change_broker(3, BrokerState::Fenced);
     assert_eq!(world.leader_isr_elr(), (1, vec![1, 2], vec![]));
     assert!(is_handing_over(&world));
 }
@@ -70,8 +73,8 @@ fn fencing_a_follower_does_not_complete_a_pending_handover() {
 #[test]
 fn a_fenced_leader_is_replaced_without_its_consent() {
     let mut world = world(&[1, 2, 3]);
-    sideline(&mut world, Some(Ailment::Slow));
-    world.change(1, BrokerState::Fenced);
+    report_broker_1_health(&mut world, Some(Ailment::Slow));
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(world.leader_isr_elr(), (2, vec![2, 3], vec![]));
     assert!(!is_handing_over(&world));
 }
@@ -79,12 +82,12 @@ fn a_fenced_leader_is_replaced_without_its_consent() {
 #[test]
 fn a_handover_without_a_reason_or_a_successor_is_withdrawn() {
     let endings: [fn(&mut World); 2] = [
-        |it| sideline(it, None),
-        |it| it.change(2, BrokerState::Fenced),
+        |it| report_broker_1_health(it, None),
+        |it| it.change_broker(2, BrokerState::Fenced),
     ];
     for end in endings {
         let mut world = world(&[1, 2]);
-        sideline(&mut world, Some(Ailment::Slow));
+        report_broker_1_health(&mut world, Some(Ailment::Slow));
         let asked_at = world.partition("t", 0).partition_epoch;
         end(&mut world);
         assert_eq!(
@@ -102,7 +105,7 @@ fn a_handover_without_a_reason_or_a_successor_is_withdrawn() {
 #[test]
 fn a_leader_that_stops_can_drop_a_follower_that_holds_up_its_handover() {
     let mut world = world(&[1, 2, 3]);
-    world.change(1, BrokerState::ShuttingDown);
+    world.change_broker(1, BrokerState::ShuttingDown);
     world.propose_isr(&[1, 3]).unwrap();
     assert!(is_handing_over(&world));
     world.propose_isr(&[3]).unwrap_err();
@@ -125,7 +128,7 @@ fn a_handover_keeps_the_members_that_its_move_needs() {
 #[test]
 fn a_leader_that_stops_and_cannot_serve_is_replaced_at_once() {
     let mut world = world(&[1, 2, 3]);
-    world.change(1, BrokerState::ShuttingDown);
+    world.change_broker(1, BrokerState::ShuttingDown);
     world.run(Command::Heartbeat(Heartbeat {
         broker: broker(1),
         epoch: world.epoch(1),
@@ -157,7 +160,7 @@ fn cancelling_a_move_waits_for_a_handover_if_an_added_replica_leads() {
 #[test]
 fn a_handover_is_in_the_snapshot_and_holds_up_a_downgrade() {
     let mut world = world(&[1, 2, 3]);
-    sideline(&mut world, Some(Ailment::Slow));
+    report_broker_1_health(&mut world, Some(Ailment::Slow));
     let loaded = snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
     assert_eq!(loaded.topics(), world.image.topics());
     let lower = |world: &mut World| {
@@ -166,9 +169,9 @@ fn a_handover_is_in_the_snapshot_and_holds_up_a_downgrade() {
     };
     let refusal = lower(&mut world).unwrap_err();
     assert!(refusal.contains("changing its leader"), "{refusal}");
-    sideline(&mut world, None);
+    report_broker_1_health(&mut world, None);
     lower(&mut world).unwrap();
-    sideline(&mut world, Some(Ailment::Slow));
+    report_broker_1_health(&mut world, Some(Ailment::Slow));
     assert_eq!(
         world.leader_isr_elr().0,
         2,

@@ -237,7 +237,7 @@ fn replicas_in_a_failed_directory_leave_the_isr() {
 #[test]
 fn a_heartbeat_elects_an_unfenced_broker_for_leaderless_partitions() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, None);
     let unfenced = ottla_metadata::record::BrokerChange {
         broker: 1,

@@ -9,7 +9,11 @@ fn http_produce_value(world: &World) -> Option<&str> {
     values.get(KEY).map(String::as_str)
 }
 
-fn change(world: &mut World, broker: &str, change: ConfigChange) -> Result<(), AlterConfigsError> {
+fn alter_broker_config(
+    world: &mut World,
+    broker: &str,
+    change: ConfigChange,
+) -> Result<(), AlterConfigsError> {
     let resource = NamedResource::Broker(broker.to_owned());
     let command = AlterConfigs {
         resources: vec![AlterResource { resource, change }],
@@ -21,7 +25,7 @@ fn change(world: &mut World, broker: &str, change: ConfigChange) -> Result<(), A
     }
 }
 
-fn turn_on() -> ConfigChange {
+fn change_to_on() -> ConfigChange {
     ConfigChange::Incremental(vec![(KEY.to_owned(), ConfigOp::Set(Some("on".to_owned())))])
 }
 
@@ -45,7 +49,7 @@ fn an_upgrade_turns_http_produce_off_and_a_downgrade_removes_the_key() {
     set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
     set_feature_level(&mut world, 22, FeatureChange::Upgrade);
     assert_eq!(http_produce_value(&world), Some("off"));
-    change(&mut world, "", ConfigChange::Replace(Vec::new())).unwrap();
+    alter_broker_config(&mut world, "", ConfigChange::Replace(Vec::new())).unwrap();
     assert_eq!(http_produce_value(&world), Some("off"));
     set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
     assert_eq!(http_produce_value(&world), None);
@@ -54,18 +58,18 @@ fn an_upgrade_turns_http_produce_off_and_a_downgrade_removes_the_key() {
 #[test]
 fn http_produce_is_cluster_wide_and_needs_its_feature_level() {
     let mut world = World::with_brokers(settings(), 1);
-    let for_one = change(&mut world, "1", turn_on());
+    let for_one = alter_broker_config(&mut world, "1", change_to_on());
     assert!(matches!(
         for_one,
         Err(AlterConfigsError::NotPerBroker { .. })
     ));
     set_feature_level(&mut world, 21, FeatureChange::SafeDowngrade);
-    let too_early = change(&mut world, "", turn_on());
+    let too_early = alter_broker_config(&mut world, "", change_to_on());
     assert!(matches!(
         too_early,
         Err(AlterConfigsError::Level { needed: 22, .. })
     ));
     set_feature_level(&mut world, 22, FeatureChange::Upgrade);
-    change(&mut world, "", turn_on()).unwrap();
+    alter_broker_config(&mut world, "", change_to_on()).unwrap();
     assert_eq!(http_produce_value(&world), Some("on"));
 }

@@ -36,9 +36,9 @@ fn request(world: &World, sender: i32, ones: Vec<AlterPartitionOne>) -> Command 
     })
 }
 
-type Altered = Result<AlteredPartition, AlterPartitionError>;
+type AlterResult = Result<AlteredPartition, AlterPartitionError>;
 
-fn alter(world: &mut World, sender: i32, ones: Vec<AlterPartitionOne>) -> Vec<Altered> {
+fn alter(world: &mut World, sender: i32, ones: Vec<AlterPartitionOne>) -> Vec<AlterResult> {
     let command = request(world, sender, ones);
     match world.run(command) {
         Outcome::AlterPartition(Ok(mut topics)) => {
@@ -49,7 +49,7 @@ fn alter(world: &mut World, sender: i32, ones: Vec<AlterPartitionOne>) -> Vec<Al
     }
 }
 
-fn alter_one(world: &mut World, sender: i32, one: AlterPartitionOne) -> Altered {
+fn alter_one(world: &mut World, sender: i32, one: AlterPartitionOne) -> AlterResult {
     alter(world, sender, vec![one]).remove(0)
 }
 
@@ -161,8 +161,8 @@ fn an_invalid_isr_change_gets_the_error_of_the_first_failed_check() {
     use AlterPartitionError as Error;
     let mut world = world();
     // Raise the leader epoch and the partition epoch above zero, so that the cases can send stale epochs.
-    world.change(1, BrokerState::Fenced);
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Unfenced);
     let one = isr_change(&world, &[2, 3, 1]);
     alter_one(&mut world, 2, one).unwrap();
     let partition = world.partition("t", 0).clone();
@@ -340,11 +340,11 @@ fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
 #[test]
 fn a_refused_request_is_never_accepted_later() {
     let mut world = world();
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     let request = isr_change(&world, &[1, 2, 3]);
     let ineligible = AlterPartitionError::IneligibleReplica { broker: broker(3) };
     assert_eq!(alter_one(&mut world, 1, request.clone()), Err(ineligible));
-    world.change(3, BrokerState::Unfenced);
+    world.change_broker(3, BrokerState::Unfenced);
     let current = world.partition("t", 0).partition_epoch;
     assert_eq!(
         alter_one(&mut world, 1, request),
@@ -365,7 +365,7 @@ fn only_active_brokers_can_join_the_isr() {
     ] {
         let mut world = world();
         let seen = isr_change(&world, &[1, 2, 3]).isr;
-        world.change(3, to);
+        world.change_broker(3, to);
         let one = AlterPartitionOne {
             isr: seen,
             ..isr_change(&world, &[1])
@@ -394,7 +394,7 @@ fn an_uncleanly_elected_leader_reports_its_recovery() {
             ..registration(1)
         })
         .unwrap();
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Unfenced);
     let before = world.partition("t", 0).clone();
     assert_eq!(before.recovery_state, RecoveryState::Recovering);
     let still = AlterPartitionOne {
@@ -484,8 +484,8 @@ fn a_replica_on_a_new_disk_can_lead_once_it_is_reported_and_in_sync() {
     alter_one(&mut world, 1, back).unwrap();
     let found = world.partition("t", 0).directory_of(broker(3));
     assert_eq!((found, others(&world)), (Some(directory), before));
-    world.change(1, BrokerState::Fenced);
-    world.change(2, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
+    world.change_broker(2, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
 }
 

@@ -15,7 +15,8 @@ const DAY: i64 = 86_400_000;
 /// The topic "t" on brokers 1 to 3, and its id.
 fn world() -> (World, TopicId) {
     let settings = [("retention.ms", "5")];
-    let world = World::with_brokers(self::settings(), 3).with_settings(&[1, 2, 3], &settings);
+    let world =
+        World::with_brokers(self::settings(), 3).with_configured_topic(&[1, 2, 3], &settings);
     let id = world.topic("t").id();
     (world, id)
 }
@@ -41,7 +42,7 @@ impl World {
         }
     }
 
-    fn alter_kept(&mut self, change: AlterKeptTopics) -> Result<(), KeptTopicError> {
+    fn alter_kept_topics(&mut self, change: AlterKeptTopics) -> Result<(), KeptTopicError> {
         match self.run_and_snapshot(Command::AlterKeptTopics(change)) {
             Outcome::AlterKeptTopics(result) => result,
             other => panic!("{other:?}"),
@@ -50,7 +51,7 @@ impl World {
 
     fn restore(&mut self, id: TopicId, name: &str) -> Result<(), KeptTopicError> {
         let name = name.to_owned();
-        self.alter_kept(AlterKeptTopics::Restore { id, name })
+        self.alter_kept_topics(AlterKeptTopics::Restore { id, name })
     }
 
     fn move_to_level(&mut self, level: i16, change: FeatureChange) -> Option<FeatureErrorKind> {
@@ -115,8 +116,8 @@ fn only_a_broker_that_has_not_restarted_leads_without_a_log_comparison() {
 #[test]
 fn a_restored_topic_gets_its_previous_leader() {
     let (mut world, id) = world();
-    world.change(1, BrokerState::Fenced);
-    world.change(1, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Unfenced);
     reassignments::set_isr(&mut world, &[1, 2, 3]);
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     world.delete_and_keep("t").unwrap();
@@ -135,7 +136,9 @@ fn a_topic_that_is_deleted_again_is_found_by_each_of_its_names() {
     world.delete_and_keep("t").unwrap();
     let count = |world: &World, name: &str| world.image.deletions().named(&name.into()).count();
     assert_eq!(["t", "u", "v"].map(|name| count(&world, name)), [1, 1, 1]);
-    world.alter_kept(AlterKeptTopics::Purge(id, at(1))).unwrap();
+    world
+        .alter_kept_topics(AlterKeptTopics::Purge(id, at(1)))
+        .unwrap();
     assert_eq!(["t", "u", "v"].map(|name| count(&world, name)), [1, 0, 0]);
 }
 
@@ -146,10 +149,10 @@ fn a_restoration_drops_brokers_that_have_left_and_needs_one_that_was_in_sync() {
         (&[1, 2][..], Err(KeptTopicError::NoReplica(0))),
     ] {
         let (mut world, id) = world();
-        world.change(3, BrokerState::Fenced);
+        world.change_broker(3, BrokerState::Fenced);
         world.delete_and_keep("t").unwrap();
         for one in left {
-            world.change(*one, BrokerState::Unregistered);
+            world.change_broker(*one, BrokerState::Unregistered);
         }
         let restored = world.restore(id, "t");
         let replicas = restored.map(|()| world.partition("t", 0).replicas.clone());
@@ -167,7 +170,9 @@ fn a_topic_is_purged_when_its_time_has_passed_and_the_purge_is_remembered_for_a_
         (37 * DAY - 1, false, true),
         (37 * DAY, false, false),
     ] {
-        world.alter_kept(AlterKeptTopics::Expire(at(now))).unwrap();
+        world
+            .alter_kept_topics(AlterKeptTopics::Expire(at(now)))
+            .unwrap();
         assert_eq!(world.image.deletions().kept(id).is_some(), is_kept);
         assert_eq!(world.image.topic_overrides(id).is_some(), is_kept);
         assert_eq!(world.image.is_purged(id), is_purged);
@@ -198,9 +203,11 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
     ] {
         let is_fenced = world.image.brokers().find(broker(3)).unwrap().is_fenced;
         if is_fenced != matches!(broker_state, BrokerState::Fenced) {
-            world.change(3, broker_state);
+            world.change_broker(3, broker_state);
         }
-        world.alter_kept(AlterKeptTopics::Expire(at(now))).unwrap();
+        world
+            .alter_kept_topics(AlterKeptTopics::Expire(at(now)))
+            .unwrap();
         assert_eq!(world.image.deletions().iter().count(), remembered);
     }
     assert!(!world.image.is_purged(oldest[0]));
@@ -229,15 +236,15 @@ fn a_producers_first_deferred_marker_is_kept_until_it_is_written() {
             producer_id,
             marker,
         };
-        world.alter_kept(change).unwrap();
+        world.alter_kept_topics(change).unwrap();
     }
     let written = AlterKeptTopics::MarkerWritten { id, producer_id: 5 };
     world.restore(id, "t").unwrap();
     world.delete_and_keep("t").unwrap();
-    world.alter_kept(written.clone()).unwrap();
+    world.alter_kept_topics(written.clone()).unwrap();
     world.restore(id, "t").unwrap();
     let much_later = AlterKeptTopics::Expire(at(99 * DAY));
-    world.alter_kept(much_later.clone()).unwrap();
+    world.alter_kept_topics(much_later.clone()).unwrap();
     let unwritten: Vec<_> = world
         .image
         .deletions()
@@ -246,8 +253,8 @@ fn a_producers_first_deferred_marker_is_kept_until_it_is_written() {
         .unwritten()
         .collect();
     assert_eq!(unwritten, [(5, &marker(false, vec![0]))]);
-    world.alter_kept(written).unwrap();
-    world.alter_kept(much_later).unwrap();
+    world.alter_kept_topics(written).unwrap();
+    world.alter_kept_topics(much_later).unwrap();
     assert!(world.image.deletions().is_empty() && world.image.topic_overrides(id).is_some());
 }
 
@@ -274,7 +281,7 @@ fn restorable_topics_block_a_safe_downgrade_and_stay_disabled_after_an_upgrade()
 #[test]
 fn a_protected_topic_is_not_deleted() {
     let protected = [("delete.protection", "true")];
-    let mut world = World::with_brokers(settings(), 1).with_settings(&[1], &protected);
+    let mut world = World::with_brokers(settings(), 1).with_configured_topic(&[1], &protected);
     assert_eq!(world.delete_and_keep("t"), Err(DeleteTopicError::Protected));
     assert_eq!(world.image.topics().count(), 1);
 }
@@ -282,7 +289,7 @@ fn a_protected_topic_is_not_deleted() {
 /// A cluster in which the mirror "m" writes the topic "t", which has `delete.protection` set.
 fn world_with_protected_copy(is_standby: bool) -> World {
     let protected = [("delete.protection", "true")];
-    let mut world = World::with_brokers(settings(), 1).with_settings(&[1], &protected);
+    let mut world = World::with_brokers(settings(), 1).with_configured_topic(&[1], &protected);
     let mirror = Mirror {
         options: MirrorOptions {
             source: Vec::new(),

@@ -7,7 +7,7 @@ pub(super) fn with_replicas(replicas: &[i32]) -> World {
     World::with_brokers(settings(), 5).with_replicas(replicas)
 }
 
-fn alter(
+fn alter_reassignment(
     world: &mut World,
     replicas: Option<&[i32]>,
     allows_other_factor: bool,
@@ -28,11 +28,11 @@ fn alter(
 }
 
 pub(super) fn move_to(world: &mut World, replicas: &[i32]) {
-    alter(world, Some(replicas), true).unwrap();
+    alter_reassignment(world, Some(replicas), true).unwrap();
 }
 
 fn cancel_move(world: &mut World) -> Result<(), ReassignError> {
-    alter(world, None, true)
+    alter_reassignment(world, None, true)
 }
 
 /// Makes the leader propose `members` as the ISR.
@@ -58,7 +58,7 @@ pub(super) fn set_isr(world: &mut World, members: &[i32]) {
 }
 
 /// The partition's replicas, adding replicas, removing replicas and ISR.
-pub(super) fn state(world: &World) -> [Vec<i32>; 4] {
+pub(super) fn replica_lists(world: &World) -> [Vec<i32>; 4] {
     let partition = world.partition("t", 0);
     [
         &partition.replicas,
@@ -69,7 +69,7 @@ pub(super) fn state(world: &World) -> [Vec<i32>; 4] {
     .map(|ids| ids.iter().map(|id| id.get()).collect())
 }
 
-pub(super) fn settled(replicas: &[i32]) -> [Vec<i32>; 4] {
+pub(super) fn lists_without_move(replicas: &[i32]) -> [Vec<i32>; 4] {
     [replicas.to_vec(), vec![], vec![], replicas.to_vec()]
 }
 
@@ -77,12 +77,15 @@ pub(super) fn settled(replicas: &[i32]) -> [Vec<i32>; 4] {
 fn old_replicas_stay_until_the_new_ones_are_in_sync() {
     let mut world = with_replicas(&[1, 2]);
     move_to(&mut world, &[3, 2]);
-    let [replicas, adding, removing, isr] = state(&world);
+    let [replicas, adding, removing, isr] = replica_lists(&world);
     assert_eq!((replicas, adding), (vec![3, 2, 1], vec![3]));
     assert_eq!((removing, isr), (vec![1], vec![1, 2]));
     let before = world.partition("t", 0).leader_epoch;
     set_isr(&mut world, &[1, 2, 3]);
-    assert_eq!(state(&world), [vec![3, 2], vec![], vec![], vec![2, 3]]);
+    assert_eq!(
+        replica_lists(&world),
+        [vec![3, 2], vec![], vec![], vec![2, 3]]
+    );
     let after = world.partition("t", 0);
     assert!(after.leader_epoch > before && after.leader == Some(broker(3)));
 }
@@ -91,12 +94,15 @@ fn old_replicas_stay_until_the_new_ones_are_in_sync() {
 fn a_move_that_needs_no_copy_is_over_at_once() {
     let mut world = with_replicas(&[1, 2, 3]);
     move_to(&mut world, &[2, 1]);
-    assert_eq!(state(&world), [vec![2, 1], vec![], vec![], vec![1, 2]]);
+    assert_eq!(
+        replica_lists(&world),
+        [vec![2, 1], vec![], vec![], vec![1, 2]]
+    );
     // Reordering the replicas changes only the preferred leader.
     let before = world.partition("t", 0).leader_epoch;
     move_to(&mut world, &[1, 2]);
     assert_eq!(world.partition("t", 0).leader_epoch, before);
-    assert_eq!(state(&world), settled(&[1, 2]));
+    assert_eq!(replica_lists(&world), lists_without_move(&[1, 2]));
 }
 
 /// While a partition grows from one replica to three, it counts as having one. Otherwise its minimum ISR size could rise and block writes.
@@ -109,7 +115,7 @@ fn added_replicas_raise_min_isr_only_when_the_move_completes() {
     set_isr(&mut world, &[1, 2]);
     let before = world.partition("t", 0).leader_epoch;
     set_isr(&mut world, &[1, 2, 3]);
-    assert_eq!(state(&world), settled(&[1, 2, 3]));
+    assert_eq!(replica_lists(&world), lists_without_move(&[1, 2, 3]));
     assert_eq!(world.topic("t").replication_factor(), 3);
     assert!(
         world.partition("t", 0).leader_epoch > before,
@@ -125,11 +131,11 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
     set_isr(&mut world, &[1, 2, 3]);
     // Change the target. Broker 3, which only the first target contained, is now listed as both adding and removing.
     move_to(&mut world, &[4, 5]);
-    let [replicas, adding, removing, _] = state(&world);
+    let [replicas, adding, removing, _] = replica_lists(&world);
     assert_eq!(replicas, [4, 5, 3, 1, 2]);
     assert_eq!((adding, removing), (vec![4, 5, 3], vec![3, 1, 2]));
     cancel_move(&mut world).unwrap();
-    assert_eq!(state(&world), settled(&[1, 2]));
+    assert_eq!(replica_lists(&world), lists_without_move(&[1, 2]));
 }
 
 #[test]
@@ -137,12 +143,12 @@ fn cancelling_fails_if_the_original_replicas_lack_records() {
     let mut world = with_replicas(&[1]);
     move_to(&mut world, &[2, 3]);
     set_isr(&mut world, &[1, 2]);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
-    let before = state(&world);
+    let before = replica_lists(&world);
     let refused = cancel_move(&mut world);
     assert!(matches!(refused, Err(ReassignError::Unclean { .. })));
-    assert_eq!(state(&world), before);
+    assert_eq!(replica_lists(&world), before);
 }
 
 /// A cancellation must not remove broker 3 while it is in the ELR: if broker 1 has lost power, only broker 3 has the latest records.
@@ -150,11 +156,11 @@ fn cancelling_fails_if_the_original_replicas_lack_records() {
 fn cancelling_a_leaderless_move_fails_if_an_added_replica_is_in_the_elr() {
     for (in_sync, is_allowed) in [([1, 3], false), ([1, 2], true)] {
         let world = World::with_brokers(settings(), 4);
-        let mut world = world.with_settings(&[1, 2], &[("min.insync.replicas", "2")]);
+        let mut world = world.with_configured_topic(&[1, 2], &[("min.insync.replicas", "2")]);
         move_to(&mut world, &[3, 4]);
         set_isr(&mut world, &in_sync);
         for id in in_sync.into_iter().rev() {
-            world.change(u8::try_from(id).unwrap(), BrokerState::Fenced);
+            world.change_broker(u8::try_from(id).unwrap(), BrokerState::Fenced);
         }
         assert_eq!(world.partition("t", 0).leader, None);
         assert_eq!(world.partition("t", 0).elr.len(), 2);
@@ -165,21 +171,24 @@ fn cancelling_a_leaderless_move_fails_if_an_added_replica_is_in_the_elr() {
 #[test]
 fn each_invalid_reassignment_has_its_error() {
     let mut world = with_replicas(&[1, 2]);
-    let before = state(&world);
+    let before = replica_lists(&world);
     for (replicas, reason) in [
         (vec![], "an empty replica list"),
         (vec![1, 1], "broker 1 more than once"),
         (vec![1, 9], "broker 9, but no such broker"),
         (vec![-1, 2], "broker -1, but no such broker"),
     ] {
-        let refused = alter(&mut world, Some(&replicas), true).unwrap_err();
+        let refused = alter_reassignment(&mut world, Some(&replicas), true).unwrap_err();
         assert!(refused.to_string().contains(reason), "{refused}");
     }
     let other = ReassignError::OtherFactor { from: 2, to: 3 };
-    assert_eq!(alter(&mut world, Some(&[1, 2, 3]), false), Err(other));
-    alter(&mut world, Some(&[2, 1]), false).unwrap();
+    assert_eq!(
+        alter_reassignment(&mut world, Some(&[1, 2, 3]), false),
+        Err(other)
+    );
+    alter_reassignment(&mut world, Some(&[2, 1]), false).unwrap();
     move_to(&mut world, &[1, 2]);
-    assert_eq!(state(&world), before);
+    assert_eq!(replica_lists(&world), before);
     let named_twice = AlterReassignments {
         partitions: vec![
             Reassignment {
@@ -219,6 +228,6 @@ fn reassignments_need_their_feature_level() {
     );
     cancel_move(&mut world).unwrap();
     world.run(lower(FeatureChange::SafeDowngrade));
-    let refused = alter(&mut world, Some(&[1, 2]), true).unwrap_err();
+    let refused = alter_reassignment(&mut world, Some(&[1, 2]), true).unwrap_err();
     assert!(refused.to_string().contains("ottla cluster upgrade"));
 }

@@ -25,7 +25,7 @@ type Log = (i32, i32, i64, bool);
 /// A cluster with the topic "t" on brokers 1 to 3. The topic has `min.insync.replicas=2` and the configs in `more`.
 fn world(more: &[(&str, &str)]) -> World {
     let all = [&[("min.insync.replicas", "2")], more].concat();
-    World::with_brokers(settings(), 3).with_settings(&[1, 2, 3], &all)
+    World::with_brokers(settings(), 3).with_configured_topic(&[1, 2, 3], &all)
 }
 
 /// The parameters for rebuilding the quorum from node 1, with node 3 declared as permanently lost.
@@ -42,7 +42,7 @@ fn quorum_recovery(logs: Vec<SurvivingLog>) -> QuorumRecovery {
 }
 
 /// A cluster in which all three brokers have crashed and restarted. Broker 1 left the ISR first, so the last known ELR holds 2 and 3.
-fn after_power_cut(more: &[(&str, &str)]) -> World {
+fn world_after_power_cut(more: &[(&str, &str)]) -> World {
     let mut world = world(more);
     for id in 1..=3 {
         world.restart(id, false);
@@ -73,7 +73,7 @@ impl World {
     }
 
     /// Starts an unclean recovery and gives it one report: `log`, marked as possibly lacking records at its end.
-    fn inquiry_with_log_in_doubt(&self, log: Log) -> Inquiry {
+    fn inquiry_with_possibly_truncated_log(&self, log: Log) -> Inquiry {
         let mut inquiry = Inquiry::default();
         self.brokers_to_query(&mut inquiry);
         let report = LogReport {
@@ -91,7 +91,12 @@ impl World {
     }
 
     /// Passes these reports to the inquiry, and returns the leader that is elected after `waited`, if any.
-    fn inquire(&mut self, mut inquiry: Inquiry, logs: &[Log], waited: Duration) -> Option<i32> {
+    fn elect_from_reports(
+        &mut self,
+        mut inquiry: Inquiry,
+        logs: &[Log],
+        waited: Duration,
+    ) -> Option<i32> {
         self.brokers_to_query(&mut inquiry);
         let start = MonoMillis::from_millis(1_000_000);
         for log in logs {
@@ -104,7 +109,7 @@ impl World {
     }
 
     fn recover(&mut self, logs: &[Log], waited: Duration) -> Option<i32> {
-        self.inquire(Inquiry::default(), logs, waited)
+        self.elect_from_reports(Inquiry::default(), logs, waited)
     }
 
     fn recover_quorum(&mut self, logs: Vec<SurvivingLog>) {
@@ -163,7 +168,7 @@ fn the_most_complete_log_leads_and_not_the_last_leader() {
         ([(1, 0, 99, true), (2, 0, 99, true), (3, 0, 100, false)], 3),
         ([(1, 4096, 100, true), (2, 0, 90, true), (3, 0, 5, true)], 2),
     ] {
-        let mut world = after_power_cut(&[]);
+        let mut world = world_after_power_cut(&[]);
         assert_eq!(world.recover(&logs, NO_WAIT), Some(leader), "{logs:?}");
         assert_eq!(world.partition("t", 0).isr, ids(&[leader]));
         assert!(!world.is_marked_unclean());
@@ -174,7 +179,7 @@ fn the_most_complete_log_leads_and_not_the_last_leader() {
 #[test]
 fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
     for (start, leader) in [(71, 2), (74, 1)] {
-        let mut world = after_power_cut(&[]);
+        let mut world = world_after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
         world.brokers_to_query(&mut inquiry);
         let (epoch, start) = (LeaderEpoch::from(1), Offset::from_wire(start).unwrap());
@@ -188,14 +193,17 @@ fn a_later_epoch_counts_only_if_it_continues_the_log_of_the_last_members() {
             former_leader,
         );
         let members = [(2, 0, 74, true), (3, 0, 74, true)];
-        assert_eq!(world.inquire(inquiry, &members, NO_WAIT), Some(leader));
+        assert_eq!(
+            world.elect_from_reports(inquiry, &members, NO_WAIT),
+            Some(leader)
+        );
     }
 }
 
 /// Broker 1 has a later leader epoch and a longer log, but lacks broker 2's record of epoch 1. Broker 2 is in the last known ELR, and wins.
 #[test]
 fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() {
-    let mut world = after_power_cut(&[]);
+    let mut world = world_after_power_cut(&[]);
     let mut inquiry = Inquiry::default();
     world.brokers_to_query(&mut inquiry);
     for (log, (epoch, start)) in [
@@ -212,14 +220,17 @@ fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() 
         };
         inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
     }
-    assert_eq!(world.inquire(inquiry, &[(3, 0, 7, true)], NO_WAIT), Some(2));
+    assert_eq!(
+        world.elect_from_reports(inquiry, &[(3, 0, 7, true)], NO_WAIT),
+        Some(2)
+    );
 }
 
 /// Broker 3 restarts from a disk snapshot that contains records which the broker had later truncated.
 #[test]
 fn a_later_epoch_loses_if_it_diverges_below_an_intact_members_high_watermark() {
     for (committed, is_intact, leader) in [(76, true, 2), (65, true, 3), (76, false, 3)] {
-        let mut world = after_power_cut(&[]);
+        let mut world = world_after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
         world.brokers_to_query(&mut inquiry);
         let restored = LogReport {
@@ -237,7 +248,7 @@ fn a_later_epoch_loses_if_it_diverges_below_an_intact_members_high_watermark() {
             inquiry.hear(MonoMillis::from_millis(1_000_000), world.key(), report);
         }
         assert_eq!(
-            world.inquire(inquiry, &[(1, 0, 50, true)], NO_WAIT),
+            world.elect_from_reports(inquiry, &[(1, 0, 50, true)], NO_WAIT),
             Some(leader)
         );
     }
@@ -246,12 +257,12 @@ fn a_later_epoch_loses_if_it_diverges_below_an_intact_members_high_watermark() {
 #[test]
 fn unclean_recovery_waits_for_the_last_known_elr_and_all_active_replicas() {
     let logs = [(1, 0, 7, true), (2, 0, 8, true), (3, 0, 9, true)];
-    let mut world = after_power_cut(&[]);
+    let mut world = world_after_power_cut(&[]);
     assert_eq!(world.recover(&logs[1..], MUCH_LATER), None, "1 is active");
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     assert_eq!(world.recover(&logs, MUCH_LATER), None, "3 is a member");
-    world.change(3, BrokerState::Unfenced);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Unfenced);
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(
         world.recover(&logs[1..], NO_WAIT),
         None,
@@ -267,7 +278,7 @@ fn with_flush_on_ack_one_intact_member_suffices() {
         let mut world = world(more);
         world.restart(1, false);
         world.restart(2, false);
-        world.change(3, BrokerState::Fenced);
+        world.change_broker(3, BrokerState::Fenced);
         world
     };
     let logs = [(1, 0, 8, true), (2, 0, 9, true)];
@@ -292,8 +303,11 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     );
     let damaged = [(1, 0, 8, true), (2, 0, 9, false)];
     assert_eq!(world.recover(&damaged, MUCH_LATER), None);
-    let in_doubt = world.inquiry_with_log_in_doubt(logs[1]);
-    assert_eq!(world.inquire(in_doubt, &logs[..1], MUCH_LATER), None);
+    let in_doubt = world.inquiry_with_possibly_truncated_log(logs[1]);
+    assert_eq!(
+        world.elect_from_reports(in_doubt, &logs[..1], MUCH_LATER),
+        None
+    );
     assert_eq!(world.recover(&logs[1..], ACTIVE_BROKER_WAIT), Some(2));
     assert!(!world.is_marked_unclean());
 }
@@ -302,24 +316,28 @@ fn with_flush_on_ack_one_intact_member_suffices() {
 #[test]
 fn with_flush_on_ack_a_possibly_truncated_log_waits_for_the_other_replicas() {
     let last_member_is_back = |settings| {
-        let mut world = World::with_brokers(super::settings(), 2).with_settings(&[1, 2], settings);
-        world.change(2, BrokerState::Fenced);
+        let mut world =
+            World::with_brokers(super::settings(), 2).with_configured_topic(&[1, 2], settings);
+        world.change_broker(2, BrokerState::Fenced);
         world.restart(1, false);
         world
     };
     let shortened = (1, 0, 99, true);
     let mut world = last_member_is_back(&[]);
-    let inquiry = world.inquiry_with_log_in_doubt(shortened);
-    assert_eq!(world.inquire(inquiry, &[], OFFLINE_BROKER_WAIT), Some(1));
+    let inquiry = world.inquiry_with_possibly_truncated_log(shortened);
+    assert_eq!(
+        world.elect_from_reports(inquiry, &[], OFFLINE_BROKER_WAIT),
+        Some(1)
+    );
 
     for flushed in [&[FLUSH_ON_ACK], &[("flush.messages", "1")]] {
         let mut world = last_member_is_back(flushed);
-        let inquiry = world.inquiry_with_log_in_doubt(shortened);
-        assert_eq!(world.inquire(inquiry, &[], MUCH_LATER), None);
-        world.change(2, BrokerState::Unfenced);
-        let inquiry = world.inquiry_with_log_in_doubt(shortened);
+        let inquiry = world.inquiry_with_possibly_truncated_log(shortened);
+        assert_eq!(world.elect_from_reports(inquiry, &[], MUCH_LATER), None);
+        world.change_broker(2, BrokerState::Unfenced);
+        let inquiry = world.inquiry_with_possibly_truncated_log(shortened);
         assert_eq!(
-            world.inquire(inquiry, &[(2, 0, 100, true)], NO_WAIT),
+            world.elect_from_reports(inquiry, &[(2, 0, 100, true)], NO_WAIT),
             Some(2)
         );
     }
@@ -328,8 +346,8 @@ fn with_flush_on_ack_a_possibly_truncated_log_waits_for_the_other_replicas() {
 /// Broker 2 was among the last in-sync replicas, but may have lost its final records. It still beats broker 1's uncommitted later epoch.
 #[test]
 fn a_possibly_truncated_isr_member_wins_over_an_uncommitted_later_epoch() {
-    let mut world = after_power_cut(&[]);
-    let mut inquiry = world.inquiry_with_log_in_doubt((2, 0, 74, true));
+    let mut world = world_after_power_cut(&[]);
+    let mut inquiry = world.inquiry_with_possibly_truncated_log((2, 0, 74, true));
     let former_leader = LogReport {
         epochs: vec![EpochEntry {
             epoch: 1.into(),
@@ -339,7 +357,7 @@ fn a_possibly_truncated_isr_member_wins_over_an_uncommitted_later_epoch() {
     };
     inquiry.hear(MonoMillis::ZERO, world.key(), former_leader);
     assert_eq!(
-        world.inquire(inquiry, &[(3, 0, 73, false)], NO_WAIT),
+        world.elect_from_reports(inquiry, &[(3, 0, 73, false)], NO_WAIT),
         Some(2)
     );
 }
@@ -355,7 +373,7 @@ fn a_report_from_an_older_copy_of_the_data_elects_no_leader() {
         previous_epoch: older,
         ..registration(2)
     });
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     let logs = [(1, 0, 8, true), (2, 0, 9, true)];
     assert_eq!(world.recover(&logs, MUCH_LATER), None);
 }
@@ -364,18 +382,18 @@ fn a_report_from_an_older_copy_of_the_data_elects_no_leader() {
 #[test]
 fn a_repaired_replicas_report_alone_elects_no_leader() {
     let mut world = world(&[FLUSH_ON_ACK]);
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     world.damage(2);
     world.repair(2);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(world.recover(&[(2, 0, 5, true)], MUCH_LATER), None);
 }
 
 #[test]
 fn recovery_waits_for_all_replicas_if_the_last_isr_member_lost_its_disk() {
     let mut world = World::with_brokers(settings(), 3)
-        .with_settings(&[1, 2, 3], &[("min.insync.replicas", "1"), FLUSH_ON_ACK]);
-    world.change(2, BrokerState::Fenced);
+        .with_configured_topic(&[1, 2, 3], &[("min.insync.replicas", "1"), FLUSH_ON_ACK]);
+    world.change_broker(2, BrokerState::Fenced);
     world.restart(3, false);
     let new = DirectoryId::new(Uuid::from_bytes([0x77; 16]));
     world.join(RegisterBroker {
@@ -386,13 +404,13 @@ fn recovery_waits_for_all_replicas_if_the_last_isr_member_lost_its_disk() {
     world.report_directory(1, new, "t").unwrap();
     let logs = [(1, -1, 0, true), (3, 0, 8, true), (2, 0, 9, true)];
     assert_eq!(world.recover(&logs[..2], MUCH_LATER), None);
-    world.change(2, BrokerState::Unfenced);
+    world.change_broker(2, BrokerState::Unfenced);
     assert_eq!(world.recover(&logs, NO_WAIT), Some(2));
 }
 
 #[test]
 fn a_log_report_with_a_stale_broker_or_leader_epoch_is_ignored() {
-    let mut world = after_power_cut(&[]);
+    let mut world = world_after_power_cut(&[]);
     let mut inquiry = Inquiry::default();
     assert_eq!(world.brokers_to_query(&mut inquiry), ids(&[1, 2, 3]));
     let mut hear = |report| inquiry.hear(MonoMillis::ZERO, world.key(), report);
@@ -417,11 +435,11 @@ fn an_unclean_election_picks_the_most_complete_reported_log() {
     for is_operator in [false, true] {
         let mut world = world(if is_operator { &[] } else { &[UNCLEAN] });
         for id in [1, 2] {
-            world.change(id, BrokerState::Fenced);
-            world.change(id, BrokerState::Unfenced);
+            world.change_broker(id, BrokerState::Fenced);
+            world.change_broker(id, BrokerState::Unfenced);
         }
         world.restart(2, false);
-        world.change(3, BrokerState::Fenced);
+        world.change_broker(3, BrokerState::Fenced);
         let inquiry = || {
             let chosen = is_operator.then(|| Inquiry::chosen([world.key()].into()));
             chosen.unwrap_or_default()
@@ -436,8 +454,11 @@ fn an_unclean_election_picks_the_most_complete_reported_log() {
             partitions: vec![(0, Err(ElectionError::NotAnswered))],
         };
         assert_eq!(outcome, Outcome::ElectLeaders(vec![unanswered]));
-        assert_eq!(world.inquire(first, &logs[..1], OFFLINE_BROKER_WAIT), None);
-        assert_eq!(world.inquire(second, &logs, NO_WAIT), Some(2));
+        assert_eq!(
+            world.elect_from_reports(first, &logs[..1], OFFLINE_BROKER_WAIT),
+            None
+        );
+        assert_eq!(world.elect_from_reports(second, &logs, NO_WAIT), Some(2));
         assert!(world.is_marked_unclean());
     }
 }
@@ -454,7 +475,7 @@ fn an_election_loses_nothing_if_all_members_answer_or_one_has_synced() {
         (&[FLUSH_ON_ACK, UNCLEAN], &[outsider], false),
         (&[], &damaged, false),
     ] {
-        let world = after_power_cut(settings);
+        let world = world_after_power_cut(settings);
         let (topic, partition) = world.key();
         let command = Command::RecoverPartitions(RecoverPartitions {
             partitions: vec![PartitionLogs {
@@ -472,7 +493,7 @@ fn an_election_loses_nothing_if_all_members_answer_or_one_has_synced() {
 
 #[test]
 fn below_level_7_the_last_leader_is_elected_without_comparing_logs() {
-    let mut world = after_power_cut(&[]).below_repair_level();
+    let mut world = world_after_power_cut(&[]).below_repair_level();
     assert_eq!(world.brokers_to_query(&mut Inquiry::default()), []);
     assert_eq!(world.elect_replica(1, -1), Err(ElectReplicaError::Level(6)));
     world.run(Command::Balance(None));
@@ -482,7 +503,7 @@ fn below_level_7_the_last_leader_is_elected_without_comparing_logs() {
 #[test]
 fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
     let mut world = world(&[]);
-    world.change(3, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
     world.damage(2);
     let down = ElectReplicaError::NotAvailable(broker(3));
     assert_eq!(world.elect_replica(3, -1), Err(down));

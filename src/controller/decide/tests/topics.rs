@@ -30,7 +30,7 @@ fn topic_with_configs(name: &str, configs: &[(&str, Option<&str>)]) -> NewTopic 
 #[test]
 fn a_new_partition_is_led_by_its_first_active_replica() {
     let mut world = World::with_brokers(settings(), 3);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     let created = world
         .create_one(topic_with_assignments(
             "t",
@@ -242,7 +242,7 @@ fn invalid_new_topics_fail_with_specific_errors() {
 #[test]
 fn creating_a_topic_without_active_brokers_has_its_own_error() {
     let mut world = World::with_brokers(settings(), 1);
-    world.change(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Fenced);
     assert_eq!(
         world.create_one(topic("t")),
         Err(PlacementError::NobodyActive.into())
@@ -345,7 +345,7 @@ fn deletion_is_by_name_or_id_and_takes_the_configs_along() {
 }
 
 #[test]
-fn a_topic_named_twice_or_protected_is_not_deleted() {
+fn a_topic_is_not_deleted_if_named_twice_or_if_deletion_is_disabled() {
     let mut world = World::with_brokers(settings(), 1);
     let id = world.create_one(topic("a")).unwrap().id;
     let topics = vec![TopicRef::Name("a".to_owned()), TopicRef::Id(id)];
@@ -479,7 +479,7 @@ proptest! {
         for ((rack, fenced), id) in racks.iter().zip(1_u8..) {
             world.join(RegisterBroker { rack: Some(rack.to_string()), ..registration(id) });
             if *fenced {
-                world.change(id, BrokerState::Fenced);
+                world.change_broker(id, BrokerState::Fenced);
             }
         }
         let active = racks.iter().filter(|(_, fenced)| !fenced).count();

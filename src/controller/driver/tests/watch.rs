@@ -281,7 +281,7 @@ fn a_process_on_the_same_disk_is_registered_at_once() {
 }
 
 #[test]
-fn a_registration_that_waits_for_a_probe_is_answered_when_the_leadership_ends() {
+fn a_conflicting_registration_gets_not_controller_after_the_leadership_ends() {
     with_driver(|world| async move {
         world.register_and_unfence(2).await;
         world.fake.leader.send_replace(Leader {

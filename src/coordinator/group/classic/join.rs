@@ -55,7 +55,7 @@ impl ClassicGroup {
         } else {
             &join.member
         };
-        let after = ClassicMember::joining(id.clone(), join).bytes_without_assignment();
+        let after = ClassicMember::from_join(id.clone(), join).bytes_without_assignment();
         if self.members.bytes_without_assignment() - before + after > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
         }
@@ -155,7 +155,7 @@ impl ClassicGroup {
             fx.answer(ask, Response::Join(Ok(answer)));
             return Ok(());
         }
-        let known = ClassicMember::joining(join.member.clone(), join);
+        let known = ClassicMember::from_join(join.member.clone(), join);
         self.members.update(known);
         self.park_join(&join.member, ask, fx);
         let (id, said) = (&join.member, Said(join.reason.as_deref()));
@@ -172,7 +172,7 @@ impl ClassicGroup {
         join: &Join,
         fx: &mut Effects,
     ) -> Result<(), GroupError> {
-        let mut member = Member::new(ClassicMember::joining(id.clone(), join), true);
+        let mut member = Member::new(ClassicMember::from_join(id.clone(), join), true);
         member.joining = Some(ask);
         if !self.members.insert(member) {
             return Err(GroupError::UnknownMemberId);

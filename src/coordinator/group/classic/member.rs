@@ -29,7 +29,7 @@ pub struct ClassicMember {
 
 impl ClassicMember {
     /// Creates a member with this id from its `JoinGroup` request.
-    pub(super) fn joining(member: MemberId, join: &Join) -> Self {
+    pub(super) fn from_join(member: MemberId, join: &Join) -> Self {
         Self {
             member,
             instance: join.instance.clone(),
@@ -42,7 +42,7 @@ impl ClassicMember {
     }
 
     /// Rebuilds a member from the log. The member supports only `protocol`, because the log does not store the member's other protocols.
-    pub(super) fn restored(value: ClassicMemberValue, protocol: std::sync::Arc<str>) -> Self {
+    pub(super) fn from_record(value: ClassicMemberValue, protocol: std::sync::Arc<str>) -> Self {
         Self {
             member: value.member,
             instance: value.instance,

@@ -94,7 +94,7 @@ impl ClassicGroup {
     fn handle_join_timeout(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let delay = cx.settings.initial_rebalance_delay;
         match self.state {
-            State::Preparing(Preparing::Initial(initial)) => match initial.extended(delay) {
+            State::Preparing(Preparing::Initial(initial)) => match initial.next_wait(delay) {
                 Some(longer) => self.wait_for_first_members(cx, longer),
                 None => self.complete_join(cx, fx),
             },

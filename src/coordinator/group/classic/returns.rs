@@ -125,7 +125,7 @@ impl ClassicGroup {
         let old = old.cloned().ok_or(GroupError::UnknownMemberId)?;
         if let Some(former) = self
             .members
-            .replace(&old, ClassicMember::joining(id.clone(), join))
+            .replace(&old, ClassicMember::from_join(id.clone(), join))
         {
             reject_waiting_requests(&former, &GroupError::FencedInstanceId, fx);
         }

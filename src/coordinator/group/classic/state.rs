@@ -49,7 +49,7 @@ impl InitialDelay {
     }
 
     /// Returns the next wait, or `None` if no member has joined during this wait or no time is left.
-    pub(super) fn extended(self, delay: Duration) -> Option<Self> {
+    pub(super) fn next_wait(self, delay: Duration) -> Option<Self> {
         (self.has_new_member && !self.remaining.is_zero()).then(|| Self {
             delay: delay.min(self.remaining),
             remaining: self.remaining.saturating_sub(self.delay),

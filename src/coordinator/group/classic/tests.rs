@@ -72,7 +72,10 @@ impl World {
         let mut world = Self::new();
         let joined: Vec<_> = joins.into_iter().map(|join| world.join(join)).collect();
         world.advance_millis(INITIAL_DELAY * 2);
-        let members: Vec<_> = joined.iter().map(|ask| world.joined(*ask).member).collect();
+        let members: Vec<_> = joined
+            .iter()
+            .map(|ask| world.join_response(*ask).member)
+            .collect();
         world.sync_all(&members);
         assert_eq!(world.state(), "Stable");
         world
@@ -211,7 +214,7 @@ impl World {
         }
     }
 
-    fn joined(&self, ask: AskId) -> Joined {
+    fn join_response(&self, ask: AskId) -> Joined {
         self.join_outcome(ask).unwrap()
     }
 
@@ -222,7 +225,7 @@ impl World {
         }
     }
 
-    fn assigned(&self, ask: AskId) -> Bytes {
+    fn synced_assignment(&self, ask: AskId) -> Bytes {
         self.sync_outcome(ask).unwrap().assignment
     }
 

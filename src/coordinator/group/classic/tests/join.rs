@@ -16,8 +16,8 @@ fn an_empty_group_waits_for_more_members_before_its_first_generation() {
     world.advance_millis(INITIAL_DELAY - 1);
     assert!(world.is_waiting(second));
     world.advance_millis(1);
-    assert_eq!(world.joined(first).generation, 1);
-    assert_eq!(world.joined(second).generation, 1);
+    assert_eq!(world.join_response(first).generation, 1);
+    assert_eq!(world.join_response(second).generation, 1);
     assert_eq!(world.state(), "CompletingRebalance");
 }
 
@@ -36,7 +36,7 @@ fn the_initial_delay_is_not_extended_past_the_rebalance_timeout() {
     world.advance_millis(999);
     assert!(world.is_waiting(first));
     world.advance_millis(1);
-    assert_eq!(world.joined(first).members.len(), 5);
+    assert_eq!(world.join_response(first).members.len(), 5);
     assert_eq!(world.state(), "CompletingRebalance");
 }
 
@@ -46,7 +46,7 @@ fn without_an_initial_delay_the_first_join_starts_a_generation() {
     world.settings.initial_rebalance_delay = Duration::ZERO;
     let first = world.join(join_as("a"));
     world.tick();
-    assert_eq!(world.joined(first).generation, 1);
+    assert_eq!(world.join_response(first).generation, 1);
 }
 
 #[test]
@@ -68,13 +68,13 @@ fn only_the_leader_receives_the_member_list() {
     let leader = world.join(join_as("b"));
     let follower = world.join(join_as("a"));
     world.advance_millis(INITIAL_DELAY * 2);
-    let leader = world.joined(leader);
+    let leader = world.join_response(leader);
     assert_eq!(leader.leader, "b".into());
     assert_eq!(leader.protocol_type, "consumer".into());
     let members: Vec<_> = leader.members.iter().map(|it| it.member.as_str()).collect();
     assert_eq!(members, ["a", "b"]);
     assert_eq!(leader.members[0].metadata, "says");
-    let follower = world.joined(follower);
+    let follower = world.join_response(follower);
     assert_eq!(follower.leader, "b".into());
     assert!(follower.members.is_empty() && !follower.skip_assignment);
 }
@@ -113,14 +113,14 @@ fn the_group_record_size_limit_counts_only_stored_bytes() {
         let asks = joins.map(|join| world.join(large(join)));
         world.advance_millis(INITIAL_DELAY * 2);
         assert_eq!(
-            asks.map(|ask| world.joined(ask).generation),
+            asks.map(|ask| world.join_response(ask).generation),
             [generation; 2]
         );
         let mut sync = sync_as("a", generation);
         let part = Bytes::from_static(&[1; 1500]);
         sync.assignments = vec![("a".into(), part.clone()), ("b".into(), part.clone())];
         let ask = world.sync(sync);
-        assert_eq!(world.assigned(ask), part);
+        assert_eq!(world.synced_assignment(ask), part);
         joins = [rejoin_as("a"), rejoin_as("b")];
     }
     let handover = world.with(|group, cx, _| group.check_upgrade_size(cx));
@@ -159,8 +159,8 @@ fn a_new_member_gets_an_id_and_the_rebalance_waits_for_it() {
     let leader = world.join(rejoin_as("a"));
     assert!(world.is_waiting(leader), "who has an id is about to come");
     let member = world.join(rejoin_as("b"));
-    assert_eq!(world.joined(leader).generation, 2);
-    assert_eq!(world.joined(member).generation, 2);
+    assert_eq!(world.join_response(leader).generation, 2);
+    assert_eq!(world.join_response(member).generation, 2);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn a_pending_member_expires_after_its_session_timeout() {
     world.advance_millis(4_999);
     assert!(world.is_waiting(leader));
     world.advance_millis(1);
-    assert_eq!(world.joined(leader).generation, 2);
+    assert_eq!(world.join_response(leader).generation, 2);
     let late = world.join(rejoin_as("b"));
     assert_eq!(world.join_outcome(late), Err(GroupError::UnknownMemberId));
 }
@@ -255,7 +255,7 @@ fn an_empty_group_takes_members_of_another_protocol_type() {
         ..join_as("b")
     });
     world.advance_millis(INITIAL_DELAY);
-    assert_eq!(world.joined(ask).protocol_type, "connect".into());
+    assert_eq!(world.join_response(ask).protocol_type, "connect".into());
 }
 
 #[test]
@@ -269,13 +269,13 @@ fn the_common_protocol_with_the_most_votes_is_chosen() {
     world.join(join("b", &["sticky", "range"]));
     world.join(join("c", &["sticky", "range", "only-c"]));
     world.advance_millis(INITIAL_DELAY * 2);
-    assert_eq!(world.joined(ask).protocol, "sticky".into());
+    assert_eq!(world.join_response(ask).protocol, "sticky".into());
 
     let mut tied = World::new();
     let ask = tied.join(join("a", &["sticky", "range"]));
     tied.join(join("b", &["range", "sticky"]));
     tied.advance_millis(INITIAL_DELAY * 2);
-    assert_eq!(tied.joined(ask).protocol, "range".into());
+    assert_eq!(tied.join_response(ask).protocol, "range".into());
 }
 
 #[test]
@@ -288,14 +288,14 @@ fn a_protocol_listed_twice_counts_once() {
     });
     let ask = world.join(join_as("b"));
     world.advance_millis(INITIAL_DELAY * 2);
-    assert_eq!(world.joined(ask).protocol, "range".into());
+    assert_eq!(world.join_response(ask).protocol, "range".into());
 }
 
 #[test]
 fn an_unchanged_follower_rejoins_without_a_rebalance() {
     let mut world = World::stable(&["a", "b"]);
     let ask = world.join(rejoin_as("b"));
-    assert_eq!(world.joined(ask).generation, 1);
+    assert_eq!(world.join_response(ask).generation, 1);
     assert_eq!(world.state(), "Stable");
 }
 
@@ -307,8 +307,8 @@ fn a_leader_that_joins_begins_a_rebalance() {
     let heard = world.heartbeat(identity("b", 1));
     assert_eq!(heard, Err(GroupError::RebalanceInProgress));
     let follower = world.join(rejoin_as("b"));
-    assert_eq!(world.joined(leader).generation, 2);
-    assert_eq!(world.joined(follower).generation, 2);
+    assert_eq!(world.join_response(leader).generation, 2);
+    assert_eq!(world.join_response(follower).generation, 2);
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn a_follower_with_changed_metadata_starts_a_rebalance() {
     });
     assert_eq!(world.state(), "PreparingRebalance");
     let leader = world.join(rejoin_as("a"));
-    let joined = world.joined(leader);
+    let joined = world.join_response(leader);
     assert_eq!(joined.protocol, "range".into());
     assert_eq!(joined.members[1].metadata, "new");
 }
@@ -332,9 +332,9 @@ fn a_repeated_join_is_answered_again_while_the_leader_assigns() {
     world.join(join_as("b"));
     world.advance_millis(INITIAL_DELAY * 2);
     let leader = world.join(rejoin_as("a"));
-    assert_eq!(world.joined(leader).members.len(), 2);
+    assert_eq!(world.join_response(leader).members.len(), 2);
     let follower = world.join(rejoin_as("b"));
-    assert_eq!(world.joined(follower).members.len(), 0);
+    assert_eq!(world.join_response(follower).members.len(), 0);
     assert_eq!(world.group.generation, 1);
     let changed = world.join(Join {
         protocols: vec![protocol("range", b"new")],
@@ -352,7 +352,7 @@ fn a_second_join_replaces_the_waiting_one() {
     let outcome = world.join_outcome(first);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
     world.join(rejoin_as("b"));
-    assert_eq!(world.joined(second).generation, 2);
+    assert_eq!(world.join_response(second).generation, 2);
 }
 
 #[test]
@@ -365,7 +365,7 @@ fn a_full_group_has_no_room_for_a_new_member() {
         Err(GroupError::GroupMaxSizeReached)
     );
     world.advance_millis(INITIAL_DELAY);
-    assert_eq!(world.joined(first).generation, 1);
+    assert_eq!(world.join_response(first).generation, 1);
     let third = world.join(join_as("c"));
     assert_eq!(
         world.join_outcome(third),
@@ -388,7 +388,7 @@ fn an_existing_member_can_rejoin_a_full_group() {
     world.advance_millis(INITIAL_DELAY * 2);
     world.sync_all(&["a".into(), "b".into()]);
     let again = world.join(static_join_as("i", "b2"));
-    assert_eq!(world.joined(again).member, "b2".into());
+    assert_eq!(world.join_response(again).member, "b2".into());
     let follower = world.join(rejoin_as("a"));
     assert!(world.is_waiting(follower));
     let twice = world.join(rejoin_as("a"));
@@ -397,8 +397,8 @@ fn an_existing_member_can_rejoin_a_full_group() {
         member: "b2".into(),
         ..static_join_as("i", "unused")
     });
-    assert_eq!(world.joined(other).generation, 2);
-    assert_eq!(world.joined(twice).generation, 2);
+    assert_eq!(world.join_response(other).generation, 2);
+    assert_eq!(world.join_response(twice).generation, 2);
 }
 
 #[test]
@@ -409,8 +409,8 @@ fn an_oversized_group_keeps_the_members_that_rejoin_first() {
     let b = world.join(rejoin_as("b"));
     let c = world.join(rejoin_as("c"));
     assert_eq!(world.join_outcome(c), Err(GroupError::GroupMaxSizeReached));
-    assert_eq!(world.joined(a).generation, 2);
-    assert_eq!(world.joined(b).generation, 2);
+    assert_eq!(world.join_response(a).generation, 2);
+    assert_eq!(world.join_response(b).generation, 2);
     assert_eq!(world.member_ids(), ["a", "b"]);
 }
 
@@ -421,6 +421,6 @@ fn generations_are_positive() {
         world.group.generation = before;
         let ask = world.join(join_as("a"));
         world.advance_millis(INITIAL_DELAY);
-        assert_eq!(world.joined(ask).generation, after);
+        assert_eq!(world.join_response(ask).generation, after);
     }
 }

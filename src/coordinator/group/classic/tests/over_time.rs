@@ -12,7 +12,7 @@ fn a_member_whose_session_ends_is_removed_and_the_others_rebalance() {
     assert_eq!(world.state(), "PreparingRebalance");
     assert_eq!(world.member_ids(), ["a"]);
     let ask = world.join(rejoin_as("a"));
-    assert_eq!(world.joined(ask).generation, 2);
+    assert_eq!(world.join_response(ask).generation, 2);
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
     world.advance_with_heartbeats(REBALANCE_MS - 1, &["a"]);
     assert!(world.is_waiting(joined), "it shows itself, and may be late");
     world.advance_millis(1);
-    let joined = world.joined(joined);
+    let joined = world.join_response(joined);
     assert_eq!(joined.generation, 2);
     assert_eq!(joined.leader, "b".into(), "who leads has to be there");
     assert_eq!(joined.members.len(), 1);
@@ -60,7 +60,7 @@ fn a_rebalance_waits_for_the_longest_rebalance_timeout() {
     world.advance_with_heartbeats(2 * REBALANCE_MS - 1, &["b"]);
     assert!(world.is_waiting(leader));
     world.advance_millis(1);
-    assert_eq!(world.joined(leader).generation, 2);
+    assert_eq!(world.join_response(leader).generation, 2);
 }
 
 #[test]
@@ -70,14 +70,14 @@ fn a_member_with_a_waiting_join_or_sync_does_not_expire() {
     world.advance_with_heartbeats(3 * SESSION_MS, &["b"]);
     assert!(world.is_waiting(leader));
     world.join(rejoin_as("b"));
-    assert_eq!(world.joined(leader).generation, 2);
+    assert_eq!(world.join_response(leader).generation, 2);
     let follower = world.sync(sync_as("b", 2));
     world.advance_with_heartbeats(3 * SESSION_MS, &["a"]);
     assert!(world.is_waiting(follower));
     let mut sync = sync_as("a", 2);
     sync.assignments = assignments(&["b".into()]);
     world.sync(sync);
-    assert_eq!(world.assigned(follower), "b");
+    assert_eq!(world.synced_assignment(follower), "b");
     world.advance_millis(SESSION_MS - 1);
     assert_eq!(
         world.state(),
@@ -128,7 +128,7 @@ fn a_leader_that_brings_no_assignment_is_removed_and_the_others_rebalance() {
     let outcome = world.sync_outcome(follower);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
     let joined = world.join(rejoin_as("b"));
-    assert_eq!(world.joined(joined).leader, "b".into());
+    assert_eq!(world.join_response(joined).leader, "b".into());
     assert_eq!(world.member_ids(), ["b"]);
 }
 
@@ -175,7 +175,7 @@ fn a_pending_member_does_not_keep_a_group_from_becoming_empty() {
     assert_eq!(world.state(), "Empty");
     let joined = world.join(rejoin_as("b"));
     world.advance_millis(INITIAL_DELAY);
-    assert_eq!(world.joined(joined).generation, 3);
+    assert_eq!(world.join_response(joined).generation, 3);
 }
 
 #[test]

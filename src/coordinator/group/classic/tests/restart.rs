@@ -16,7 +16,7 @@ impl World {
 }
 
 /// Sends a fixed series of requests to a stable group with the leader "a" and the follower "b", and returns the responses.
-fn seen_by_members(mut world: World) -> Vec<String> {
+fn responses_to_fixed_requests(mut world: World) -> Vec<String> {
     let mut seen = vec![];
     seen.push(format!("{:?}", world.group.describe()));
     seen.push(format!("{:?}", world.heartbeat(identity("a", 1))));
@@ -40,7 +40,10 @@ fn a_stable_group_is_unchanged_by_a_failover() {
     let world = World::stable(&["a", "b"]);
     let moved = world.after_failover();
     assert_eq!(moved.group.value(), world.group.value());
-    assert_eq!(seen_by_members(moved), seen_by_members(world));
+    assert_eq!(
+        responses_to_fixed_requests(moved),
+        responses_to_fixed_requests(world)
+    );
 }
 
 #[test]
@@ -72,7 +75,7 @@ fn a_generation_that_was_announced_is_never_announced_again() {
         Err(GroupError::RebalanceInProgress)
     );
     let again = moved.join(rejoin_as("a"));
-    assert_eq!(moved.joined(again).generation, 2);
+    assert_eq!(moved.join_response(again).generation, 2);
 }
 
 #[test]
@@ -159,7 +162,7 @@ fn a_downgrade_writes_a_stable_classic_group() {
     assert_eq!(back.written, [back.group.value()]);
     assert_eq!(back.heartbeat(identity("a", 7)), Ok(()));
     let sync = back.sync(sync_as("b", 7));
-    assert_eq!(back.assigned(sync), "target of b");
+    assert_eq!(back.synced_assignment(sync), "target of b");
     back.with(|group, cx, fx| group.rebalance(cx, format_args!("a test"), fx));
     let heard = back.heartbeat(identity("a", 7));
     assert_eq!(heard, Err(GroupError::RebalanceInProgress));

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Creates a stable group with the static leader "a" (instance "i") and the dynamic follower "b".
-fn stable() -> World {
+fn stable_with_static_leader() -> World {
     World::stable_of(vec![static_join_as("i", "a"), join_as("b")])
 }
 
@@ -20,14 +20,14 @@ fn a_static_member_joins_without_member_id_required() {
         ..static_join_as("i", "a")
     });
     world.advance_millis(INITIAL_DELAY);
-    assert_eq!(world.joined(ask).member, "a".into());
+    assert_eq!(world.join_response(ask).member, "a".into());
 }
 
 #[test]
 fn a_static_member_that_comes_back_finds_its_assignment_without_a_rebalance() {
     let mut world = stable_with_static_follower();
     let back = world.join(static_join_as("i", "b2"));
-    let joined = world.joined(back);
+    let joined = world.join_response(back);
     assert_eq!((joined.generation, joined.member.as_str()), (1, "b2"));
     assert_eq!(
         (joined.leader.as_str(), joined.skip_assignment),
@@ -36,7 +36,7 @@ fn a_static_member_that_comes_back_finds_its_assignment_without_a_rebalance() {
     assert!(joined.members.is_empty());
     assert_eq!(world.state(), "Stable");
     let sync = world.sync(sync_as("b2", 1));
-    assert_eq!(world.assigned(sync), "b");
+    assert_eq!(world.synced_assignment(sync), "b");
     let written = world.written.last().unwrap();
     let members: Vec<_> = written
         .members
@@ -48,9 +48,9 @@ fn a_static_member_that_comes_back_finds_its_assignment_without_a_rebalance() {
 
 #[test]
 fn a_static_leader_that_comes_back_is_told_not_to_assign() {
-    let mut world = stable();
+    let mut world = stable_with_static_leader();
     let back = world.join(static_join_as("i", "a2"));
-    let joined = world.joined(back);
+    let joined = world.join_response(back);
     assert_eq!(
         (joined.leader.as_str(), joined.skip_assignment),
         ("a2", true)
@@ -61,12 +61,12 @@ fn a_static_leader_that_comes_back_is_told_not_to_assign() {
 
 #[test]
 fn a_static_leader_that_cannot_skip_the_assignment_is_told_that_another_leads() {
-    let mut world = stable();
+    let mut world = stable_with_static_leader();
     let back = world.join(Join {
         knows_skipped_assignment: false,
         ..static_join_as("i", "a2")
     });
-    let joined = world.joined(back);
+    let joined = world.join_response(back);
     assert_eq!(
         (joined.leader.as_str(), joined.skip_assignment),
         ("a", false)
@@ -77,7 +77,7 @@ fn a_static_leader_that_cannot_skip_the_assignment_is_told_that_another_leads() 
 
 #[test]
 fn a_replaced_static_member_is_fenced_and_changes_nothing() {
-    let mut world = stable();
+    let mut world = stable_with_static_leader();
     world.join(static_join_as("i", "a2"));
     let before = format!("{:?}", world.group);
     let by = static_identity("i", "a", 1);
@@ -153,7 +153,7 @@ fn a_static_member_that_changes_the_protocol_begins_a_rebalance() {
     });
     assert_eq!(world.state(), "PreparingRebalance");
     world.join(rejoin_as("a"));
-    assert_eq!(world.joined(back).protocol, "sticky".into());
+    assert_eq!(world.join_response(back).protocol, "sticky".into());
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_static_member_that_comes_back_while_the_leader_assigns_begins_a_rebalance()
         Err(GroupError::RebalanceInProgress)
     );
     world.join(rejoin_as("a"));
-    assert_eq!(world.joined(back).generation, 3);
+    assert_eq!(world.join_response(back).generation, 3);
 }
 
 #[test]
@@ -188,8 +188,8 @@ fn a_returning_static_member_joins_the_running_rebalance() {
     let mut world = stable_with_static_follower();
     let leader = world.join(rejoin_as("a"));
     let back = world.join(static_join_as("i", "b2"));
-    assert_eq!(world.joined(leader).generation, 2);
-    assert_eq!(world.joined(back).member, "b2".into());
+    assert_eq!(world.join_response(leader).generation, 2);
+    assert_eq!(world.join_response(back).member, "b2".into());
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn the_waiting_join_of_a_replaced_member_is_fenced_at_once() {
         Err(GroupError::FencedInstanceId)
     );
     world.advance_millis(INITIAL_DELAY);
-    assert_eq!(world.joined(back).members.len(), 1);
+    assert_eq!(world.join_response(back).members.len(), 1);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_static_member_that_does_not_join_again_keeps_its_place_until_its_session_en
         ..rejoin_as("a")
     });
     world.advance_millis(SESSION_MS / 2);
-    assert_eq!(world.joined(leader).members.len(), 2);
+    assert_eq!(world.join_response(leader).members.len(), 2);
     assert_eq!(world.member_ids(), ["a", "b"]);
 }
 
@@ -246,13 +246,13 @@ fn a_rebalance_with_only_absent_static_members_waits_for_their_session_timeouts(
 
 #[test]
 fn a_zero_rebalance_timeout_causes_no_busy_loop() {
-    let mut world = stable();
+    let mut world = stable_with_static_leader();
     world.leave(vec![leaving("b")]);
     let hasty = Join {
         rebalance_timeout: Duration::ZERO,
         ..static_join_as("i", "unused")
     };
-    let hasty = ClassicMember::joining("a".into(), &hasty);
+    let hasty = ClassicMember::from_join("a".into(), &hasty);
     world.group.members.update(hasty);
     world.with(|group, cx, fx| group.rebalance(cx, format_args!("a test"), fx));
     world.tick();
@@ -264,7 +264,7 @@ fn a_zero_rebalance_timeout_causes_no_busy_loop() {
 
 #[test]
 fn an_operator_removes_a_static_member_by_its_instance_id() {
-    let mut world = stable();
+    let mut world = stable_with_static_leader();
     let left = world.leave(vec![static_leaving("i", ""), static_leaving("x", "")]);
     assert_eq!(left, [Ok(()), Err(GroupError::UnknownMemberId)]);
     assert_eq!(world.member_ids(), ["b"]);
@@ -283,7 +283,7 @@ fn a_static_member_that_has_not_synced_is_waited_for_under_its_new_id() {
     sync.assignments = assignments(&["a".into(), "b".into()]);
     world.sync(sync);
     let back = world.join(static_join_as("i", "b2"));
-    assert_eq!(world.joined(back).generation, 2);
+    assert_eq!(world.join_response(back).generation, 2);
     world.advance_with_heartbeats(REBALANCE_MS, &["a", "b2"]);
     assert_eq!(world.member_ids(), ["a"]);
 }
@@ -295,7 +295,7 @@ fn large_group_after_static_rejoin() -> World {
     world.settings.work_at_once = 10;
     world.written.clear();
     let first = world.join(static_join_as("i0", "b0"));
-    assert_eq!(world.joined(first).generation, 1);
+    assert_eq!(world.join_response(first).generation, 1);
     world
 }
 
@@ -310,7 +310,7 @@ fn members_that_come_back_to_a_large_group_together_share_one_record() {
         world.join_outcome(overtaken),
         Err(GroupError::FencedInstanceId)
     );
-    assert_eq!(asks.map(|ask| world.joined(ask).generation), [1; 3]);
+    assert_eq!(asks.map(|ask| world.join_response(ask).generation), [1; 3]);
     assert_eq!(world.written.len(), 2);
     assert_eq!(world.written[1], world.group.value());
     assert_eq!(world.member_ids(), ["b0", "b1", "b2", "b3"]);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Creates a group that waits for its leader's assignment. The first member is the leader.
-fn completing(members: &[&str]) -> World {
+fn group_awaiting_assignment(members: &[&str]) -> World {
     let mut world = World::new();
     for member in members {
         world.join(join_as(member));
@@ -15,17 +15,17 @@ fn completing(members: &[&str]) -> World {
 
 #[test]
 fn the_leaders_assignment_is_written_and_everybody_gets_its_part() {
-    let mut world = completing(&["a", "b", "c"]);
+    let mut world = group_awaiting_assignment(&["a", "b", "c"]);
     let waits = world.sync(sync_as("b", 1));
     assert!(world.is_waiting(waits));
     world.written.clear();
     let mut sync = sync_as("a", 1);
     sync.assignments = assignments(&["a".into(), "b".into(), "stranger".into()]);
     let leader = world.sync(sync);
-    assert_eq!(world.assigned(leader), "a");
-    assert_eq!(world.assigned(waits), "b");
+    assert_eq!(world.synced_assignment(leader), "a");
+    assert_eq!(world.synced_assignment(waits), "b");
     let late = world.sync(sync_as("c", 1));
-    assert_eq!(world.assigned(late), "", "the leader forgot it");
+    assert_eq!(world.synced_assignment(late), "", "the leader forgot it");
     let value = world.written.pop().unwrap();
     assert_eq!(world.written, []);
     assert_eq!(value, world.group.value());
@@ -42,7 +42,7 @@ fn the_leaders_assignment_is_written_and_everybody_gets_its_part() {
 
 #[test]
 fn a_sync_of_another_generation_is_refused() {
-    let mut world = completing(&["a"]);
+    let mut world = group_awaiting_assignment(&["a"]);
     for generation in [0, 2, -1] {
         let ask = world.sync(sync_as("a", generation));
         assert_eq!(world.sync_outcome(ask), Err(GroupError::IllegalGeneration));
@@ -51,7 +51,7 @@ fn a_sync_of_another_generation_is_refused() {
 
 #[test]
 fn a_sync_of_another_protocol_is_refused() {
-    let mut world = completing(&["a"]);
+    let mut world = group_awaiting_assignment(&["a"]);
     let other_type = Sync {
         protocol_type: Some("connect".into()),
         ..sync_as("a", 1)
@@ -88,7 +88,7 @@ fn a_sync_during_the_join_phase_is_rejected() {
 fn a_sync_in_a_stable_group_returns_the_stored_assignment() {
     let mut world = World::stable(&["a", "b"]);
     let ask = world.sync(sync_as("b", 1));
-    assert_eq!(world.assigned(ask), "b");
+    assert_eq!(world.synced_assignment(ask), "b");
 }
 
 #[test]
@@ -98,24 +98,24 @@ fn a_leader_cannot_assign_twice_in_a_generation() {
     let mut sync = sync_as("a", 1);
     sync.assignments = vec![("a".into(), "all".into())];
     let ask = world.sync(sync);
-    assert_eq!(world.assigned(ask), "a");
+    assert_eq!(world.synced_assignment(ask), "a");
     assert_eq!(world.written, []);
 }
 
 #[test]
 fn a_second_sync_takes_the_place_of_the_first() {
-    let mut world = completing(&["a", "b"]);
+    let mut world = group_awaiting_assignment(&["a", "b"]);
     let first = world.sync(sync_as("b", 1));
     let second = world.sync(sync_as("b", 1));
     let outcome = world.sync_outcome(first);
     assert_eq!(outcome, Err(GroupError::RebalanceInProgress));
     world.sync_all(&["a".into()]);
-    assert_eq!(world.assigned(second), "");
+    assert_eq!(world.synced_assignment(second), "");
 }
 
 #[test]
 fn a_rebalance_ends_the_wait_for_an_assignment() {
-    let mut world = completing(&["a", "b"]);
+    let mut world = group_awaiting_assignment(&["a", "b"]);
     let waits = world.sync(sync_as("b", 1));
     world.join(join_as("c"));
     let outcome = world.sync_outcome(waits);
@@ -125,7 +125,7 @@ fn a_rebalance_ends_the_wait_for_an_assignment() {
 
 #[test]
 fn heartbeats_are_fine_while_the_leader_assigns() {
-    let mut world = completing(&["a", "b"]);
+    let mut world = group_awaiting_assignment(&["a", "b"]);
     assert_eq!(world.heartbeat(identity("b", 1)), Ok(()));
 }
 
@@ -138,8 +138,8 @@ fn leave_group_returns_a_result_per_member_and_starts_a_rebalance() {
     assert_eq!(world.state(), "PreparingRebalance");
     let a = world.join(rejoin_as("a"));
     let c = world.join(rejoin_as("c"));
-    assert_eq!(world.joined(a).generation, 2);
-    assert_eq!(world.joined(c).generation, 2);
+    assert_eq!(world.join_response(a).generation, 2);
+    assert_eq!(world.join_response(c).generation, 2);
 }
 
 #[test]
@@ -176,7 +176,11 @@ fn a_pending_member_leaves_without_a_rebalance() {
     let leader = world.join(rejoin_as("a"));
     assert!(world.is_waiting(leader));
     assert_eq!(world.leave(vec![leaving("b")]), [Ok(())]);
-    assert_eq!(world.joined(leader).generation, 2, "nobody is missing now");
+    assert_eq!(
+        world.join_response(leader).generation,
+        2,
+        "nobody is missing now"
+    );
 }
 
 #[test]
@@ -184,7 +188,7 @@ fn a_member_that_leaves_is_not_waited_for() {
     let mut world = World::stable(&["a", "b"]);
     let leader = world.join(rejoin_as("a"));
     world.leave(vec![leaving("b")]);
-    assert_eq!(world.joined(leader).members.len(), 1);
+    assert_eq!(world.join_response(leader).members.len(), 1);
 }
 
 #[test]
@@ -214,8 +218,8 @@ fn a_leader_that_leaves_is_followed_by_another() {
     world.leave(vec![leaving("a")]);
     let b = world.join(rejoin_as("b"));
     let c = world.join(rejoin_as("c"));
-    assert_eq!(world.joined(b).leader, world.joined(c).leader);
-    assert!(["b", "c"].contains(&world.joined(b).leader.as_str()));
+    assert_eq!(world.join_response(b).leader, world.join_response(c).leader);
+    assert!(["b", "c"].contains(&world.join_response(b).leader.as_str()));
 }
 
 /// Cooperative members keep consuming during a rebalance, even if another rebalance interrupts it.
