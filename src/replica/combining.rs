@@ -59,11 +59,11 @@ pub trait Writer<E> {
 pub struct Combining<E, W> {
     limits: Limits,
     queue: Mutex<Queue<E>>,
-    writer: TryLock<Locked<E, W>>,
+    writer: TryLock<WriterState<E, W>>,
 }
 
 #[derive(Debug)]
-struct Locked<E, W> {
+struct WriterState<E, W> {
     writer: W,
     /// The events of the current turn. The vector is kept to reuse its allocation.
     events: Vec<E>,
@@ -125,7 +125,7 @@ impl<E, W: Writer<E>> Combining<E, W> {
                 bytes: 0,
                 waiting: Vec::new(),
             }),
-            writer: TryLock::new(Locked {
+            writer: TryLock::new(WriterState {
                 writer,
                 events: Vec::new(),
             }),
@@ -200,11 +200,11 @@ impl<E, W: Writer<E>> Combining<E, W> {
 
     fn run_turns_locked(
         &self,
-        mut locked: impl std::ops::DerefMut<Target = Locked<E, W>>,
+        mut locked: impl std::ops::DerefMut<Target = WriterState<E, W>>,
         requests_too: bool,
         turn_count: usize,
     ) -> bool {
-        let Locked { writer, events } = &mut *locked;
+        let WriterState { writer, events } = &mut *locked;
         for _ in 0..turn_count {
             let waiting = self.take_turn(requests_too && writer.accepts_requests(), events);
             waiting.into_iter().for_each(Waker::wake);

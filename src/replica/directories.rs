@@ -26,7 +26,7 @@ use ottla_storage::{DirectoryId, LeaderEpoch, LogView, OpenError};
 use super::core::judge::{Breach, Eviction};
 use super::driver::evict;
 use super::placement::InDoubt;
-use super::repair::Damaged;
+use super::repair::DamagedReplicas;
 use super::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
 /// The log directories of a node.
@@ -41,7 +41,7 @@ pub(crate) struct Directories {
     cordoned: Mutex<Vec<DirectoryId>>,
     /// The views of logs that have never been written to, by leader epoch. Many partitions share each view.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
-    pub(crate) damaged: Damaged,
+    pub(crate) damaged: DamagedReplicas,
     breaches: Mutex<BTreeMap<ReplicaKey, Breach>>,
     feature_level: AtomicU16,
 }
@@ -118,7 +118,7 @@ impl Directories {
             hanging: Mutex::default(),
             cordoned: Mutex::default(),
             unwritten: Mutex::default(),
-            damaged: Damaged::default(),
+            damaged: DamagedReplicas::default(),
             breaches: Mutex::default(),
             feature_level: AtomicU16::new(0),
         })
@@ -357,7 +357,7 @@ impl Directories {
                      the disk, and restart the broker"
                 );
             }
-            replica.opened(Err(failure));
+            replica.post_open_result(Err(failure));
         })
         .ok()
     }
@@ -369,7 +369,9 @@ impl Directories {
         let (home, settings) = (dir.clone(), config.clone());
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
-                Ok(log) => replica.opened(Ok(directories.on_opened(&home, &replica, log))),
+                Ok(log) => {
+                    replica.post_open_result(Ok(directories.on_opened(&home, &replica, log)))
+                }
                 // The log's recovery scan finished after the open had failed. No further event would trigger a retry, so retry now.
                 Err(OpenError::Unrecovered)
                     if !matches!(home.status(key), LogStatus::Unrecovered) =>
@@ -384,7 +386,7 @@ impl Directories {
                         let error = &error as &dyn std::error::Error;
                         tracing::warn!(log = %key, error, "could not open a log");
                     }
-                    replica.opened(Err(failure));
+                    replica.post_open_result(Err(failure));
                 }
             }
         };
@@ -433,7 +435,7 @@ impl Directories {
         repair: Repair,
     ) {
         let Some(home) = replica.directory().and_then(|id| self.find(id)) else {
-            return replica.repaired(Err(OpenFailure::Offline), false);
+            return replica.post_repair_result(Err(OpenFailure::Offline), false);
         };
         let (directories, dir) = (self.clone(), home.clone());
         let done = move |Repaired { log, is_done }| {
@@ -442,7 +444,7 @@ impl Directories {
         tracing::error!(%log, error, "could not open a log after a repair: it is offline");
         OpenFailure::Offline
     });
-            replica.repaired(opened, is_done);
+            replica.post_repair_result(opened, is_done);
         };
         home.repair(log, repair, Box::new(done));
     }

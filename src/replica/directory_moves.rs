@@ -187,7 +187,7 @@ impl DirectoryMoves {
 
     /// Removes and returns the moves that have started or ended, skipping the replica `but`. Each tuple holds the replica, the destination
     /// directory, and whether the move is still wanted.
-    fn take_changed(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
+    fn take_changed_moves(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
         let Moves {
             wanted, changed, ..
         } = &mut *self.moves.lock();
@@ -240,8 +240,8 @@ impl Replicas {
     /// # Errors
     /// [`MoveRefusal`].
     pub fn move_to_directory(&self, key: ReplicaKey, to: DirectoryId) -> Result<(), MoveRefusal> {
-        let all = self.homes().all();
-        if self.homes().find(to).is_none() {
+        let all = self.directory_manager().all();
+        if self.directory_manager().find(to).is_none() {
             return Err(MoveRefusal::NoSuchDirectory);
         }
         if all.iter().any(|dir| dir.failure().is_some()) {
@@ -256,7 +256,7 @@ impl Replicas {
             return Err(MoveRefusal::Cordoned);
         }
         let Some(replica) = replica else {
-            self.homes().request_directory(key, to);
+            self.directory_manager().request_directory(key, to);
             return Err(MoveRefusal::NoReplica);
         };
         if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
@@ -269,7 +269,7 @@ impl Replicas {
 
     /// Resumes the moves that the last shutdown interrupted. Call this once the replicas have been created.
     pub fn resume_directory_moves(&self) {
-        for dir in self.homes().all() {
+        for dir in self.directory_manager().all() {
             let futures = dir.futures().unwrap_or_else(|error| {
                 tracing::warn!(path = %dir.path().display(), %error, "could not look for unfinished moves");
                 Vec::new()

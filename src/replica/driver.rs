@@ -50,11 +50,11 @@ mod waiting;
 
 use append::PendingAppend;
 use log::{Disposal, Log, bounds};
-use waiting::Waiting;
+use waiting::WaitingRequests;
 
-pub(crate) use log::{Closing, LogSender};
+pub(crate) use log::{CloseGuard, LogSender};
 pub(crate) use remove::evict;
-pub(crate) use repair::Order;
+pub(crate) use repair::RepairRequest;
 
 /// An entry in a partition's queue.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub(crate) enum Event {
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
     /// Asks the driver to fill a damaged range of offsets with another replica's records, or to give the range up as lost.
-    Repair(Box<Order>),
+    Repair(Box<RepairRequest>),
     /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
     /// The metadata give this broker the role of leader or follower.
@@ -104,7 +104,7 @@ pub(crate) enum Event {
     /// Stops the replica permanently. Requests get the refusal, and `Eviction::judge` decides whether the log is kept.
     Evict(Eviction, Refusal),
     /// The node is shutting down. The sender is dropped when the attempt to close the log has ended.
-    Close(Closing),
+    Close(CloseGuard),
 }
 
 impl Event {
@@ -164,7 +164,7 @@ pub(crate) struct Driver {
     asked: HashMap<Ticket, PendingRequest>,
     next_ticket: u64,
     /// The requests that wait for the log to open, or for the disk to catch up.
-    waiting: Waiting,
+    waiting: WaitingRequests,
     turn: Turn,
     /// The replica's role state in the view that was last published to readers.
     published_state: Option<RoleState>,
@@ -247,7 +247,7 @@ impl Driver {
             opened_high_watermark: Offset::ZERO,
             asked: HashMap::new(),
             next_ticket: 0,
-            waiting: Waiting::default(),
+            waiting: WaitingRequests::default(),
             turn: Turn::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
@@ -279,7 +279,7 @@ impl Driver {
             Event::Make => self.create_log(now),
             Event::Depart(taker) => self.hand_out_log(&taker),
             Event::Opened(result) => self.on_opened(now, *result),
-            Event::Repair(order) => self.order_repair(now, *order),
+            Event::Repair(order) => self.handle_repair_request(now, *order),
             Event::Repaired(result, is_done) => {
                 self.on_opened(now, *result);
                 self.on_repaired(now, is_done);
@@ -293,7 +293,7 @@ impl Driver {
                 }
                 // A delayed fetch can lower the follower's recorded progress. In that case publish a new view, which makes the follower's
                 // fetch session report the current fetch offset again.
-                self.turn.is_changed |= self.core.is_set_back_by(&fetch);
+                self.turn.is_changed |= self.core.would_lower_progress(&fetch);
                 self.run_core(now, effect::Event::FollowerFetch(fetch));
             }
             Event::FromLeader(answer) => self.apply_fetch_response(now, *answer),

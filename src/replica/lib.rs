@@ -53,7 +53,7 @@ use core::effect::FollowerFetch;
 use core::judge::Eviction;
 use core::partition::Partition;
 use directories::Directories;
-use driver::{AssignedRole, Closing, Driver, Event};
+use driver::{AssignedRole, CloseGuard, Driver, Event};
 use following::FromLeader;
 use isr_change::IsrAnswer;
 use last_fetches::LastFetches;
@@ -287,12 +287,12 @@ impl Replica {
     }
 
     /// Passes the result of opening the log to the driver.
-    pub(crate) fn opened(&self, result: Result<OpenedLog, OpenFailure>) {
+    pub(crate) fn post_open_result(&self, result: Result<OpenedLog, OpenFailure>) {
         self.post_event(Event::Opened(Box::new(result)));
     }
 
     /// Passes the result of reopening the log after a repair to the driver. `is_done` says whether the repair succeeded.
-    pub(crate) fn repaired(&self, result: Result<OpenedLog, OpenFailure>, is_done: bool) {
+    pub(crate) fn post_repair_result(&self, result: Result<OpenedLog, OpenFailure>, is_done: bool) {
         self.post_event(Event::Repaired(Box::new(result), is_done));
     }
 
@@ -408,7 +408,7 @@ impl Replica {
     }
 
     /// Takes the replica offline because its directory has failed.
-    pub(crate) fn offline(&self) {
+    pub(crate) fn take_offline(&self) {
         self.post_event(Event::Offline);
     }
 
@@ -418,7 +418,7 @@ impl Replica {
     }
 
     /// Starts closing the log for a shutdown. `closing` is dropped when that attempt has ended.
-    pub(crate) fn close(&self, closing: Closing) {
+    pub(crate) fn close(&self, closing: CloseGuard) {
         self.post_event(Event::Close(closing));
     }
 

@@ -117,9 +117,9 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Woken(AtomicUsize);
+    struct WakeCounter(AtomicUsize);
 
-    impl Wake for Woken {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn the_reader_is_woken_once_when_the_changes_weigh_enough() {
-        let woken = Arc::new(Woken::default());
+        let woken = Arc::new(WakeCounter::default());
         let waker = Waker::from(woken.clone());
         let news = News::new(9);
         news.note('a', 3).unwrap();

@@ -19,7 +19,7 @@ use ottla_storage::{LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
 use tokio::sync::{Notify, oneshot};
 
 use super::directories::log_key;
-use super::driver::{Event, Order};
+use super::driver::{Event, RepairRequest};
 use super::view::View;
 use super::{Replica, ReplicaKey, Replicas};
 
@@ -109,7 +109,7 @@ pub(crate) struct Refetch {
 }
 
 impl DamageState {
-    pub(crate) fn is_damage(&self) -> bool {
+    pub(crate) fn has_damage(&self) -> bool {
         self.is_suspect
             || !self.holes.is_empty()
             || self.conflict.is_some()
@@ -119,12 +119,12 @@ impl DamageState {
 
 /// The replicas of this broker that are damaged.
 #[derive(Debug, Default)]
-pub(crate) struct Damaged {
+pub(crate) struct DamagedReplicas {
     keys: Mutex<BTreeSet<ReplicaKey>>,
     changed: Notify,
 }
 
-impl Damaged {
+impl DamagedReplicas {
     pub(crate) fn set(&self, key: ReplicaKey, is_damaged: bool) {
         let mut keys = self.keys.lock();
         if is_damaged {
@@ -227,7 +227,11 @@ impl Replica {
     /// Fills the first part of the missing range `need` with another replica's records. The returned channel reports whether this worked.
     pub fn patch(&self, need: Need, lent: Lent) -> oneshot::Receiver<bool> {
         let (done, answer) = oneshot::channel();
-        self.post_event(Event::Repair(Box::new(Order::Patch { need, lent, done })));
+        self.post_event(Event::Repair(Box::new(RepairRequest::Patch {
+            need,
+            lent,
+            done,
+        })));
         answer
     }
 
@@ -235,7 +239,7 @@ impl Replica {
     /// ranges that were given up.
     pub fn skip(&self, holes: Vec<Range<Offset>>) -> oneshot::Receiver<Vec<Range<Offset>>> {
         let (done, answer) = oneshot::channel();
-        self.post_event(Event::Repair(Box::new(Order::Skip { holes, done })));
+        self.post_event(Event::Repair(Box::new(RepairRequest::Skip { holes, done })));
         answer
     }
 }
@@ -307,7 +311,7 @@ pub(crate) fn merge_adjacent(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
 impl Replicas {
     /// The replicas that have failed a check, lack records because of damage, or refuse to truncate committed records for their leader.
     pub fn damaged(&self) -> Vec<Arc<Replica>> {
-        let keys = self.homes().damaged.keys.lock().clone();
+        let keys = self.directory_manager().damaged.keys.lock().clone();
         keys.into_iter()
             .filter_map(|key| self.find(key.topic, key.partition))
             .collect()
@@ -315,7 +319,7 @@ impl Replicas {
 
     /// Waits until the damage of some replica changes. A change after the previous call counts too. Only one task may call it.
     pub async fn damage_changed(&self) {
-        self.homes().damaged.changed.notified().await;
+        self.directory_manager().damaged.changed.notified().await;
     }
 
     /// The offset below which the cleaner has compacted the replica's log. This call does not open the log.

@@ -74,7 +74,7 @@ impl LogEvents for ReplicaMap {
                 let all = self.all();
                 let lost = all.iter().filter(|r| r.directory() == Some(directory));
                 // Each offline replica is also reported individually, because the controller may not know the replica's directory yet.
-                lost.for_each(|replica| replica.offline());
+                lost.for_each(|replica| replica.take_offline());
                 self.directory_lost.notify_one();
             }
             DirectoryEvent::DiskFull | DirectoryEvent::SpaceBack => {
@@ -201,7 +201,7 @@ impl Replicas {
         dir.failure().is_none() && dir.oldest_call_age() < self.storage.stall
     }
 
-    pub(super) fn homes(&self) -> &Arc<Directories> {
+    pub(super) fn directory_manager(&self) -> &Arc<Directories> {
         &self.directories
     }
 
@@ -239,7 +239,7 @@ impl Replicas {
             || matches!(**replica.view(), View::Refused(Refusal::Offline))
             || matches!(dir.status(log_key(key)), LogStatus::Offline(_));
         let trouble = replica.damage_state();
-        let is_damaged = trouble.is_damage()
+        let is_damaged = trouble.has_damage()
             || (!trouble.is_known && replica.assigned_directory() == DIRECTORY_DAMAGED);
         Some(match (is_lost, is_damaged) {
             (true, _) => DIRECTORY_LOST,

@@ -245,7 +245,7 @@ impl World {
     }
 
     /// Creates a world whose log already exists, and is empty and open.
-    fn opened(flags: &[(&str, &str)]) -> Self {
+    fn with_open_log(flags: &[(&str, &str)]) -> Self {
         let world = Self::new(flags);
         let made = Arc::new(Mutex::new(None));
         let tell = made.clone();
@@ -284,10 +284,10 @@ impl World {
     }
 
     fn produce_bytes(&self, acks: Acks, wait: Duration, batch: &[u8]) -> usize {
-        self.produce_holding(None, acks, wait, batch)
+        self.produce_with_budget(None, acks, wait, batch)
     }
 
-    fn produce_holding(
+    fn produce_with_budget(
         &self,
         holding: Option<Holding>,
         acks: Acks,
@@ -465,7 +465,7 @@ fn a_follower_retries_a_truncation_that_failed_on_a_full_disk() {
 fn a_follower_discards_its_log_if_the_leader_cannot_detect_a_divergence() {
     // Each case is (leader epoch of the second response, high watermark of the first response, expected last epoch in the log).
     for (epoch, committed, left) in [(4_u16, 0_u32, None), (4, 1, Some(3)), (3, 0, Some(3))] {
-        let mut world = World::opened(&[]);
+        let mut world = World::with_open_log(&[]);
         let mut records = batch(1, 10);
         records[12..16].copy_from_slice(&3_i32.to_be_bytes());
         for (epoch, at, records, committed) in
@@ -564,7 +564,7 @@ fn a_batch_holds_its_memory_budget_until_appended_or_dropped() {
     let holding: Holding = Arc::new("a share");
     let produce = |wait| {
         let holding = Some(holding.clone());
-        world.produce_holding(holding, Acks::All, wait, &batch(1, 10))
+        world.produce_with_budget(holding, Acks::All, wait, &batch(1, 10))
     };
     let appended = produce(LONG_TIMEOUT);
     let dropped = produce(SHORT_TIMEOUT);
@@ -677,7 +677,7 @@ fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
 /// Invariants R7, R4: records acknowledged with `acks=all` are visible, with the leader's epoch and with consecutive offsets.
 #[test]
 fn appends_are_visible_when_they_are_acknowledged() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     for (count, at) in [(3, 0), (1, 3), (2, 4)] {
         let part = world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(count, 5));
         assert_eq!(world.result_of(part), some_text(&format!("at {at} from 0")));
@@ -689,7 +689,7 @@ fn appends_are_visible_when_they_are_acknowledged() {
 /// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed. Only `acks=0` completes earlier.
 #[test]
 fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
-    let world = World::opened(&[("flush.on.ack", "true")]);
+    let world = World::with_open_log(&[("flush.on.ack", "true")]);
     let all = world.produce(Acks::All, LONG_TIMEOUT);
     let leader = world.produce(Acks::Leader, LONG_TIMEOUT);
     let none = world.produce(Acks::None, LONG_TIMEOUT);
@@ -710,7 +710,7 @@ fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
 #[test]
 fn only_a_flush_after_each_message_delays_the_acknowledgement() {
     for (count, before_flush) in [("1", None), ("2", some_text("at 0 from 0"))] {
-        let world = World::opened(&[("log.flush.interval.messages", count)]);
+        let world = World::with_open_log(&[("log.flush.interval.messages", count)]);
         let part = world.produce(Acks::Leader, LONG_TIMEOUT);
         assert_eq!(world.result_of(part), before_flush);
         world.run_io();
@@ -721,7 +721,7 @@ fn only_a_flush_after_each_message_delays_the_acknowledgement() {
 /// Invariant S7: a failed sync takes the directory offline, and no pending write is acknowledged.
 #[test]
 fn a_failed_flush_is_never_a_success() {
-    let world = World::opened(&[("flush.on.ack", "true")]);
+    let world = World::with_open_log(&[("flush.on.ack", "true")]);
     world.disk.fail_next_syncs(1);
     let part = world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
@@ -743,7 +743,7 @@ fn a_failed_flush_is_never_a_success() {
 /// Decision 0022: appends fail while the disk is full. Existing records stay readable.
 #[test]
 fn a_full_disk_refuses_appends_and_stays_readable() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     let first = world.produce(Acks::All, LONG_TIMEOUT);
     world.disk.limit_space(Some(20));
     let refused = world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(1, 5000));
@@ -797,7 +797,7 @@ fn appends_larger_than_one_group_use_several_writes() {
 
 #[test]
 fn a_deadline_ends_the_wait_for_a_flush() {
-    let world = World::opened(&[("flush.on.ack", "true")]);
+    let world = World::with_open_log(&[("flush.on.ack", "true")]);
     let part = world.produce(Acks::All, Duration::ZERO);
     world.replica().tick();
     let late = "timed out waiting for all in-sync replicas to acknowledge the write";
@@ -809,7 +809,7 @@ fn a_deadline_ends_the_wait_for_a_flush() {
 
 #[test]
 fn a_new_leader_epoch_refuses_pending_writes_and_stamps_new_batches() {
-    let mut world = World::opened(&[("flush.on.ack", "true")]);
+    let mut world = World::with_open_log(&[("flush.on.ack", "true")]);
     let old = world.produce(Acks::All, LONG_TIMEOUT);
     world.leader_epoch = 1;
     world.lead();
@@ -826,7 +826,7 @@ fn a_new_leader_epoch_refuses_pending_writes_and_stamps_new_batches() {
 
 #[test]
 fn deleted_records_are_gone_for_readers() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     for _ in 0..5 {
         world.produce(Acks::All, LONG_TIMEOUT);
     }
@@ -844,7 +844,7 @@ fn deleted_records_are_gone_for_readers() {
 
 #[test]
 fn watchers_hear_how_many_bytes_became_visible() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     let seen = Arc::new(RecordedChanges::default());
     let watching = world.replica().watch(seen.clone());
     let bytes = batch(2, 30);
@@ -863,7 +863,7 @@ fn watchers_hear_how_many_bytes_became_visible() {
 /// A deleted partition's log must be removed, so that a new topic with the same name starts empty.
 #[test]
 fn a_deleted_partition_refuses_and_its_log_is_removed() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     world.produce(Acks::All, LONG_TIMEOUT);
     let replica = world.replica();
     world.replicas.delete(&[key()], Refusal::Gone);
@@ -894,7 +894,7 @@ fn a_partition_deleted_while_it_is_opened_is_removed_too() {
 fn what_was_flushed_survives_a_power_cut() {
     for seed in 0..20 {
         let flags = [("flush.on.ack", "true")];
-        let world = World::opened(&flags);
+        let world = World::with_open_log(&flags);
         let mut acknowledged = 0;
         for _ in 0..4 {
             let part = world.produce(Acks::All, LONG_TIMEOUT);
@@ -920,7 +920,7 @@ fn what_was_flushed_survives_a_power_cut() {
 /// After an unclean shutdown, a log is scanned before it is opened. Its requests wait, and are served after the scan.
 #[test]
 fn a_log_that_waits_for_its_scan_is_opened_after_it() {
-    let world = World::opened(&[("flush.on.ack", "true")]);
+    let world = World::with_open_log(&[("flush.on.ack", "true")]);
     world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     world.produce(Acks::All, LONG_TIMEOUT);
@@ -951,7 +951,7 @@ fn retention_applies_to_a_closed_log() {
             ("log.retention.bytes", bytes),
         ]
     };
-    let mut world = World::opened(&flags("1"));
+    let mut world = World::with_open_log(&flags("1"));
     for _ in 0..3 {
         world.produce_bytes(Acks::All, LONG_TIMEOUT, &batch(1, 900_000));
         world.run_io();
@@ -1028,7 +1028,7 @@ fn a_leader_that_cannot_create_its_log_reports_a_storage_error() {
 /// A shutdown waits only for the logs that can be closed.
 #[test]
 fn a_shutdown_does_not_wait_for_logs_that_cannot_be_closed() {
-    let offline = World::opened(&[("flush.on.ack", "true")]);
+    let offline = World::with_open_log(&[("flush.on.ack", "true")]);
     offline.disk.fail_next_syncs(1);
     offline.produce(Acks::All, LONG_TIMEOUT);
     offline.run_io();
@@ -1041,7 +1041,7 @@ fn a_shutdown_does_not_wait_for_logs_that_cannot_be_closed() {
     opening.produce(Acks::All, LONG_TIMEOUT);
     opening.close();
 
-    let dirty = World::opened(&[]);
+    let dirty = World::with_open_log(&[]);
     dirty.produce(Acks::All, LONG_TIMEOUT);
     let (disk, flags) = (dirty.disk.clone(), dirty.flags.clone());
     disk.crash(1);
@@ -1054,7 +1054,7 @@ fn a_shutdown_does_not_wait_for_logs_that_cannot_be_closed() {
 
 #[test]
 fn a_clean_stop_closes_every_log() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     world.produce(Acks::All, LONG_TIMEOUT);
     let again = world.restarted_cleanly();
     assert_eq!(again.dir.clean_broker_epoch(), Some(3));
@@ -1066,7 +1066,7 @@ fn a_clean_stop_closes_every_log() {
 /// KAFKA-7415: a leader must record its epoch before its first write, or it cannot tell followers where the earlier epochs end.
 #[test]
 fn a_leader_knows_where_its_epoch_begins_before_it_writes() {
-    let mut world = World::opened(&[]);
+    let mut world = World::with_open_log(&[]);
     world.produce(Acks::Leader, LONG_TIMEOUT);
     world.leader_epoch = 2;
     world.lead();
@@ -1081,7 +1081,7 @@ fn a_leader_knows_where_its_epoch_begins_before_it_writes() {
 /// KAFKA-15510: after an empty response, a follower must still send its last epoch, or the leader cannot detect a divergence.
 #[test]
 fn an_answer_without_records_leaves_the_last_epoch_as_it_was() {
-    let mut world = World::opened(&[]);
+    let mut world = World::with_open_log(&[]);
     world.leader_epoch = 3;
     world.apply_leader(key(), BrokerId::from_wire(2));
     let goes_on_at = || match &**world.replica().view() {

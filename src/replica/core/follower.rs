@@ -124,7 +124,7 @@ impl Follower {
     }
 
     /// Handles the leader's report that this log's end offset is outside the leader's log.
-    pub(crate) fn out_of_range(
+    pub(crate) fn on_out_of_range(
         &self,
         leader_epoch: LeaderEpoch,
         (start, end): (Offset, Offset),

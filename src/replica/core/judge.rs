@@ -156,7 +156,10 @@ impl Facts {
     /// Checks that the log's offsets are in order (invariant S1), that the high watermark is within the log (invariant R1), and that the
     /// log has no leader epoch beyond the metadata's (invariant R5).
     pub(crate) fn check(&self) -> Result<(), Breach> {
-        let (bounds, (epoch, high_watermark)) = (self.bounds, self.standing.position().unzip());
+        let (bounds, (epoch, high_watermark)) = (
+            self.bounds,
+            self.standing.epoch_and_high_watermark().unzip(),
+        );
         if bounds.start.max(bounds.flushed_end) > bounds.end {
             return Err(Breach::Bounds(bounds));
         }
@@ -174,7 +177,7 @@ impl Facts {
     pub(crate) fn judge(&self, removal: &Removal) -> Result<Step, Objection> {
         use RoleState::{Follows, Leads};
         self.check().map_err(Objection::Broken)?;
-        let (epoch, committed) = self.standing.position().unzip();
+        let (epoch, committed) = self.standing.epoch_and_high_watermark().unzip();
         let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
         // Invariant R1: the log start offset never passes the high watermark.
         let advance = |to: Offset| Step::AdvanceStart(to.min(committed));
@@ -183,7 +186,7 @@ impl Facts {
             (&(Removal::Diverged(to) | Removal::LeaderEnds(to)), Follows { following, .. }) => {
                 Some(Step::Truncate(
                     to,
-                    self.fate_of_truncated(to, following, committed)?,
+                    self.decide_truncation(to, following, committed)?,
                 ))
             }
             (&Removal::BehindLeader(start), Follows { .. }) => {
@@ -250,7 +253,7 @@ impl Facts {
     ///
     /// Invariant R9: a follower removes committed records only after an unclean election that an operator or the topic's setting
     /// authorized. At feature levels that do not record such elections, it trusts its leader.
-    fn fate_of_truncated(
+    fn decide_truncation(
         &self,
         to: Offset,
         following: Following,

@@ -202,10 +202,10 @@ impl Leader {
         self.maybe_expand_isr(fetch.follower, effects);
     }
 
-    /// Whether `fetch` comes from a known follower and satisfies [`Progress::is_set_back_by`].
-    pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
+    /// Whether `fetch` comes from a known follower and satisfies [`Progress::would_lower_progress`].
+    pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
         let progress = self.followers.get(&fetch.follower);
-        progress.is_some_and(|progress| progress.is_set_back_by(fetch))
+        progress.is_some_and(|progress| progress.would_lower_progress(fetch))
     }
 
     /// Called before the log end grows to `end`. Each ISR member that has the whole log is marked as caught up at the time of its last

@@ -45,7 +45,7 @@ pub(crate) enum RoleState {
 
 impl RoleState {
     /// The leader epoch and the high watermark of a replica that leads or follows.
-    pub(crate) fn position(self) -> Option<(LeaderEpoch, Offset)> {
+    pub(crate) fn epoch_and_high_watermark(self) -> Option<(LeaderEpoch, Offset)> {
         match self {
             Self::Leads(state) => Some((state.leader_epoch, state.high_watermark)),
             Self::Follows {
@@ -128,7 +128,7 @@ impl Partition {
 
     /// The high watermark, or `None` if the replica neither leads nor follows.
     pub(crate) fn high_watermark(&self) -> Option<Offset> {
-        Some(self.role_state().position()?.1)
+        Some(self.role_state().epoch_and_high_watermark()?.1)
     }
 
     /// Whether the partition needs periodic [`Event::CheckIsr`] events. While this is false, such an event would have no effect.
@@ -137,8 +137,8 @@ impl Partition {
     }
 
     /// Whether this replica leads, and `fetch` reports less progress than is already recorded for its follower.
-    pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
-        matches!(&self.role, Role::Leader(leader) if leader.is_set_back_by(fetch))
+    pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.would_lower_progress(fetch))
     }
 
     /// Tells a leader when each follower last fetched any partition. Call this before [`Event::Moved`].
@@ -217,7 +217,7 @@ impl Partition {
                 start,
                 end,
             } => self.with_follower(|follower| {
-                follower.out_of_range(leader_epoch, (start, end), effects);
+                follower.on_out_of_range(leader_epoch, (start, end), effects);
             }),
             Event::Restarted(bounds) => {
                 self.with_follower(|follower| follower.on_log_reset(bounds));

@@ -75,7 +75,7 @@ impl Progress {
     }
 
     /// Whether `fetch` reports less progress than is already recorded. One cause is a delayed fetch from an abandoned connection.
-    pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
+    pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
         Some(fetch.offset) < self.log_end
             || fetch.log_start < self.log_start
             || (self.is_eligible && !self.is_eligible_fetch(fetch))

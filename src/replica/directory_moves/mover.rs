@@ -77,13 +77,13 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 
     fn dir(&self, id: DirectoryId) -> Option<&Arc<LogDir>> {
-        self.replicas.homes().find(id)
+        self.replicas.directory_manager().find(id)
     }
 
     /// Creates a `-future` directory for each new move, and removes the `-future` directory of each ended move. After a restart, these
     /// directories determine which moves resume. The replica `copying` is skipped until a later call.
     fn update_future_dirs(&self, copying: Option<ReplicaKey>) {
-        for (key, to, is_wanted) in self.moves().take_changed(copying) {
+        for (key, to, is_wanted) in self.moves().take_changed_moves(copying) {
             let (Some(dir), log) = (
                 self.dir(to).filter(|dir| dir.failure().is_none()),
                 log_key(key),
@@ -177,7 +177,9 @@ impl<C: Fn() -> bool> Mover<C> {
                 None => Ok(MoveStatus::Copying(Box::new(copy))),
             };
             self.moves().end_switch();
-            self.replicas.homes().queue_directory_report(wanted.key);
+            self.replicas
+                .directory_manager()
+                .queue_directory_report(wanted.key);
             return course;
         }
         Ok(MoveStatus::Copying(Box::new(copy)))
@@ -244,11 +246,13 @@ impl<C: Fn() -> bool> Mover<C> {
     ) -> Result<(), MoveError> {
         let (key, view) = (replica.key(), log.view());
         if let Err(error) = close(from, log).and_then(|()| copy.finish(&view)) {
-            replica.opened(self.reopen(replica, from));
+            replica.post_open_result(self.reopen(replica, from));
             return Err(error);
         }
         replica.change_directory(to.id());
-        self.replicas.homes().queue_directory_report(key);
+        self.replicas
+            .directory_manager()
+            .queue_directory_report(key);
         let is_deleted = || {
             let found = self.replicas.find(key.topic, key.partition);
             found.is_none_or(|found| !std::ptr::eq(&raw const *found, replica))
@@ -257,7 +261,7 @@ impl<C: Fn() -> bool> Mover<C> {
         loop {
             // If this loop returns early, both directories keep the log. At the next start, the metadata determine which copy is used.
             if to.failure().is_some() {
-                replica.opened(Err(OpenFailure::Offline));
+                replica.post_open_result(Err(OpenFailure::Offline));
                 return Err(MoveError::Offline);
             }
             // Call `is_served` before `is_deleted`, because a deleted replica is removed from `Replicas` before it refuses requests.
@@ -266,7 +270,7 @@ impl<C: Fn() -> bool> Mover<C> {
                 break;
             }
             if !is_served {
-                replica.opened(Err(OpenFailure::Unavailable));
+                replica.post_open_result(Err(OpenFailure::Unavailable));
                 return Ok(());
             }
             self.moves().wait(METADATA_POLL_INTERVAL);
@@ -274,7 +278,7 @@ impl<C: Fn() -> bool> Mover<C> {
         let log = log_key(key);
         self.remove_old_log(from, to, key);
         tracing::info!(%log, from = %from.path().display(), to = %to.path().display(), "a replica has moved to another directory");
-        replica.opened(self.reopen(replica, to));
+        replica.post_open_result(self.reopen(replica, to));
         Ok(())
     }
 
@@ -293,7 +297,7 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 
     fn is_healthy(&self, dir: &LogDir) -> bool {
-        dir.failure().is_none() && !self.replicas.homes().hangs(dir.id())
+        dir.failure().is_none() && !self.replicas.directory_manager().hangs(dir.id())
     }
 
     /// Opens the log, and retries temporary failures for as long as the replica is in service.
@@ -301,11 +305,16 @@ impl<C: Fn() -> bool> Mover<C> {
         let mut is_scanned = false;
         loop {
             let config = replica.config.load().log.clone();
-            let failure = match self.replicas.homes().reopen(home, replica, config.clone()) {
-                Err(OpenFailure::Offline) => return Err(OpenFailure::Offline),
-                Err(failure) => failure,
-                opened => return opened,
-            };
+            let failure =
+                match self
+                    .replicas
+                    .directory_manager()
+                    .reopen(home, replica, config.clone())
+                {
+                    Err(OpenFailure::Offline) => return Err(OpenFailure::Offline),
+                    Err(failure) => failure,
+                    opened => return opened,
+                };
             if !self.is_served(replica) {
                 return Err(failure);
             }

@@ -97,7 +97,7 @@ impl Driver {
         if !self.entries.is_in_next_round(Chore::CheckIsr)
             && (self.core.needs_isr_checks()
                 || self.awaits_remote_log_alignment()
-                || self.damage.trouble.is_damage())
+                || self.damage.trouble.has_damage())
         {
             self.entries.set(Chore::CheckIsr, NEXT_ROUND);
         }

@@ -44,7 +44,7 @@ impl Driver {
                     return drop(self.remove(now, &Removal::BehindLeader(state.log_start)));
                 }
                 if shares_start && state.log_start < log.log_start() {
-                    return self.start_earlier(now, state.log_start);
+                    return self.lower_log_start(now, state.log_start);
                 }
                 self.damage.starts_after_leader_since = None;
                 let trouble = &mut self.damage.trouble;

@@ -46,7 +46,7 @@ pub(super) enum Log {
 
 impl Log {
     /// Whether requests have to wait until the log is open.
-    pub(super) fn is_awaited(&self) -> bool {
+    pub(super) fn blocks_requests(&self) -> bool {
         matches!(
             self,
             Self::Closed | Self::Opening { .. } | Self::Recovering | Self::Making | Self::Moving(_)
@@ -60,14 +60,14 @@ pub(super) enum Disposal {
     /// Keep the files, for example because the log is offline, or because its deleted topic can still be restored.
     Keep,
     Evict(Eviction),
-    Close(Closing),
+    Close(CloseGuard),
 }
 
 /// A guard that is dropped once a log is closed. A shutdown waits until all clones have been dropped.
-pub(crate) type Closing = mpsc::SyncSender<()>;
+pub(crate) type CloseGuard = mpsc::SyncSender<()>;
 
 /// The channel on which the driver hands out its log for a move to another directory. The driver drops the sender if the log is not
-/// available. The mover returns the log through [`Replica::opened`](super::super::Replica::opened).
+/// available. The mover returns the log through [`Replica::post_open_result`](super::super::Replica::post_open_result).
 pub(crate) type LogSender = mpsc::SyncSender<PartitionLog>;
 
 impl Driver {

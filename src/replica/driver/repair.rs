@@ -31,7 +31,7 @@ const LOG_START_MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request for a repair, with the channel for its result.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum RepairRequest {
     Patch {
         need: Need,
         lent: Lent,
@@ -55,7 +55,7 @@ pub(super) struct Damage {
     no_salvage_before: MonoMillis,
     /// The log start offset before it was lowered to the leader's log start. The records below this offset are being copied again.
     recopy_below: Offset,
-    running: Option<Order>,
+    running: Option<RepairRequest>,
 }
 
 impl Damage {
@@ -72,7 +72,7 @@ impl Damage {
 impl Driver {
     /// Starts any repair that is due, and publishes the replica's damage state. Runs after each group of events.
     pub(super) fn handle_damage(&mut self, now: MonoMillis) {
-        if !self.damage.is_stale && !self.damage.trouble.is_damage() {
+        if !self.damage.is_stale && !self.damage.trouble.has_damage() {
             return;
         }
         self.refresh_damage();
@@ -146,15 +146,15 @@ impl Driver {
         };
         let trouble = &self.damage.trouble;
         let old = std::mem::replace(&mut *replica.damage_state(), trouble.clone());
-        if old != *trouble && (old.is_damage() || trouble.is_damage()) {
+        if old != *trouble && (old.has_damage() || trouble.has_damage()) {
             self.directories
                 .damaged
-                .set(replica.key(), trouble.is_damage());
+                .set(replica.key(), trouble.has_damage());
         }
-        let is_news = (old.is_known, old.is_damage()) != (trouble.is_known, trouble.is_damage());
+        let is_news = (old.is_known, old.has_damage()) != (trouble.is_known, trouble.has_damage());
         if is_news
-            && (old.is_damage()
-                || trouble.is_damage()
+            && (old.has_damage()
+                || trouble.has_damage()
                 || replica.assigned_directory() == DIRECTORY_DAMAGED)
         {
             self.directories.queue_directory_report(replica.key());
@@ -189,7 +189,7 @@ impl Driver {
 
     /// Lowers this follower's log start to the leader's log start `start`, after `LOG_START_MISMATCH_TIMEOUT`. The offsets in between
     /// then count as missing, and the repair copies them from another replica.
-    pub(super) fn start_earlier(&mut self, now: MonoMillis, start: Offset) {
+    pub(super) fn lower_log_start(&mut self, now: MonoMillis, start: Offset) {
         // Clear the confirmation that this log matches the leader's log. The fetcher keeps delivering responses to an unconfirmed
         // follower, so this function will be called again.
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
@@ -206,7 +206,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn order_repair(&mut self, now: MonoMillis, order: Order) {
+    pub(super) fn handle_repair_request(&mut self, now: MonoMillis, order: RepairRequest) {
         let trouble = &self.damage.trouble;
         let aligned = match self.core.role_state() {
             RoleState::Leads(state) => Some(state.leader_epoch),
@@ -216,8 +216,8 @@ impl Driver {
             RoleState::Refuses(_) => None,
         };
         let has_begun = match &order {
-            Order::Patch { need, .. } if Some(need.leader_epoch) != aligned => false,
-            Order::Patch {
+            RepairRequest::Patch { need, .. } if Some(need.leader_epoch) != aligned => false,
+            RepairRequest::Patch {
                 need,
                 lent: Lent::Records { records, end },
                 ..
@@ -228,7 +228,7 @@ impl Driver {
                         records: records.clone(),
                     })
             }
-            Order::Patch {
+            RepairRequest::Patch {
                 need,
                 lent: Lent::Deleted { log_start },
                 ..
@@ -239,8 +239,8 @@ impl Driver {
                     .is_ok();
                 return self.finish_repair(order, is_done);
             }
-            Order::Patch { .. } => false,
-            Order::Skip { holes, .. } => {
+            RepairRequest::Patch { .. } => false,
+            RepairRequest::Skip { holes, .. } => {
                 let removal = Removal::GivenUp {
                     confirmed: holes.as_slice().into(),
                     holes: (!trouble.is_suspect)
@@ -289,16 +289,16 @@ impl Driver {
     }
 
     /// Updates the repair counters, and sends the result to the requester.
-    fn finish_repair(&self, order: Order, is_done: bool) {
+    fn finish_repair(&self, order: RepairRequest, is_done: bool) {
         let counters = &self.counters.repairs;
         match order {
-            Order::Patch { lent, done, .. } => {
+            RepairRequest::Patch { lent, done, .. } => {
                 if let (true, Lent::Records { records, .. }) = (is_done, lent) {
                     counters.repaired_bytes.add(records.len() as u64);
                 }
                 let _ = done.send(is_done);
             }
-            Order::Skip { holes, done } => {
+            RepairRequest::Skip { holes, done } => {
                 let skipped = if is_done { holes } else { Vec::new() };
                 counters.skipped_offsets.add(
                     skipped

@@ -13,7 +13,7 @@ use super::{Driver, Log};
 
 /// Requests that wait for the log.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct WaitingRequests {
     requests: VecDeque<Request>,
     bytes: usize,
     limits: Limits,
@@ -25,7 +25,7 @@ pub(super) struct Waiting {
     is_waiting_for_disk: bool,
 }
 
-impl Waiting {
+impl WaitingRequests {
     /// Whether another request may be added.
     pub(super) fn has_room(&self) -> bool {
         self.requests.len() < self.limits.request_count && self.bytes < self.limits.request_bytes
@@ -97,7 +97,7 @@ impl Waiting {
 impl Driver {
     /// Whether a new request has to wait, either for the log or behind earlier requests.
     pub(super) fn must_wait(&self) -> bool {
-        self.log.is_awaited() || !self.waiting.requests.is_empty()
+        self.log.blocks_requests() || !self.waiting.requests.is_empty()
     }
 
     /// Whether the waiting requests cannot be processed yet. A slow disk blocks only a leader, because other replicas refuse the requests.
@@ -106,7 +106,7 @@ impl Driver {
             Log::Open(log) => {
                 self.waiting.is_waiting_for_disk && self.leads() && log.is_backlogged()
             }
-            log => log.is_awaited(),
+            log => log.blocks_requests(),
         }
     }
 
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn waiting_requests_keep_their_order_and_time_out_at_their_deadlines() {
         let told = Arc::new(AnsweredParts::default());
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingRequests::default();
         for (part, deadline) in [(0, 50), (1, 10), (2, 40), (3, 60)] {
             waiting.add(at(0), request(&told, part, deadline));
         }
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn the_queue_is_bounded_by_request_count() {
         let told = Arc::new(AnsweredParts::default());
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingRequests::default();
         for part in 0..Limits::default().request_count {
             assert!(waiting.has_room());
             waiting.add(at(0), request(&told, part, 10));
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_request_is_not_resumed_after_its_deadline() {
         let told = Arc::new(AnsweredParts::default());
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingRequests::default();
         waiting.add(at(0), request(&told, 0, 10));
         waiting.add(at(0), request(&told, 1, 11));
         assert_eq!(waiting.take_turn(at(10)).len(), 1);

@@ -27,7 +27,7 @@ impl World {
         }
     }
 
-    fn set_wall(&self, ahead: i64) {
+    fn set_wall_clock_shift(&self, ahead: i64) {
         self.clock.wall.store(ahead, Ordering::Relaxed);
     }
 
@@ -43,8 +43,9 @@ impl World {
     }
 
     /// The leader of an empty log with one follower, which has not fetched yet.
-    fn replicated(isr: &[BrokerId], flags: &[(&str, &str)]) -> Self {
-        let mut world = Self::opened(&[flags, &[("replica.lag.time.max.ms", "600000")]].concat());
+    fn with_follower(isr: &[BrokerId], flags: &[(&str, &str)]) -> Self {
+        let mut world =
+            Self::with_open_log(&[flags, &[("replica.lag.time.max.ms", "600000")]].concat());
         world.leader_epoch = 1;
         world.apply_leader_and_replicas(key(), Some(ME), (&[ME, OTHER], isr));
         world
@@ -86,7 +87,7 @@ impl World {
 
 #[test]
 fn an_idle_partition_runs_no_chores_and_notifies_no_watchers() {
-    let world = World::replicated(&[ME, OTHER], &[]);
+    let world = World::with_follower(&[ME, OTHER], &[]);
     world.append(&batch(1, 10));
     world.follower_catches_up();
     // Advance the clock and run the I/O, so that the record is flushed before the test starts watching for changes.
@@ -104,7 +105,7 @@ fn an_idle_partition_runs_no_chores_and_notifies_no_watchers() {
 /// An idle fetch session reports a partition's position again only after a new view is published.
 #[test]
 fn events_that_outdate_a_followers_position_publish_a_view() {
-    let world = World::replicated(&[ME, OTHER], &[]);
+    let world = World::with_follower(&[ME, OTHER], &[]);
     world.append(&batch(2, 10));
     world.follower_catches_up();
     world.delete_before(Some(Offset::from(1_u32)));
@@ -138,7 +139,7 @@ fn events_that_outdate_a_followers_position_publish_a_view() {
 
 #[test]
 fn lag_on_an_idle_partition_counts_from_the_last_fetch_of_any_partition() {
-    let world = World::replicated(&[ME, OTHER], &[]);
+    let world = World::with_follower(&[ME, OTHER], &[]);
     world.follower_catches_up();
     world.run_chores_until_idle();
     world.advance_clock(9 * LAG_MAX);
@@ -155,7 +156,7 @@ fn lag_on_an_idle_partition_counts_from_the_last_fetch_of_any_partition() {
 
 #[test]
 fn a_silent_follower_is_dropped_as_soon_as_it_lacks_a_record() {
-    let world = World::replicated(&[ME, OTHER], &[]);
+    let world = World::with_follower(&[ME, OTHER], &[]);
     world.follower_catches_up();
     world.advance_clock(LAG_MAX + 1);
     assert!(!world.drops_the_follower());
@@ -165,7 +166,7 @@ fn a_silent_follower_is_dropped_as_soon_as_it_lacks_a_record() {
 
 #[test]
 fn a_follower_that_never_fetches_is_dropped_from_an_idle_partition() {
-    let world = World::replicated(&[ME, OTHER], &[]);
+    let world = World::with_follower(&[ME, OTHER], &[]);
     assert!(!world.drops_the_follower());
     world.advance_clock(LAG_MAX + 1);
     assert!(world.drops_the_follower());
@@ -173,7 +174,7 @@ fn a_follower_that_never_fetches_is_dropped_from_an_idle_partition() {
 
 #[test]
 fn a_follower_outside_the_isr_gets_no_credit_for_other_partitions() {
-    let world = World::replicated(&[ME], &[("min.insync.replicas", "1")]);
+    let world = World::with_follower(&[ME], &[("min.insync.replicas", "1")]);
     world.follower_catches_up();
     let proposal = world.proposals.lock().try_recv().unwrap();
     world.replicas.isr_answered(
@@ -194,17 +195,17 @@ fn a_follower_outside_the_isr_gets_no_credit_for_other_partitions() {
 #[test]
 fn records_expire_by_the_wall_clock_however_it_jumps() {
     for is_closed in [false, true] {
-        let mut world = World::opened(&[("log.retention.hours", "2")]);
+        let mut world = World::with_open_log(&[("log.retention.hours", "2")]);
         world.append(&batch(1, 10));
         if is_closed {
             world = world.restarted_cleanly();
         }
         world.run_chores_until_idle();
         for ahead in [-9 * HOUR, HOUR] {
-            world.set_wall(ahead);
+            world.set_wall_clock_shift(ahead);
             assert_eq!(world.run_chore(Chore::Retain), 0);
         }
-        world.set_wall(3 * HOUR);
+        world.set_wall_clock_shift(3 * HOUR);
         assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 1));
         world.run_chores_until_idle();
         assert_eq!(matches!(**world.replica().view(), View::Closed), is_closed);
@@ -214,7 +215,7 @@ fn records_expire_by_the_wall_clock_however_it_jumps() {
 #[test]
 fn a_shortened_retention_applies_to_an_idle_log() {
     for is_closed in [false, true] {
-        let mut world = World::opened(&[]);
+        let mut world = World::with_open_log(&[]);
         world.append(&batch(1, 10));
         if is_closed {
             world = world.restarted_cleanly();
@@ -222,14 +223,14 @@ fn a_shortened_retention_applies_to_an_idle_log() {
         world.run_chores_until_idle();
         world.flags = vec![("log.retention.bytes".to_owned(), "0".to_owned())];
         world.replicas.configure(key(), &world.topic_config());
-        world.set_wall(-HOUR);
+        world.set_wall_clock_shift(-HOUR);
         assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 1));
     }
 }
 
 #[test]
 fn retention_that_waits_for_a_commit_is_tried_again() {
-    let world = World::replicated(&[ME, OTHER], &[("log.retention.bytes", "0")]);
+    let world = World::with_follower(&[ME, OTHER], &[("log.retention.bytes", "0")]);
     world.append(&batch(1, 10));
     assert_eq!((world.run_chore(Chore::Retain), world.log_start()), (1, 0));
     world.follower_catches_up();
@@ -238,13 +239,13 @@ fn retention_that_waits_for_a_commit_is_tried_again() {
 
 #[test]
 fn an_idle_compacted_log_rolls_when_its_segment_is_overdue() {
-    let world = World::opened(&[
+    let world = World::with_open_log(&[
         ("log.cleanup.policy", "compact"),
         ("log.cleaner.max.compaction.lag.ms", "3600000"),
     ]);
     world.append(&keyed_batch(BatchBuilder::new()));
     world.run_chores_until_idle();
-    world.set_wall(2 * HOUR);
+    world.set_wall_clock_shift(2 * HOUR);
     assert_eq!(world.run_chore(Chore::Retain), 1);
     assert!(world.dir.compacted()[0].has_sealed_segments());
     world.run_chores_until_idle();
@@ -252,7 +253,7 @@ fn an_idle_compacted_log_rolls_when_its_segment_is_overdue() {
 
 #[test]
 fn a_producer_of_an_idle_partition_expires() {
-    let world = World::opened(&[("producer.id.expiration.ms", "7200000")]);
+    let world = World::with_open_log(&[("producer.id.expiration.ms", "7200000")]);
     world.append(&keyed_batch(BatchBuilder::new().producer(ProducerStamp {
         id: ProducerId::from_wire(7).unwrap(),
         epoch: ProducerEpoch::ZERO,
@@ -260,7 +261,7 @@ fn a_producer_of_an_idle_partition_expires() {
     })));
     world.run_chores_until_idle();
     let producers_at = |ahead| {
-        world.set_wall(ahead);
+        world.set_wall_clock_shift(ahead);
         let visited = world.run_chore(Chore::ExpireProducers);
         let (to, mut producers) = tokio::sync::oneshot::channel();
         world.replica().post_event(Event::Producers(to));
@@ -274,12 +275,12 @@ fn a_producer_of_an_idle_partition_expires() {
 
 #[test]
 fn a_deleted_replica_leaves_the_agenda() {
-    let world = World::opened(&[]);
+    let world = World::with_open_log(&[]);
     world.append(&batch(1, 10));
     world.run_chores_until_idle();
     let _still_held = world.replica();
     world.replicas.delete(&[key()], Refusal::Gone);
-    world.set_wall(9000 * HOUR);
+    world.set_wall_clock_shift(9000 * HOUR);
     assert_eq!(Chore::ALL.map(|chore| world.run_chore(chore)), [0; 3]);
 }
 
@@ -302,14 +303,14 @@ fn a_leader_takes_a_later_start_only_if_its_own_retention_agrees() {
         (("log.retention.ms", "1"), 2),
         (("log.retention.ms", "-1"), 0),
     ] {
-        let world = World::replicated(&[ME, OTHER], &[limit]);
+        let world = World::with_follower(&[ME, OTHER], &[limit]);
         world
             .replicas
             .set_feature_level(ottla_metadata::record::CHECKUPS_SINCE);
         world.append(&batch(2, 10));
         world.follower_catches_up();
         world.append(&batch(2, 10));
-        world.set_wall(60_000);
+        world.set_wall_clock_shift(60_000);
         world.replica().follower_fetched(FollowerFetch {
             log_start: Offset::from(2_u32),
             ..world.fetch_at_end()

@@ -15,7 +15,7 @@ fn produce_rolling(world: &World, wait: Duration) -> Vec<usize> {
 }
 
 fn world() -> World {
-    World::opened(&[
+    World::with_open_log(&[
         ("log.roll.ms", "1000"),
         ("log.message.timestamp.type", "LogAppendTime"),
     ])

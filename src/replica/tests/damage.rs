@@ -13,7 +13,7 @@ const OTHER: BrokerId = BrokerId::from_wire(2).unwrap();
 impl World {
     /// Creates a world in which this broker leads in epoch 0 and has committed three records.
     fn with_three_records() -> Self {
-        let world = Self::opened(&[]);
+        let world = Self::with_open_log(&[]);
         for _ in 0..3 {
             world.produce(Acks::All, LONG_TIMEOUT);
         }
@@ -221,7 +221,7 @@ fn breaches(world: &World) -> Vec<String> {
 
 /// Returns a world whose replica was created again at leader epoch 0, although its log has a record of epoch 7.
 fn with_log_ahead_of_metadata() -> World {
-    let mut world = World::opened(&[]);
+    let mut world = World::with_open_log(&[]);
     world.leader_epoch = 7;
     world.lead();
     world.produce(Acks::All, LONG_TIMEOUT);
@@ -281,7 +281,7 @@ fn r1_a_log_that_returns_without_committed_records_stops_its_replica() {
     log.truncate_to(1.into(), clock::wall()).unwrap();
     world.run_io();
     let high_watermark = Offset::ZERO;
-    world.replica().opened(Ok(OpenedLog {
+    world.replica().post_open_result(Ok(OpenedLog {
         log,
         high_watermark,
     }));

@@ -17,13 +17,13 @@ use crate::core::progress::Progress;
 const RECENT_FETCH_WINDOW: Duration = Duration::from_secs(2);
 
 impl Leader {
-    fn successors(&self) -> impl Iterator<Item = BrokerId> {
+    fn isr_followers(&self) -> impl Iterator<Item = BrokerId> {
         let members = self.isr.committed().iter().copied();
         members.filter(|id| *id != self.me)
     }
 
     fn all_isr_followers_satisfy(&self, is_so: impl Fn(&Progress) -> bool) -> bool {
-        self.successors()
+        self.isr_followers()
             .all(|id| self.followers.get(&id).is_some_and(|it| is_so(it)))
     }
 
@@ -42,10 +42,10 @@ impl Leader {
         }
         // If no follower is in sync, the next leader is one of the eligible leader replicas (ELR), which may lack uncommitted records.
         let is_committed = self.acks_one_end <= self.high_watermark();
-        let is_copied = self.successors().next().is_some()
+        let is_copied = self.isr_followers().next().is_some()
             && self.all_isr_followers_satisfy(|it| it.log_end() >= Some(self.acks_one_end));
         if is_committed || is_copied {
-            self.propose_isr(self.successors().collect(), effects);
+            self.propose_isr(self.isr_followers().collect(), effects);
         }
     }
 }

@@ -291,11 +291,16 @@ impl World {
 
     /// Simulates a follower's fetch at the offset `at`.
     fn fetch(&mut self, follower: i32, at: Offset, is_eligible: bool) {
-        self.fetch_as(follower, (Offset::ZERO, at), is_eligible);
+        self.fetch_with_log_start(follower, (Offset::ZERO, at), is_eligible);
     }
 
     /// Simulates a fetch by a follower whose log starts at `start` and ends at `at`.
-    fn fetch_as(&mut self, follower: i32, (start, at): (Offset, Offset), is_eligible: bool) {
+    fn fetch_with_log_start(
+        &mut self,
+        follower: i32,
+        (start, at): (Offset, Offset),
+        is_eligible: bool,
+    ) {
         let leader_epoch = self
             .leader_state()
             .map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
@@ -321,7 +326,7 @@ impl World {
     }
 
     /// Simulates a fetch response with `count` records and the leader's high watermark.
-    fn replicated(&mut self, leader_epoch: u16, count: u32, high_watermark: u32) {
+    fn receive_records(&mut self, leader_epoch: u16, count: u32, high_watermark: u32) {
         self.bounds.end = self.bounds.end.saturating_add(u64::from(count));
         self.handle(Event::Replicated {
             leader_epoch: epoch(leader_epoch),
@@ -461,7 +466,7 @@ fn apply_step(world: &mut World, step: &Step) {
             if matches!(world.partition.role_state(), RoleState::Follows { following, .. }
                 if following.leader_epoch == epoch(leader_epoch))
             {
-                world.replicated(leader_epoch, count, high_watermark);
+                world.receive_records(leader_epoch, count, high_watermark);
             }
         }
         Step::Diverge { leader_epoch, end } => world.handle(Event::Diverged {
@@ -744,11 +749,11 @@ fn newer_metadata_resolve_a_pending_isr_proposal() {
 fn a_follower_takes_the_high_watermark_of_its_leader_within_its_own_log() {
     let mut world = World::new(settings(1, false));
     world.follow(1);
-    world.replicated(1, 10, 20);
+    world.receive_records(1, 10, 20);
     assert_eq!(world.high_watermark(), offset(10));
-    world.replicated(1, 0, 5);
+    world.receive_records(1, 0, 5);
     assert_eq!(world.high_watermark(), offset(5), "it may move back");
-    world.replicated(2, 0, 9);
+    world.receive_records(2, 0, 9);
     assert_eq!(
         world.high_watermark(),
         offset(5),
@@ -761,7 +766,7 @@ fn a_follower_takes_the_high_watermark_of_its_leader_within_its_own_log() {
 fn a_follower_truncates_by_epoch_and_not_to_its_high_watermark() {
     let mut world = World::new(settings(1, false));
     world.follow(3);
-    world.replicated(3, 30, 4);
+    world.receive_records(3, 30, 4);
     world.follow(4);
     assert_eq!(
         (world.bounds.end, &*world.truncations),
@@ -775,7 +780,7 @@ fn a_follower_truncates_by_epoch_and_not_to_its_high_watermark() {
 fn a_follower_that_lacks_the_leaders_epoch_cuts_to_its_own_and_asks_again() {
     let mut world = World::new(settings(1, false));
     world.follow(4);
-    world.replicated(4, 30, 0);
+    world.receive_records(4, 30, 0);
     // In this log, epoch 1 ends at offset 20 and epoch 3 follows. In the leader's log, epoch 2 ends at offset 25.
     let diverge = |world: &mut World, at: u16, end: u32, own: (u16, u32)| {
         world.handle(Event::Diverged {
@@ -796,7 +801,7 @@ fn a_follower_that_lacks_the_leaders_epoch_cuts_to_its_own_and_asks_again() {
 fn restarting_a_log_resets_its_high_watermark() {
     let mut world = World::new(settings(1, false));
     world.follow(1);
-    world.replicated(1, 10, 4);
+    world.receive_records(1, 10, 4);
     world.handle(Event::OutOfRange {
         leader_epoch: epoch(1),
         start: offset(50),
@@ -885,7 +890,7 @@ fn only_metadata_newer_than_the_isr_answer_change_the_isr() {
 fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
     let mut world = World::new(settings(2, false));
     world.follow(1);
-    world.replicated(1, 10, 4);
+    world.receive_records(1, 10, 4);
     world.lead(leadership(2, 2, &[2]));
     assert_eq!(world.high_watermark(), offset(4));
     world.fetch(3, offset(9), true);
@@ -899,7 +904,7 @@ fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
 fn a_follower_truncates_to_where_the_logs_diverge() {
     let mut world = World::new(settings(1, false));
     world.follow(3);
-    world.replicated(3, 30, 30);
+    world.receive_records(3, 30, 30);
     let diverge = |world: &mut World, at: u16, end: u32, own: Option<(u16, u32)>| {
         world.handle(Event::Diverged {
             leader_epoch: epoch(3),
@@ -949,7 +954,7 @@ fn with_flush_on_ack_a_follower_flushes_fetched_records() {
     world.bounds.end = offset(5);
     world.follow(1);
     assert_eq!(world.flushing_to, Some(offset(5)), "what a crash left");
-    world.replicated(1, 10, 0);
+    world.receive_records(1, 10, 0);
     assert_eq!(
         world.flushing_to,
         Some(offset(5)),
@@ -1069,7 +1074,7 @@ fn delete_records_waits_for_every_isr_member() {
         deadline,
     });
     assert_eq!(world.answers[&ticket], None);
-    world.fetch_as(2, (offset(10), offset(10)), true);
+    world.fetch_with_log_start(2, (offset(10), offset(10)), true);
     let log_start = offset(10);
     assert_eq!(world.answers[&ticket], Some(Outcome::Deleted { log_start }));
 }
@@ -1088,7 +1093,7 @@ fn joining_the_isr_requires_the_leaders_log_start() {
     });
     world.fetch(2, offset(10), true);
     assert_eq!(world.proposals, []);
-    world.fetch_as(2, (offset(4), offset(10)), true);
+    world.fetch_with_log_start(2, (offset(4), offset(10)), true);
     assert_eq!(world.proposals.len(), 1);
 }
 
