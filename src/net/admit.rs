@@ -101,7 +101,7 @@ impl Admission {
         place: &mut Place<'_>,
     ) -> Result<Stream, End> {
         let (mut stream, certified) = self.accept_tls(socket).await?;
-        if let Some(session) = session.filter(|session| session.is_pending()) {
+        if let Some(session) = session.filter(|session| session.needs_login()) {
             self.log_in(&mut stream, session, service, client_id, place)
                 .await?;
         } else {

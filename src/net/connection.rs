@@ -54,7 +54,7 @@ const UNSENT_RESPONSE_BYTES_MAX: usize = 1 << 20;
 const BUFFER_GROWTH_FACTOR: usize = 4;
 /// For a short frame, a read asks for this many bytes more than the frame is expected to need. If the read returns fewer bytes than it
 /// asked for, the socket is known to be empty without a second read.
-const READ_AHEAD: usize = 4 << 10;
+const READ_AHEAD_BYTES: usize = 4 << 10;
 /// An idle connection frees its queues if their capacity exceeds this number of entries.
 const IDLE_SLOTS_MAX: usize = 16;
 
@@ -185,13 +185,13 @@ pub(crate) struct Connection<S> {
     /// size prefix has arrived.
     share: Option<Share>,
     /// Detects whether the incomplete frame in `buffer` has stalled.
-    pace: StallDetector,
+    stall_detector: StallDetector,
     /// The unanswered requests, in the order of their arrival.
     slots: VecDeque<RequestSlot>,
     output: Output,
     /// For each response in `output`, the stopwatch that measures the latency of its request.
     response_stopwatches: VecDeque<Stopwatch>,
-    /// The reason for closing the connection. For some reasons, earlier requests are still answered first (see `is_drained`).
+    /// The reason for closing the connection. For some reasons, earlier requests are still answered first (see `can_close_now`).
     end: Option<End>,
     /// The client id of the first request, for log messages.
     client_id: Option<String>,
@@ -222,7 +222,7 @@ impl<S: Service> Connection<S> {
             last_frame: 0,
             longest_frame: 0,
             share: None,
-            pace: StallDetector::new(shared.frame_within),
+            stall_detector: StallDetector::new(shared.frame_within),
             slots: VecDeque::new(),
             output: Output::default(),
             response_stopwatches: VecDeque::new(),
@@ -265,7 +265,7 @@ impl<S: Service> Connection<S> {
             progress |= self.queue_ready_responses();
             let written = self.poll_write(cx)?;
             progress |= self.report_sent_responses();
-            if self.is_drained() {
+            if self.can_close_now() {
                 return Poll::Ready(Ok(self.end.take().unwrap_or(End::Left)));
             }
             let is_over = written == Poll::Ready(WriteOutcome::Yield) || read >= TURN_BYTES;
@@ -301,7 +301,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Whether the connection can close now. `self.end` must be set, and for some reasons all pending responses must also have been sent.
-    fn is_drained(&self) -> bool {
+    fn can_close_now(&self) -> bool {
         match &self.end {
             None => false,
             // These cases close at once, because no client is expected to read the responses. No complete request is lost, since the
@@ -414,7 +414,7 @@ impl<S: Service> Connection<S> {
         }
         self.last_frame = size;
         self.longest_frame = self.longest_frame.max(size);
-        self.pace.reset();
+        self.stall_detector.reset();
         Ok(frame::cut(&mut self.buffer, limit)?.zip(self.share.take()))
     }
 
@@ -597,7 +597,7 @@ impl<S: Service> Connection<S> {
             self.shared.pool.borrow_mut().put(full);
         }
         let ahead = if whole < SMALL_BUFFER_BYTES {
-            READ_AHEAD
+            READ_AHEAD_BYTES
         } else {
             0
         };
@@ -630,12 +630,16 @@ impl<S: Service> Connection<S> {
         }
         let received = self.buffer.len();
         if received == 0 || !self.may_read_more() {
-            self.pace.reset();
+            self.stall_detector.reset();
         } else {
             let small = self.shared.small_budget.as_deref();
             let is_awaited =
                 self.shared.budget.is_awaited() || small.is_some_and(Budget::is_awaited);
-            if self.pace.poll_stalled(received, is_awaited, cx).is_ready() {
+            if self
+                .stall_detector
+                .poll_stalled(received, is_awaited, cx)
+                .is_ready()
+            {
                 self.end = Some(End::Stalled { received });
                 return Poll::Ready(());
             }

@@ -189,7 +189,7 @@ async fn serve_assigned_sockets<F: CoreStart>(
                 let unauthenticated = config.unauthenticated.clone();
                 let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
-                    let displaced = service.displaced();
+                    let displaced = service.wait_until_displaced();
                     // Call `run_connection` inside `select!`. If its future were created earlier and moved in, the task would reserve
                     // memory for two copies of the future.
                     let (end, client_id) = tokio::select! {

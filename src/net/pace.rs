@@ -106,14 +106,14 @@ mod tests {
     #[tokio::test]
     async fn a_frame_stalls_only_if_it_grows_too_little_in_a_window() {
         const WITHIN: Duration = Duration::from_millis(100);
-        let mut pace = StallDetector::new(WITHIN);
+        let mut detector = StallDetector::new(WITHIN);
         let mut is_stalled = |received: Option<usize>| {
             let mut cx = Context::from_waker(Waker::noop());
             let Some(received) = received else {
-                pace.reset();
+                detector.reset();
                 return false;
             };
-            pace.poll_stalled(received, false, &mut cx).is_ready()
+            detector.poll_stalled(received, false, &mut cx).is_ready()
         };
         assert!(!is_stalled(Some(4)));
         tokio::time::sleep(2 * WITHIN).await;
@@ -131,11 +131,11 @@ mod tests {
     }
 
     /// Simulates the passing of `time`.
-    async fn advance_time(pace: &mut StallDetector, time: Duration) {
-        let window = pace.window.as_mut().unwrap();
+    async fn advance_time(detector: &mut StallDetector, time: Duration) {
+        let window = detector.window.as_mut().unwrap();
         window.begin.0 -= time;
         window.last_check.0 -= time;
-        pace.timer = None;
+        detector.timer = None;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 
@@ -143,16 +143,16 @@ mod tests {
     async fn a_stall_is_detected_sooner_if_others_wait_for_the_budget() {
         const WITHIN: Duration = Duration::from_mins(2);
         let mut cx = Context::from_waker(Waker::noop());
-        let mut pace = StallDetector::new(WITHIN);
-        assert!(pace.poll_stalled(4, true, &mut cx).is_pending());
+        let mut detector = StallDetector::new(WITHIN);
+        assert!(detector.poll_stalled(4, true, &mut cx).is_pending());
         for received in 5..9 {
-            advance_time(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
-            let stalled = pace.poll_stalled(received, true, &mut cx);
+            advance_time(&mut detector, WITHIN / CHECKS_PER_WINDOW).await;
+            let stalled = detector.poll_stalled(received, true, &mut cx);
             assert!(stalled.is_pending(), "it moves");
         }
-        advance_time(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
-        assert!(pace.poll_stalled(8, false, &mut cx).is_pending());
-        advance_time(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
-        assert!(pace.poll_stalled(8, true, &mut cx).is_ready());
+        advance_time(&mut detector, WITHIN / CHECKS_PER_WINDOW).await;
+        assert!(detector.poll_stalled(8, false, &mut cx).is_pending());
+        advance_time(&mut detector, WITHIN / CHECKS_PER_WINDOW).await;
+        assert!(detector.poll_stalled(8, true, &mut cx).is_ready());
     }
 }

@@ -190,7 +190,7 @@ mod tests {
         frame[4..8].try_into().unwrap()
     }
 
-    async fn answer(stream: &mut TcpStream, correlation_id: [u8; 4]) {
+    async fn send_empty_response(stream: &mut TcpStream, correlation_id: [u8; 4]) {
         let frame = [[0, 0, 0, 4], correlation_id].concat();
         stream.write_all(&frame).await.unwrap();
     }
@@ -224,7 +224,7 @@ mod tests {
             _ = read_request(&mut first) => panic!("the call was sent behind the slow one"),
         };
         let id = read_request(&mut second).await;
-        answer(&mut second, id).await;
+        send_empty_response(&mut second, id).await;
         quick.await.unwrap().unwrap();
 
         let _next = call();
@@ -232,7 +232,7 @@ mod tests {
             _ = listener.accept() => panic!("an idle connection was not used again"),
             _ = read_request(&mut second) => {}
         }
-        answer(&mut first, slow_id).await;
+        send_empty_response(&mut first, slow_id).await;
         slow.await.unwrap().unwrap();
     }
 }

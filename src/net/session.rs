@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Whether a login must succeed before other requests are served.
-    pub(super) fn is_pending(&self) -> bool {
+    pub(super) fn needs_login(&self) -> bool {
         self.is_pending.get()
     }
 
@@ -152,7 +152,7 @@ impl Session {
             LoginState::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin_login() => {
                 self.clone().handle_handshake(frame.clone())
             }
-            LoginState::Idle if self.is_pending() => {
+            LoginState::Idle if self.needs_login() => {
                 return (key != ApiKey::ApiVersions.code()).then(|| reject_before_login(key));
             }
             LoginState::Idle => Reply::Close(self.reason_to_end()?),
@@ -219,7 +219,7 @@ impl Session {
                     ErrorCode::None
                 }
                 // This listener offers no SASL mechanisms to clients. Only other nodes log in on it.
-                Err(_) if mechanisms.is_empty() && !self.is_pending() => {
+                Err(_) if mechanisms.is_empty() && !self.needs_login() => {
                     ErrorCode::IllegalSaslState
                 }
                 Err(refusal) => {

@@ -38,7 +38,7 @@ impl Stopwatch {
 
     /// Counts the time since the last measurement as time in which the handler ran.
     pub(super) fn record_local_time(&mut self) -> HandlerRun {
-        let time = lap(&mut self.measured_until);
+        let time = take_elapsed(&mut self.measured_until);
         self.served.local += time;
         let api_key = self.served.api_key;
         HandlerRun { time, api_key }
@@ -46,7 +46,7 @@ impl Stopwatch {
 
     /// Counts the time since the last measurement as time in which the handler waited.
     pub(super) fn record_remote_time(&mut self) {
-        self.served.remote += lap(&mut self.measured_until);
+        self.served.remote += take_elapsed(&mut self.measured_until);
     }
 
     pub(super) fn set_response_bytes(&mut self, response_bytes: u64) {
@@ -55,13 +55,13 @@ impl Stopwatch {
 
     pub(super) fn stop(mut self) -> Served {
         Served {
-            send: lap(&mut self.measured_until),
+            send: take_elapsed(&mut self.measured_until),
             ..self.served
         }
     }
 }
 
-fn lap(measured_until: &mut Instant) -> Duration {
+fn take_elapsed(measured_until: &mut Instant) -> Duration {
     let now = Instant::now();
     now - std::mem::replace(measured_until, now)
 }

@@ -109,7 +109,7 @@ impl TlsStream {
     }
 
     /// Decrypts received bytes until plaintext is available. Returns whether there is plaintext or the peer has closed its side.
-    fn is_readable(&mut self) -> io::Result<bool> {
+    fn decrypt_until_readable(&mut self) -> io::Result<bool> {
         while !self.has_plaintext() && !self.process_records()? {
             if self.received.is_empty() {
                 return Ok(false);
@@ -121,7 +121,7 @@ impl TlsStream {
 
     /// Returns `Ready` once decrypted data is available or the stream has ended.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.is_readable()? {
+        while !self.decrypt_until_readable()? {
             let Poll::Ready(count) = self.poll_receive(cx)? else {
                 self.received = BytesMut::new();
                 return Poll::Pending;
@@ -150,7 +150,7 @@ impl TlsStream {
         let mut total = 0;
         while buffer.has_remaining_mut() {
             // On an error, return the data read so far. The next call reports the error.
-            if !self.is_readable().unwrap_or(false) {
+            if !self.decrypt_until_readable().unwrap_or(false) {
                 break;
             }
             let mut reader = self.tls.reader();

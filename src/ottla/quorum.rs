@@ -418,7 +418,7 @@ impl PeerPoller {
             asking.spawn(async move {
                 let hello = match peer.id {
                     Some(id) if id == me.node => Ok(me),
-                    _ => peers.ask(peer.address(), &me).await,
+                    _ => peers.exchange_hellos(peer.address(), &me).await,
                 };
                 match &hello {
                     Ok(hello) if peer.id.is_none() => {
@@ -464,7 +464,9 @@ impl QuorumStartup {
                 self.bootstrap_after_import().await?;
             }
             self.repair_log().await?;
-            let raft = self.open((cluster, me.incarnation), &mut machine).await?;
+            let raft = self
+                .start_raft((cluster, me.incarnation), &mut machine)
+                .await?;
             if raft.is_initialized().await? {
                 return Ok(raft);
             }
@@ -503,11 +505,11 @@ impl QuorumStartup {
                 }
                 BootstrapStep::Join { cluster } => {
                     tracing::info!(cluster = %ottla_storage::LogId::new(cluster), "joining the quorum of an existing cluster");
-                    return self.open((cluster, None), &mut machine).await;
+                    return self.start_raft((cluster, None), &mut machine).await;
                 }
                 BootstrapStep::Initialize { cluster, members } => {
                     let cluster = cluster.unwrap_or_else(|| self.config.identity.new_cluster());
-                    let raft = self.open((cluster, None), &mut machine).await?;
+                    let raft = self.start_raft((cluster, None), &mut machine).await?;
                     let members = members.into_iter().map(|(node, founder)| {
                         let member = member(founder.directory, founder.address);
                         (node_id(node), member)
@@ -551,8 +553,13 @@ impl QuorumStartup {
     async fn await_leader_at_seeds(&self) {
         let me = self.listener_state.hello();
         let connections = &self.asking.connections;
-        joining::apply_until_granted(connections, &self.seeds, Some(&me), &Application::Cluster)
-            .await;
+        joining::send_application_until_decided(
+            connections,
+            &self.seeds,
+            Some(&me),
+            &Application::Cluster,
+        )
+        .await;
     }
 
     /// Waits until the quorum's leader is found through `seeds`. Then stores that leader's cluster id on disk and starts the Raft node.
@@ -563,7 +570,7 @@ impl QuorumStartup {
     ) -> Result<Raft, QuorumError> {
         let me = self.listener_state.hello();
         let me = Some(&me).filter(|me| me.cluster.is_some());
-        let found = joining::apply_until_granted(
+        let found = joining::send_application_until_decided(
             &self.asking.connections,
             seeds,
             me,
@@ -575,7 +582,8 @@ impl QuorumStartup {
             .roster()
             .set_reported_voters(found.voters);
         tracing::info!(cluster = %found.cluster, "joining the quorum of an existing cluster");
-        self.open((found.cluster, found.incarnation), machine).await
+        self.start_raft((found.cluster, found.incarnation), machine)
+            .await
     }
 
     /// Returns `step`, but turns `Initialize` into `Wait` if a peer without a configured id has a host name with several addresses. A
@@ -592,7 +600,7 @@ impl QuorumStartup {
     }
 
     /// Stores the cluster id on disk and starts the Raft node. If the Raft node is already running, only returns its handle.
-    async fn open(
+    async fn start_raft(
         &mut self,
         (cluster, incarnation): (Uuid, Option<Uuid>),
         machine: &mut Option<impl StateMachine>,

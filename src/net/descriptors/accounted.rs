@@ -38,7 +38,7 @@ impl<S: Service> AccountedService<S> {
 
     /// Resolves if this connection must close to free its file descriptor for a newer connection. This can happen only before this
     /// connection's first request. Requests before the login do not count.
-    pub(crate) fn displaced(&self) -> impl Future<Output = ()> + use<S> {
+    pub(crate) fn wait_until_displaced(&self) -> impl Future<Output = ()> + use<S> {
         let descriptor = self.descriptor.clone();
         async move {
             let receiver = descriptor

@@ -204,7 +204,7 @@ fn listener_config(
 ) -> ListenerConfig {
     let in_flight_bytes = network
         .bytes_in_flight_max
-        .unwrap_or_else(|| in_flight_bytes(usable_bytes()));
+        .unwrap_or_else(|| default_in_flight_bytes(usable_bytes()));
     let in_flight_bytes = usize::try_from(in_flight_bytes).unwrap_or(usize::MAX);
     ListenerConfig {
         core_count: core_count(network),
@@ -229,7 +229,7 @@ pub(super) fn core_count(network: &NetworkConfig) -> usize {
 
 /// Returns the default memory budget for requests in flight: an eighth of the `usable` memory, and at most 1 GiB. So that large requests
 /// need not wait for each other, the budget is at least 64 MiB, or a quarter of `usable` if that is less.
-fn in_flight_bytes(usable: u64) -> u64 {
+fn default_in_flight_bytes(usable: u64) -> u64 {
     let least = (usable / 4).min(64 << 20);
     (usable / IN_FLIGHT_MEMORY_DIVISOR).clamp(least, 1 << 30)
 }
@@ -246,7 +246,7 @@ mod tests {
             (4 << 30, 512 << 20),
             (64 << 30, 1 << 30),
         ] {
-            assert_eq!(in_flight_bytes(usable), expected);
+            assert_eq!(default_in_flight_bytes(usable), expected);
         }
     }
 }

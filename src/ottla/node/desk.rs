@@ -211,7 +211,7 @@ mod tests {
         }
     }
 
-    fn caller() -> Box<dyn BrokerConnection> {
+    fn connection_from_broker() -> Box<dyn BrokerConnection> {
         let config = NodeConfig::load(&Sources::default()).unwrap();
         let metadata = Publisher::default();
         let (controller, _, _) = testing::spawn(metadata.clone(), Settings::new(&config));
@@ -283,7 +283,7 @@ mod tests {
             .build()
             .unwrap();
         LocalSet::new().block_on(&runtime, async {
-            let caller = caller();
+            let caller = connection_from_broker();
             for unanswerable in [
                 // The request announces one topic, but ends before that topic.
                 forwarded_request(ApiKey::CreateTopics, &[2]),

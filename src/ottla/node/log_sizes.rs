@@ -23,7 +23,7 @@ use crate::wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeL
 use crate::wire::reader::{DecodeError, Reader};
 
 const API: ApiKey = ApiKey::DescribeLogDirs;
-const MEASURE_EVERY: Duration = Duration::from_secs(30);
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(30);
 /// While the node is not measuring log sizes, it checks at this interval whether it has become a controller that balances replicas.
 const INACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -62,7 +62,7 @@ pub(super) async fn run(
         drop(image);
         sizes.send_replace(measured);
         task::sleep_aligned(if is_needed {
-            MEASURE_EVERY
+            MEASUREMENT_INTERVAL
         } else {
             INACTIVE_POLL_INTERVAL
         })

@@ -18,7 +18,7 @@ use super::quorum::stop_on_signal;
 use super::{StartError, StopRequests};
 
 /// How long a host name may remain unresolved before the first warning is logged.
-const WARN_AFTER: Duration = Duration::from_secs(1);
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(1);
 /// The interval between warnings about a host name that still does not resolve.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay between DNS lookups.
@@ -83,7 +83,7 @@ async fn retry_until_resolved(
             sleep(LOOKUP_RETRY_DELAY).await;
         }
     });
-    if let Ok(address) = timeout(WARN_AFTER, &mut found).await {
+    if let Ok(address) = timeout(FIRST_WARNING_DELAY, &mut found).await {
         return Ok(address);
     }
     listen_for_signals(endings.clone())?;

@@ -15,7 +15,7 @@ pub(super) const STOPPING: &str = "STOPPING=1";
 /// After this time, the node sends `READY=1` to systemd even if its startup is not complete. Otherwise a script that starts the nodes one
 /// by one would deadlock, because the first node waits for the other nodes.
 const REPORT_READY_AFTER: Duration = Duration::from_secs(10);
-const STATUS_EVERY: Duration = Duration::from_secs(1);
+const STATUS_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// If the node runs as a systemd service, keeps the status line in `systemctl status` up to date until this value is dropped.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ fn notify(state: &str) {
 
 fn report_status_until_dropped(monitor: &Monitor, dropped: &Receiver<()>) {
     let (mut shown, mut started_by) = (String::new(), Some(clock::uptime() + REPORT_READY_AFTER));
-    while dropped.recv_timeout(STATUS_EVERY) == Err(RecvTimeoutError::Timeout) {
+    while dropped.recv_timeout(STATUS_UPDATE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let status = monitor.readiness().status;
         if status != shown {
             notify(&format!("STATUS={status}"));

@@ -58,7 +58,13 @@ pub(super) async fn announce_cluster_to_non_member(
                 ..keeper.asking.listener_state.hello()
             };
             // The response does not matter. The call only tells the recipient that this cluster exists.
-            drop(keeper.asking.connections.ask(address.clone(), &me).await);
+            drop(
+                keeper
+                    .asking
+                    .connections
+                    .exchange_hellos(address.clone(), &me)
+                    .await,
+            );
             tokio::time::sleep(super::CLUSTER_CREATION_DELAY * 2 / 5).await;
         }
     }

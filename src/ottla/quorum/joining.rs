@@ -35,7 +35,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// been failing before a warning is logged.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// How many randomly chosen observers a node asks for the leader's address, if the voters have not led it to the leader.
-const OBSERVERS_ASKED: usize = 3;
+const OBSERVERS_TO_ASK: usize = 3;
 
 /// The leader's latest decision on this node's request for membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Joining {
         );
         loop {
             if let Outcome::Id(id) =
-                apply_until_granted(&connections, &self.seeds, None, &application)
+                send_application_until_decided(&connections, &self.seeds, None, &application)
                     .await
                     .outcome
             {
@@ -137,7 +137,7 @@ impl Joining {
                 let ruling = if is_leader {
                     require_decision(keeper.answer_application(application).await)
                 } else {
-                    apply_to_targets(
+                    send_application_to_targets(
                         connections,
                         self.application_targets(&keeper, &metrics),
                         Some(&me),
@@ -241,7 +241,7 @@ impl Joining {
         observers.sort_by_cached_key(|_| Uuid::new_v4());
         let members = voters
             .into_iter()
-            .chain(observers.into_iter().take(OBSERVERS_ASKED));
+            .chain(observers.into_iter().take(OBSERVERS_TO_ASK));
         let members = members.filter(|(id, _)| **id != metrics.node);
         let members = members.map(|(id, member)| {
             Target::Member(ottla_raft::Peer {
@@ -320,7 +320,7 @@ impl JoinBackoff {
 
 /// Sends `application` to `seeds` repeatedly, until a leader decides on it. If `me` is given, only responses from the quorum that `me`
 /// belongs to are accepted.
-pub(super) async fn apply_until_granted(
+pub(super) async fn send_application_until_decided(
     connections: &Peers,
     seeds: &[Peer],
     me: Option<&Hello>,
@@ -329,7 +329,7 @@ pub(super) async fn apply_until_granted(
     let mut retry = JoinBackoff::default();
     loop {
         let targets = seeds.iter().map(|seed| Target::Address(seed.address()));
-        match apply_to_targets(connections, targets.collect(), me, application).await {
+        match send_application_to_targets(connections, targets.collect(), me, application).await {
             Ok(ruling) => return ruling,
             Err(failure) => retry.wait(Some(failure)).await,
         }
@@ -337,7 +337,7 @@ pub(super) async fn apply_until_granted(
 }
 
 /// Sends the application to each target in turn until a leader decides on it. Follows one redirect for each target.
-async fn apply_to_targets(
+async fn send_application_to_targets(
     connections: &Peers,
     targets: Vec<Target>,
     me: Option<&Hello>,
@@ -364,17 +364,17 @@ async fn apply_to_targets(
             Ok(ruling) if !matches!(ruling.outcome, Outcome::Elsewhere(_)) => {
                 return require_decision(ruling);
             }
-            Ok(_) => failures.insert(0, no_leader()),
+            Ok(_) => failures.insert(0, no_leader_failure()),
             Err(failure) => failures.push(failure),
         }
     }
     let first = failures
         .into_iter()
         .min_by_key(|it| matches!(it, JoinFailure::Unanswered(_)));
-    Err(first.unwrap_or_else(no_leader))
+    Err(first.unwrap_or_else(no_leader_failure))
 }
 
-fn no_leader() -> JoinFailure {
+fn no_leader_failure() -> JoinFailure {
     JoinFailure::Unanswered(
         "the quorum has no leader. Start a majority of its voters. If they run, but one of them \
          has moved, restart them with --peers that name their present addresses"
@@ -385,7 +385,7 @@ fn no_leader() -> JoinFailure {
 fn require_decision(ruling: ApplicationResponse) -> Result<ApplicationResponse, JoinFailure> {
     match ruling.outcome {
         Outcome::Wait(reason) => Err(JoinFailure::Refused(reason)),
-        Outcome::Elsewhere(_) => Err(no_leader()),
+        Outcome::Elsewhere(_) => Err(no_leader_failure()),
         _ => Ok(ruling),
     }
 }

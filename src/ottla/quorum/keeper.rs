@@ -286,7 +286,7 @@ impl MembershipManager {
             let hello = self
                 .asking
                 .connections
-                .ask(voter.address.clone(), &me)
+                .exchange_hellos(voter.address.clone(), &me)
                 .await;
             let hello = hello
                 .ok()

@@ -65,7 +65,7 @@ impl MovedMembers {
         let Some(named) = peers.find(|peer| peer.id.map(node_id) == Some(node)) else {
             return false;
         };
-        let ask = |address| self.connections.ask(address, &self.me);
+        let ask = |address| self.connections.exchange_hellos(address, &self.me);
         let answers = tokio::join!(ask(named.address()), ask(stored.to_owned()));
         matches!(answers, (Ok(new), Ok(old)) if new == old)
     }

@@ -61,27 +61,27 @@ impl Roster {
             peers: peers.to_vec(),
             learned: Arc::default(),
         };
-        roster.learned().address = roster.own_address_in(peers);
+        roster.learned_addresses().address = roster.own_address_in(peers);
         roster
     }
 
-    fn learned(&self) -> MutexGuard<'_, LearnedAddresses> {
+    fn learned_addresses(&self) -> MutexGuard<'_, LearnedAddresses> {
         self.learned.lock()
     }
 
     /// The address at which other nodes reach this node's quorum listener, or `None` if it is not known yet.
     pub(super) fn address(&self) -> Option<String> {
-        self.learned().address.clone()
+        self.learned_addresses().address.clone()
     }
 
     pub(super) fn set_address(&self, address: String) {
-        self.learned().address = Some(address);
+        self.learned_addresses().address = Some(address);
     }
 
     pub(super) fn update_from_membership(&self, metrics: &Metrics) {
         let members = metrics.voters.iter().chain(&metrics.observers);
         let members = members.filter(|(_, member)| !member.address.is_empty());
-        let mut learned = self.learned();
+        let mut learned = self.learned_addresses();
         learned.stored = members
             .filter_map(|(node, member)| Some((broker_id(*node)?, member.address.clone())))
             .collect_tree();
@@ -94,12 +94,12 @@ impl Roster {
     }
 
     pub(super) fn set_reported_voters(&self, voters: Addresses) {
-        self.learned().reported_voters = voters;
+        self.learned_addresses().reported_voters = voters;
     }
 
     /// Returns the addresses of the voters, of this node, and of `asker` if it is a member.
     pub(super) fn members(&self, asker: Option<BrokerId>) -> Addresses {
-        let learned = self.learned();
+        let learned = self.learned_addresses();
         let nodes = learned.voters.iter().copied().chain(asker);
         let stored = nodes.filter_map(|node| Some((node, learned.stored.get(&node)?.clone())));
         stored
@@ -110,7 +110,7 @@ impl Roster {
     /// Returns the address lists for this node's `Hello` response to `asker`.
     pub(super) fn addresses_for_hello(&self, asker: Option<BrokerId>) -> KnownAddresses {
         let mut members = self.members(asker);
-        members.extend_from_slice(&self.learned().reported_voters);
+        members.extend_from_slice(&self.learned_addresses().reported_voters);
         KnownAddresses {
             peers: Some(self.peers.clone()),
             members: Some(members),
@@ -191,7 +191,7 @@ mod tests {
         (1..).zip(hosts).map(peer).collect()
     }
 
-    fn node_1(hosts: &[&str]) -> Roster {
+    fn roster_of_node_1(hosts: &[&str]) -> Roster {
         Roster::new(BrokerId::from_wire(1), &peers(hosts))
     }
 
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_node_that_has_joined_calls_only_nodes_that_expect_it_at_its_address() {
-        let (id, other) = (BrokerId::from_wire(4), node_1(&["a", "b", "c"]));
+        let (id, other) = (BrokerId::from_wire(4), roster_of_node_1(&["a", "b", "c"]));
         let judge_from = |address: &str| {
             let roster = Roster::new(id, &[]);
             roster.set_address(address.to_owned());
@@ -237,7 +237,7 @@ mod tests {
     fn a_copy_uses_no_stored_address_of_the_original() {
         let original = ["a", "b", "c"];
         for copy in [&["x", "y", "z"][..], &["x", "y"], &["x"], &[]] {
-            let copy = node_1(copy);
+            let copy = roster_of_node_1(copy);
             assert_eq!(classify_node(&copy, "c:1", &original), Verdict::Foreign);
             let of_earlier_release =
                 copy.classify_by_peers("c:1", &hello(3, &peers(&original)), None);
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_node_with_outdated_peers_finds_moved_and_added_nodes() {
-        let outdated = node_1(&["a", "b", "c"]);
+        let outdated = roster_of_node_1(&["a", "b", "c"]);
         assert_eq!(
             classify_node(&outdated, "z:1", &["a", "b", "z"]),
             Verdict::Ours
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn peers_without_ids_must_have_an_address_in_common() {
-        let mut roster = node_1(&["a", "b", "c"]);
+        let mut roster = roster_of_node_1(&["a", "b", "c"]);
         roster.peers.iter_mut().for_each(|peer| peer.id = None);
         assert_eq!(
             classify_node(&roster, "z:1", &["a", "b", "z"]),
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_node_that_has_moved_looks_for_its_twin_at_the_old_address() {
-        let (old, moved) = (["a", "b", "c"], node_1(&["x", "b", "c"]));
+        let (old, moved) = (["a", "b", "c"], roster_of_node_1(&["x", "b", "c"]));
         let unless = Verdict::OursUnlessTwinAt("a:1".to_owned());
         assert_eq!(classify_node(&moved, "c:1", &old), unless);
         assert!(moved.is_twin(&hello(1, &peers(&old)), None));

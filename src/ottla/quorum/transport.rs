@@ -240,7 +240,10 @@ impl Peers {
         body: &[u8],
         within: Duration,
     ) -> Result<Vec<u8>, CallError> {
-        let connection = self.link(destination, api).connected(within).await;
+        let connection = self
+            .link(destination, api)
+            .wait_for_connection(within)
+            .await;
         let connection = connection.map_err(CallError::NotSent)?;
         Ok(link::exchange(&connection, api, body, within).await?)
     }
@@ -261,7 +264,11 @@ impl Peers {
     }
 
     /// Sends `me` to the node at `address`, and returns that node's `Hello`.
-    pub(super) async fn ask(&self, address: String, me: &Hello) -> Result<Hello, AskError> {
+    pub(super) async fn exchange_hellos(
+        &self,
+        address: String,
+        me: &Hello,
+    ) -> Result<Hello, AskError> {
         let me = me.encode();
         let answer = self.call(
             Destination::at(address),
@@ -400,7 +407,7 @@ mod tests {
     use super::*;
     use crate::wire::private::{PrivateRequest, encode_answer};
 
-    const WITHIN: Duration = Duration::from_secs(10);
+    const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
     fn id() -> BrokerId {
         BrokerId::from_wire(1).unwrap()
@@ -443,7 +450,7 @@ mod tests {
         address
     }
 
-    fn named(address: &str) -> [config::Peer; 1] {
+    fn peer_list_with_address(address: &str) -> [config::Peer; 1] {
         let (host, port) = address.rsplit_once(':').unwrap();
         [config::Peer {
             id: Some(id()),
@@ -467,16 +474,20 @@ mod tests {
     #[tokio::test]
     async fn the_stored_address_is_tried_if_peers_points_to_another_node() {
         let other = start_fake_node(7, &[]).await;
-        let right = start_fake_node(8, &named(&other)).await;
+        let right = start_fake_node(8, &peer_list_with_address(&other)).await;
         let peer = member(8, &right);
-        let peers = Peers::new(None, &named(&other), &ClientSecurity::default());
+        let peers = Peers::new(
+            None,
+            &peer_list_with_address(&other),
+            &ClientSecurity::default(),
+        );
         let call = || {
             Transport::call(
                 &peers,
                 &peer,
                 CallClass::Consensus,
                 b"vote".to_vec(),
-                WITHIN,
+                CALL_TIMEOUT,
             )
         };
         let first = call().await;
@@ -484,8 +495,8 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
         }
-        let carriers = Carriers::new(&named(&other), &ClientSecurity::default());
-        let call = || carriers.carry(&peer, CarryClass::Lifecycle, b"register", WITHIN);
+        let carriers = Carriers::new(&peer_list_with_address(&other), &ClientSecurity::default());
+        let call = || carriers.carry(&peer, CarryClass::Lifecycle, b"register", CALL_TIMEOUT);
         assert!(matches!(call().await, Err(CarryError::NotSent(_))));
         assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
     }
@@ -500,7 +511,8 @@ mod tests {
         let peers = Peers::new(None, &[], &ClientSecurity::default());
         let peer = member(8, &address);
         for class in [CallClass::Consensus, CallClass::Snapshot] {
-            let called = Transport::call(&peers, &peer, class, b"vote".to_vec(), WITHIN).await;
+            let called =
+                Transport::call(&peers, &peer, class, b"vote".to_vec(), CALL_TIMEOUT).await;
             assert!(matches!(called, Err(TransportError::Unreachable(_))));
         }
     }

@@ -18,14 +18,14 @@ pub(super) struct Heap {
 
 impl Heap {
     /// The resident bytes that are not allocated. This is negative if many allocated pages have never been touched.
-    fn unused(self) -> i128 {
+    fn unused_bytes(self) -> i128 {
         i128::from(self.resident) - i128::from(self.allocated)
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct TrimPolicy {
-    /// The lowest value of `Heap::unused` since the last trim. It estimates the unused memory that a trim cannot return to the system,
+    /// The lowest value of `Heap::unused_bytes` since the last trim. It estimates the unused memory that a trim cannot return,
     /// such as stacks and partly used pages.
     unreturnable_bytes: i128,
     checks_since_measurement: u32,
@@ -46,15 +46,15 @@ impl TrimPolicy {
     }
 
     pub(super) fn should_trim(&mut self, heap: Heap, is_busy: bool) -> bool {
-        self.unreturnable_bytes = self.unreturnable_bytes.min(heap.unused());
+        self.unreturnable_bytes = self.unreturnable_bytes.min(heap.unused_bytes());
         let worthwhile = TRIMMABLE_BYTES_MIN.max(heap.resident / SURPLUS_DIVISOR);
-        let has_surplus = heap.unused() - self.unreturnable_bytes >= i128::from(worthwhile);
+        let has_surplus = heap.unused_bytes() - self.unreturnable_bytes >= i128::from(worthwhile);
         let had_surplus = std::mem::replace(&mut self.had_surplus, has_surplus);
         has_surplus && (had_surplus || !is_busy)
     }
 
     pub(super) fn note_trimmed(&mut self, heap: Heap) {
-        self.unreturnable_bytes = heap.unused();
+        self.unreturnable_bytes = heap.unused_bytes();
         self.had_surplus = false;
     }
 }

@@ -121,7 +121,7 @@ impl Link {
     ///
     /// # Errors
     /// See [`OpenError`]. After a failed attempt, the next call tries the next address.
-    pub(super) async fn connected(self: &Arc<Self>, within: Duration) -> ConnectResult {
+    pub(super) async fn wait_for_connection(self: &Arc<Self>, within: Duration) -> ConnectResult {
         let mut opening = self.current_attempt();
         if let Some(opened) = &*opening.borrow() {
             return opened.clone();
@@ -298,7 +298,7 @@ mod tests {
         ));
         for _ in 0..30_000 {
             // With a timeout of zero, each call gives up at its first poll.
-            if link.connected(Duration::ZERO).await.is_ok() {
+            if link.wait_for_connection(Duration::ZERO).await.is_ok() {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
