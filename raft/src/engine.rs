@@ -30,7 +30,7 @@ pub(crate) type SnapshotMeta = SnapshotMetaOf<Types>;
 /// The content of a snapshot: the serialized state of the state machine.
 pub(crate) type SnapshotData = Arc<Vec<u8>>;
 pub(crate) type Snapshot = SnapshotOf<Types, SnapshotData>;
-pub(crate) type Flushed = openraft::storage::IOFlushed<Types>;
+pub(crate) type FlushCallback = openraft::storage::IOFlushed<Types>;
 pub(crate) type EngineFatal = openraft::errors::Fatal<Types>;
 pub(crate) type EngineMetrics = openraft::RaftMetrics<Types>;
 pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<Types>;

@@ -44,7 +44,7 @@ impl Raft {
     /// The node has stopped.
     pub async fn erase_history(&self) -> Result<(), Fatal> {
         let (log, failed) = (&self.inner.log, |error| Fatal(Arc::new(error)));
-        while !log.has_spare().await {
+        while !log.has_next_segment().await {
             self.wait_for_next_poll().await?;
         }
         let Some(last) = log.seal().await.map_err(failed)?.map(LogIndex) else {

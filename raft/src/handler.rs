@@ -72,7 +72,7 @@ impl Inner {
         }
         self.elections.silence.note_called_by_member();
         // The log writer is blocked by a full disk. Refuse the call at once, because openraft would not answer until the disk has space.
-        if *self.log.blocked().borrow() {
+        if *self.log.watch_write_blocked().borrow() {
             return Err(Refusal::DiskFull);
         }
         if !is_well_formed(&request.call) {

@@ -85,7 +85,7 @@ impl Machine {
     }
 
     /// Returns a receiver that is notified whenever enough bytes have been applied to make a snapshot due.
-    pub(crate) fn snapshot_due(&self) -> watch::Receiver<()> {
+    pub(crate) fn watch_snapshot_due(&self) -> watch::Receiver<()> {
         self.snapshot_due.subscribe()
     }
 

@@ -309,7 +309,7 @@ impl RaftNetworkV2<Types> for Connection {
         // A process that no member has called may be running on a copy of a live node's disk. Delay its pre-vote, so that another voter can
         // be elected first. Skip the delay in a new quorum, where no node has been called yet.
         let has_had_leader = rpc.last_log_id.is_some_and(|id| id.index > 0);
-        let may_be_clone = has_had_leader && !self.line.network.silence.is_reached();
+        let may_be_clone = has_had_leader && !self.line.network.silence.was_called_by_member();
         let mut is_granted = self.request_pre_vote(&rpc).await?;
         if is_granted && may_be_clone {
             sleep(PRE_VOTE_RECHECK_DELAY).await;

@@ -143,9 +143,9 @@ impl Raft {
             source,
         })?;
         let snapshots = Snapshots::open(Arc::clone(&fs), dir.join(SNAPSHOTS_DIR), config.io)?;
-        let coverage = snapshots.coverage();
+        let coverage = snapshots.watch_coverage();
         let machine = Machine::open(machine, snapshots.clone(), &config)?;
-        let (applied, snapshot_due) = (machine.applied(), machine.snapshot_due());
+        let (applied, snapshot_due) = (machine.applied(), machine.watch_snapshot_due());
         let log = LogStore::open(&fs, dir.join(LOG_DIR), &config, Some(coverage))?;
         let covered = machine.last_applied().map(|id| id.index);
         repair::check_snapshot_covers_purge(&dir, log.last_purged_index(), covered)?;
@@ -637,7 +637,7 @@ impl Inner {
     /// Returns the current term and leader. The leader is `None` if there is none or it has timed out. It is also `None` while a write
     /// waits for disk space, because this node then refuses all calls and would not learn of a new leader.
     fn current_leader(&self) -> (Term, Option<NodeId>) {
-        let is_blocked = *self.log.blocked().borrow();
+        let is_blocked = *self.log.watch_write_blocked().borrow();
         let named = leadership_of(&self.engine.server_metrics().borrow_watched());
         let is_lost = *self.elections.silence.watch_leader_lost().borrow();
         let leader = leader_unless_timed_out(self.config.node, named.leader, is_lost)
@@ -675,7 +675,7 @@ impl Inner {
         let mut metrics = self.engine.server_metrics();
         let leader = Some(self.config.node);
         let lost = metrics.wait_until(|now| leadership_of(now) != Leadership { term, leader });
-        let mut blocked = self.log.blocked();
+        let mut blocked = self.log.watch_write_blocked();
         tokio::select! {
             // An error means that the engine has stopped, which also ends the leadership.
             _ = lost => {}
@@ -760,7 +760,7 @@ fn spawn_status_publisher(
     let mut server = engine.server_metrics();
     let node = server.borrow_watched().id;
     let mut log_failure = log.failure();
-    let mut blocked = log.blocked();
+    let mut blocked = log.watch_write_blocked();
     let log = log.clone();
     tokio::spawn(async move {
         let mut has_ended = false;

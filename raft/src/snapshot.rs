@@ -190,7 +190,7 @@ impl Snapshots {
     }
 
     /// Returns a receiver that is notified when a snapshot has become durable, or when saving it has failed.
-    pub(crate) fn coverage(&self) -> watch::Receiver<SnapshotCoverage> {
+    pub(crate) fn watch_coverage(&self) -> watch::Receiver<SnapshotCoverage> {
         self.0.coverage.subscribe()
     }
 

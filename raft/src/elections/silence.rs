@@ -161,7 +161,7 @@ impl ElectionTimer {
         self.0.is_reached.store(true, Relaxed);
     }
 
-    pub(crate) fn is_reached(&self) -> bool {
+    pub(crate) fn was_called_by_member(&self) -> bool {
         self.0.is_reached.load(Relaxed)
     }
 

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use super::LogStore;
 use crate::archive::LogIdRecord;
 use crate::config::{IoMode, RaftConfig};
-use crate::engine::{Command, Entry, Flushed, Vote};
+use crate::engine::{Command, Entry, FlushCallback, Vote};
 use crate::fs::Fs;
 use crate::fs::memory::Memory;
 use crate::types::{ClusterId, DirectoryId, NodeId};
@@ -199,7 +199,7 @@ async fn the_committed_index_is_written_after_its_entry() {
         log_id: id.into(),
         payload: EntryPayload::Normal(Command("the command".into())),
     };
-    log.append([entry], Flushed::noop()).await.unwrap();
+    log.append([entry], FlushCallback::noop()).await.unwrap();
     log.save_committed(Some(id.into())).await.unwrap();
     log.flush().await.unwrap();
     let path = PathBuf::from("/log").join(super::segment::name(1));
@@ -219,7 +219,7 @@ async fn an_entry_is_sent_at_once_and_applied_only_when_it_is_durable() {
             log_id: LogIdRecord { term, index: 0 }.into(),
             payload: EntryPayload::Blank,
         };
-        log.append([entry], Flushed::noop()).await.unwrap();
+        log.append([entry], FlushCallback::noop()).await.unwrap();
         let to_send = log.limited_get_log_entries(0, 1).now_or_never();
         assert_eq!(to_send.unwrap().unwrap().len(), 1);
         assert!(log.try_get_log_entries(0..1).now_or_never().is_none());

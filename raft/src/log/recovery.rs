@@ -21,7 +21,7 @@ use crate::fs::{self, File, Fs};
 
 /// The state of the log after recovery.
 #[derive(Debug)]
-pub(super) struct Recovered {
+pub(super) struct RecoveredLog {
     pub(super) entries: Entries,
     pub(super) vote: Option<VoteRecord>,
     pub(super) committed: Option<LogIdRecord>,
@@ -36,7 +36,7 @@ pub(super) struct Recovered {
 const FIRST_SEGMENT_SIZE: u32 = 256 << 10;
 
 /// Reads the log in `dir`, or creates an empty log there. Removes an incomplete write (a torn tail) from the end of the log.
-pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recovered, StartError> {
+pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<RecoveredLog, StartError> {
     fs.create_dir(dir)
         .map_err(io_error("create directory", dir))?;
     segment::remove_unfinished(fs, dir).map_err(io_error("clean", dir))?;
@@ -302,13 +302,13 @@ impl Replay {
         })
     }
 
-    fn finish(self, active: ActiveSegment, has_spare: bool, durable: DurableFile) -> Recovered {
+    fn finish(self, active: ActiveSegment, has_spare: bool, durable: DurableFile) -> RecoveredLog {
         let last = self.entries.last();
         durable.write(SyncedEnd::new(self.link.sequence, last));
         let committed = self
             .committed
             .filter(|id| Some(id.index) <= last.map(|last| last.index));
-        Recovered {
+        RecoveredLog {
             entries: self.entries,
             vote: self.vote,
             committed,

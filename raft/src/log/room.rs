@@ -61,7 +61,7 @@ impl Room {
         was_blocked
     }
 
-    pub(super) fn blocked(&self) -> watch::Receiver<bool> {
+    pub(super) fn watch_write_blocked(&self) -> watch::Receiver<bool> {
         self.is_blocked.subscribe()
     }
 
@@ -73,14 +73,14 @@ impl Room {
         *self.next.borrow() == SpareState::Full || *self.is_blocked.borrow()
     }
 
-    pub(super) fn claimed_bytes(&self) -> usize {
+    pub(super) fn reserved_bytes(&self) -> usize {
         self.claimed.load(Ordering::Relaxed)
     }
 
     /// Whether `size` more bytes fit into the active segment, in addition to the reserved bytes of pending proposals and of elections.
     pub(super) fn fits_in_active(&self, size: usize) -> bool {
         let left = usize::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
-        size.saturating_add(self.claimed_bytes())
+        size.saturating_add(self.reserved_bytes())
             .saturating_add(ELECTION_RESERVE_SIZE)
             <= left
     }
@@ -102,11 +102,11 @@ impl Room {
         }
     }
 
-    fn claim(&self, size: usize) {
+    fn reserve_bytes(&self, size: usize) {
         self.claimed.fetch_add(size, Ordering::Relaxed);
     }
 
-    fn release(&self, size: usize) {
+    fn release_bytes(&self, size: usize) {
         self.claimed.fetch_sub(size, Ordering::Relaxed);
     }
 }
@@ -120,13 +120,13 @@ pub(crate) struct SpaceReservation {
 impl SpaceReservation {
     pub(super) fn new(shared: std::sync::Arc<super::store::Shared>, size: usize) -> Self {
         let size = size.saturating_add(FRAME_OVERHEAD);
-        shared.room.claim(size);
+        shared.room.reserve_bytes(size);
         Self { shared, size }
     }
 }
 
 impl Drop for SpaceReservation {
     fn drop(&mut self) {
-        self.shared.room.release(self.size);
+        self.shared.room.release_bytes(self.size);
     }
 }

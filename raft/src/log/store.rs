@@ -24,7 +24,7 @@ use super::writes::WriteTimer;
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::config::RaftConfig;
 use crate::convert;
-use crate::engine::{Entry, Flushed, LogId, Types, Vote};
+use crate::engine::{Entry, FlushCallback, LogId, Types, Vote};
 use crate::error::{Fatal, StartError};
 use crate::fs::{Fs, is_full, list_or_empty};
 use crate::snapshot::SnapshotCoverage;
@@ -37,7 +37,7 @@ const REPLICATION_BATCH_SIZE_MAX: usize = 1 << 20;
 /// How long a new committed index waits to share a sync with another write. After this delay, the log writes the index alone.
 const COMMIT_INDEX_FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// The capacity of the writer's job queue. openraft blocks while the queue is full.
-pub(super) const QUEUE_MAX: usize = 256;
+pub(super) const QUEUED_JOBS_MAX: usize = 256;
 /// How long the log rejects large entries without a new allocation attempt, after an attempt has failed on a full disk. A leader resends
 /// rejected entries at once, and each attempt would briefly use up the disk's remaining space.
 const ENLARGE_BACKOFF: Duration = Duration::from_secs(1);
@@ -247,7 +247,7 @@ impl LogStore {
             durable_end: watch::Sender::new(recovered.entries.last().map_or(0, |id| id.index + 1)),
             is_closing: AtomicBool::new(false),
         });
-        let (queue, jobs) = mpsc::channel(QUEUE_MAX);
+        let (queue, jobs) = mpsc::channel(QUEUED_JOBS_MAX);
         let path = dir.clone();
         let size = config.segment_size;
         let writer = Writer::new(Arc::clone(fs), dir, size, Arc::clone(&shared), recovered);
@@ -275,8 +275,8 @@ impl LogStore {
     }
 
     /// Watches whether a write is waiting for disk space.
-    pub(crate) fn blocked(&self) -> watch::Receiver<bool> {
-        self.shared.room.blocked()
+    pub(crate) fn watch_write_blocked(&self) -> watch::Receiver<bool> {
+        self.shared.room.watch_write_blocked()
     }
 
     /// Makes writes on a full disk fail from now on, instead of waiting for space.
@@ -314,7 +314,7 @@ impl LogStore {
         if self.shared.room.fits_in_active(size) {
             return true;
         }
-        let size = size.saturating_add(self.shared.room.claimed_bytes());
+        let size = size.saturating_add(self.shared.room.reserved_bytes());
         let mut failed_enlargement = self.failed_enlargement.lock().await;
         if failed_enlargement
             .is_some_and(|(at, least)| size >= least && at.elapsed() < ENLARGE_BACKOFF)
@@ -324,7 +324,7 @@ impl LogStore {
         let (reply, answer) = oneshot::channel();
         // If the writer has stopped, the next write will report the error.
         drop(self.submit(Vec::new(), Completion::Room(size, reply)).await);
-        let mut blocked = self.blocked();
+        let mut blocked = self.watch_write_blocked();
         let is_made = tokio::select! {
             answer = answer => answer.unwrap_or(true),
             _ = blocked.wait_for(|is_blocked| *is_blocked) => false,
@@ -377,7 +377,7 @@ impl LogStore {
 
     /// Whether the log writer is stuck: a write is waiting for disk space, or a disk operation is taking too long.
     pub(crate) fn is_stalled(&self) -> bool {
-        *self.blocked().borrow() || self.shared.writes.is_overdue()
+        *self.watch_write_blocked().borrow() || self.shared.writes.is_overdue()
     }
 
     /// Whether the node is shutting down.
@@ -423,7 +423,7 @@ impl LogStore {
 
     /// Whether the next segment has been preallocated and no write is blocked. Waits for a running preallocation, and wakes the writer to
     /// retry a failed preallocation. May also return true if the log has failed.
-    pub(crate) async fn has_spare(&self) -> bool {
+    pub(crate) async fn has_next_segment(&self) -> bool {
         self.has_room_without_enlarging(usize::MAX).await
     }
 
@@ -534,7 +534,7 @@ impl LogStore {
         self.shared.failure()
     }
 
-    fn flush_soon(&self) {
+    fn schedule_commit_index_flush(&self) {
         if self.is_flush_due.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -634,7 +634,7 @@ impl RaftLogStorage<Types> for LogStore {
             state.committed = committed.map(Into::into);
             state.is_committed_pending = true;
         });
-        self.flush_soon();
+        self.schedule_commit_index_flush();
         Ok(())
     }
 
@@ -645,7 +645,7 @@ impl RaftLogStorage<Types> for LogStore {
             .map(Into::into))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: Flushed) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: FlushCallback) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,

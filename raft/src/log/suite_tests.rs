@@ -38,9 +38,9 @@ impl StateMachine for NoopMachine {
     }
 }
 
-struct InMemory;
+struct MemoryStoreBuilder;
 
-impl StoreBuilder<Types, LogStore, Machine> for InMemory {
+impl StoreBuilder<Types, LogStore, Machine> for MemoryStoreBuilder {
     async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Types>> {
         let mut config = RaftConfig::new(ClusterId::default(), NodeId(0), DirectoryId::default());
         // Use small segments, so that the suite's logs span several segments.
@@ -56,5 +56,5 @@ impl StoreBuilder<Types, LogStore, Machine> for InMemory {
 
 #[tokio::test]
 async fn the_storage_suite_of_openraft_passes() {
-    Suite::test_all(InMemory).await.unwrap();
+    Suite::test_all(MemoryStoreBuilder).await.unwrap();
 }

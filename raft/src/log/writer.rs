@@ -17,13 +17,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::durable::{DurableFile, SyncedEnd};
 use super::frame::{self, Kind, Link, SegmentRecord};
-use super::recovery::Recovered;
+use super::recovery::RecoveredLog;
 use super::room::SpareState;
 use super::segment;
-use super::store::{QUEUE_MAX, Shared, State};
+use super::store::{QUEUED_JOBS_MAX, Shared, State};
 use crate::archive::{self, LogIdRecord, VoteRecord};
 use crate::config::IoMode;
-use crate::engine::Flushed;
+use crate::engine::FlushCallback;
 use crate::fs::{File, Fs, is_full};
 use crate::jitter;
 
@@ -53,7 +53,7 @@ pub(super) enum Op {
 /// How the writer reports that a job is complete.
 pub(super) enum Completion {
     Nobody,
-    Append(Flushed),
+    Append(FlushCallback),
     Reply(oneshot::Sender<io::Result<()>>),
     /// Asks the writer for a next segment of at least the configured size plus this many bytes. The reply is `false` if the disk is full.
     Room(usize, oneshot::Sender<bool>),
@@ -143,9 +143,9 @@ impl Writer {
         dir: PathBuf,
         segment_size: u32,
         shared: Arc<Shared>,
-        recovered: Recovered,
+        recovered: RecoveredLog,
     ) -> Self {
-        let Recovered {
+        let RecoveredLog {
             entries,
             vote,
             committed,
@@ -243,7 +243,7 @@ impl Writer {
         let committed = self.shared.with_state(State::take_pending_committed);
         let mut jobs = vec![first];
         let waiting = std::iter::from_fn(|| queue.try_recv().ok());
-        jobs.extend(waiting.take(QUEUE_MAX));
+        jobs.extend(waiting.take(QUEUED_JOBS_MAX));
         let mut group = WriteGroup::from_jobs(jobs);
         group.ops.extend(committed.map(Op::Committed));
         self.shared.writes.begin(group.size);
@@ -276,7 +276,7 @@ impl Writer {
                 Completion::Room(size, sender) => {
                     let shared = Arc::clone(&self.shared);
                     let enlarge = || result.and_then(|()| self.enlarge_spare(size));
-                    let made = shared.writes.track_other_work(size, enlarge);
+                    let made = shared.writes.track_disk_operation(size, enlarge);
                     let is_refused = made.as_ref().is_err_and(is_full);
                     if !is_refused {
                         self.shared.note_preallocation(&made);
@@ -477,7 +477,7 @@ impl Writer {
         }
         let result = self
             .remove_purged_segments()
-            .and_then(|()| self.prepare_spare());
+            .and_then(|()| self.preallocate_next_segment());
         // Tolerate a full disk: on a copy-on-write file system, even deleting a file needs space. The next call retries the deletion.
         if let Err(error) = result
             && !is_full(&error)
@@ -496,7 +496,7 @@ impl Writer {
             && front.last_index <= Some(purged.index)
         {
             let path = self.dir.join(segment::name(front.number));
-            self.shared.writes.track_other_work(0, || {
+            self.shared.writes.track_disk_operation(0, || {
                 segment::remove_if_exists(&*self.fs, &path)?;
                 // Sync after each deletion, so that a crash leaves no gap in the segment numbers. Recovery discards all segments before a
                 // gap.
@@ -507,7 +507,7 @@ impl Writer {
         Ok(())
     }
 
-    fn prepare_spare(&mut self) -> io::Result<()> {
+    fn preallocate_next_segment(&mut self) -> io::Result<()> {
         if let Spare::Pending(thread) = &self.spare
             && thread.is_finished()
         {

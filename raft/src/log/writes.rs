@@ -12,7 +12,7 @@ const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(30);
 pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(1);
 /// The time that a write may take in addition to `WRITE_TIME_MAX`, per KiB written. This rate tolerates a disk as slow as about 4 MiB per
 /// second.
-const WRITE_TIME_PER_KIB_MAX: Duration = Duration::from_micros(250);
+const EXTRA_WRITE_TIME_PER_KIB: Duration = Duration::from_micros(250);
 
 #[derive(Debug, Default)]
 pub(crate) struct WriteTimer(Mutex<WriteTimes>);
@@ -45,7 +45,7 @@ impl WriteTimer {
 
     /// Runs `work`, a disk operation such as deleting a segment. Stall detection treats the operation as a write of `size` bytes, but the
     /// operation is not added to the recent write durations.
-    pub(super) fn track_other_work<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
+    pub(super) fn track_disk_operation<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
         self.begin(size);
         let result = work();
         self.times().begun = None;
@@ -60,7 +60,7 @@ impl WriteTimer {
     /// Whether the current write has exceeded the time allowed for its size.
     pub(super) fn is_overdue(&self) -> bool {
         let kib = u32::try_from(self.times().size >> 10).unwrap_or(u32::MAX);
-        self.current_write_age() > WRITE_TIME_MAX + WRITE_TIME_PER_KIB_MAX * kib
+        self.current_write_age() > WRITE_TIME_MAX + EXTRA_WRITE_TIME_PER_KIB * kib
     }
 
     /// The duration of the last write or the age of the current write, whichever is greater. A write that ended more than

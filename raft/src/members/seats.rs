@@ -62,7 +62,7 @@ impl Seating {
     /// nodes that the leader can reach.
     pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let own = || {
-            self.next_promise_step(metrics, seen)
+            self.next_reservation_step(metrics, seen)
                 .or_else(|| self.next_removal_step(metrics))
                 .or_else(|| self.next_promotion_step(metrics))
                 .or_else(|| self.next_replacement_step(metrics))
@@ -122,7 +122,7 @@ impl Seating {
     /// - A reservation ends once its node is a healthy voter with its current disk.
     /// - The reservation of a non-voter that is dead or may not vote passes to a suitable observer. Without such an observer, it ends.
     /// - A voter whose disk was replaced gets a reservation if `can_promise`, unless it is `withdrawn` or would be promoted again anyway.
-    fn next_promise_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
+    fn next_reservation_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
             let mut seen = seen.iter().filter(|seen| seen.node == node);

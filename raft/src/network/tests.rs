@@ -7,7 +7,7 @@ use openraft::storage::RaftLogStorage as _;
 use super::*;
 use crate::archive::{LogIdRecord, VoteRecord};
 use crate::config::{IoMode, RaftConfig};
-use crate::engine::{Command, Entry, Flushed};
+use crate::engine::{Command, Entry, FlushCallback};
 use crate::fs::Fs;
 use crate::fs::memory::Memory;
 use crate::ports::CallFuture;
@@ -66,7 +66,7 @@ async fn heartbeats_stop_once_a_write_exceeds_the_time_allowed_for_its_size() {
             log_id: LogIdRecord { term: 5, index: 0 }.into(),
             payload: EntryPayload::Normal(Command(vec![0; size].into())),
         };
-        log.append([entry], Flushed::noop()).await.unwrap();
+        log.append([entry], FlushCallback::noop()).await.unwrap();
         sleep(Duration::from_secs(seconds).mul_f64(0.9)).await;
         assert!(is_heartbeat_answered(&mut connection).await, "{size}");
         sleep(Duration::from_millis(500)).await;
