@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_platform::sync::Mutex;
 
-use super::recover::recover;
+use super::recover::{recover, scan_later};
 use super::{Catalog, Config, Done, LogDir, LogStatus, names, open};
 use crate::directory::Fault;
 use crate::directory::{Directory, RETRY_AFTER};
@@ -252,6 +252,7 @@ impl RepairJob {
                     });
                 }
                 self.catalog.set(self.key, LogStatus::Unrecovered);
+                scan_later(directory, &self.catalog, self.key, &self.config);
             }
         }
         (self.done)(Repaired { log, is_done });

@@ -917,3 +917,22 @@ fn a_directory_that_was_in_use_starts_on_a_full_disk() {
     bench.settle();
     assert!(!bench.dir.is_disk_full());
 }
+
+#[test]
+fn a_log_that_a_repair_could_not_reopen_is_recovered_later() {
+    let config = small_config();
+    let (disk, bench, mut log) = open(&config);
+    let records = append_many(&mut log, 3);
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+    let done = Box::new(move |repaired: Repaired| sender.send(repaired).unwrap());
+    disk.spend_descriptors(true);
+    bench.dir.repair(log, Repair::Salvage, done);
+    for _ in 0..20 {
+        bench.clock.advance(Duration::from_secs(1));
+        bench.dir.run_pending();
+    }
+    assert!(receiver.try_recv().unwrap().log.is_err());
+    disk.spend_descriptors(false);
+    bench.settle();
+    assert_eq!(contents(&bench.create(key(0), &config).unwrap()), records);
+}
