@@ -417,6 +417,11 @@ impl FutureLog {
         // restore the old journal record, and recovery would apply its log end to the copy.
         let synced = to.journal.sync_removals();
         synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
+        // The copy lacks whatever the log may have lost. Record that before the rename, after which a restart would adopt the copy.
+        if self.from.doubts.contains(self.key) {
+            let marked = to.doubts.mark_in_doubt([self.key]);
+            marked.map_err(|fault| report_fault(to, fault))?;
+        }
         let path = to
             .path
             .join(names::log_dir_name(&state.topic, self.key.partition));

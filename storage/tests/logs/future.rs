@@ -196,3 +196,22 @@ fn a_move_that_is_cancelled_or_out_of_space_leaves_the_source_log_intact() {
     assert_eq!(dirs.to.dir.futures().unwrap(), []);
     assert_eq!(contents(&log).len(), 50);
 }
+
+#[test]
+fn a_log_that_is_in_doubt_stays_so_after_a_move() {
+    let disk = SimDisk::new();
+    let config = small_config();
+    let first_run = DirPair::start(&disk);
+    let mut log = first_run.from.create(key(0), &config).unwrap();
+    append_many(&mut log, 3);
+    first_run.from.close(log);
+    disk.kill();
+    // A damaged list puts every log of its directory in doubt.
+    disk.plant(Path::new("/a/logs-in-doubt"), b"damaged".to_vec());
+    let dirs = DirPair::start(&disk);
+    dirs.from.recover(&config);
+    assert_eq!(dirs.from.dir.logs_in_doubt(), [key(0)]);
+    let log = dirs.from.create(key(0), &config).unwrap();
+    let _moved = dirs.finish_move(log, dirs.begin_move()).unwrap();
+    assert_eq!(dirs.to.dir.logs_in_doubt(), [key(0)]);
+}
