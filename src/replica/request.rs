@@ -155,7 +155,7 @@ impl From<Request> for Submission {
 pub struct Done {
     /// The offset of the batch's first record, or 0 for `DeleteRecords`.
     pub base_offset: Offset,
-    /// The time of the append, if the topic uses `LogAppendTime`. `None` for a duplicate batch and for `DeleteRecords`.
+    /// The time of the append, if the topic uses `LogAppendTime`. A duplicate batch gets the time of the original.
     pub log_append_time: Option<WallMillis>,
     /// Where the log starts.
     pub log_start: Offset,

@@ -31,6 +31,7 @@ mod backlog;
 mod damage;
 mod directories;
 mod directory_moves;
+mod duplicates;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]

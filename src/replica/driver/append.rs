@@ -139,7 +139,10 @@ impl Driver {
                 let error = RequestError::UsedSequence;
                 return self.turn.answers.push((ticket, Err(error)));
             }
-            Some(Ok(Prepared::Duplicate { at })) => (at, None),
+            Some(Ok(Prepared::Duplicate { at })) => match self.config.policy.timestamps.kind {
+                TimestampType::CreateTime => (at, None),
+                TimestampType::LogAppendTime => (at, Some(at.timestamp)),
+            },
             Some(Err(error)) => return self.turn.answers.push((ticket, Err(error))),
             None => return,
         };
