@@ -80,7 +80,7 @@ pub(super) fn create_one(
     let replicas = if topic.assignments.is_empty() {
         place_new_topic(settings, image, topic, budget, draw)?
     } else {
-        check_manual_assignments(image, topic, budget)?
+        check_manual_assignments(settings, image, topic, budget)?
     };
     let too_large = OperationTooLarge {
         max: settings.operation_records_max,
@@ -220,6 +220,7 @@ fn place_new_topic(
 }
 
 fn check_manual_assignments(
+    settings: &Settings,
     image: &MetadataImage,
     topic: &NewTopic,
     budget: usize,
@@ -235,7 +236,8 @@ fn check_manual_assignments(
         });
     }
     if topic.assignments.len() > budget {
-        return Err(OperationTooLarge { max: budget }.into());
+        let max = settings.operation_records_max;
+        return Err(OperationTooLarge { max }.into());
     }
     let mut assignments: Vec<&Assignment> = topic.assignments.iter().collect();
     assignments.sort_by_key(|assignment| assignment.partition);

@@ -291,6 +291,9 @@ fn an_operation_too_large_fails_as_a_whole() {
     let outcome = world.create(vec![sized_topic("e", 6, 1), sized_topic("f", 6, 1)]);
     assert!(outcome.iter().all(|result| *result == Err(error.into())));
     assert!(world.image.topics().by_name("e").is_none());
+    let manual = topic_with_assignments("h", &[(0, &[1]), (1, &[1])]);
+    let outcome = world.create(vec![sized_topic("g", 8, 1), manual]);
+    assert_eq!(outcome[1], Err(error.into()));
 }
 
 #[test]
