@@ -230,8 +230,7 @@ pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
                 isr: isr.collect::<Option<_>>()?,
             })
         }
-        // With this error, unlike the others, the controller raises the partition epoch. No earlier copy of the request can then be
-        // accepted.
+        // The controller has rejected the ISR and raised the partition epoch, so it cannot accept a delayed copy of the request either.
         ErrorCode::IneligibleReplica => Some(IsrAnswer::NotApplied),
         ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition

@@ -339,8 +339,8 @@ fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta)
     }
 }
 
-/// Tells the leader replicas on this broker which other brokers have become inactive or have restarted, so that the high watermark does not
-/// wait for followers on those brokers.
+/// Tells this broker's leader replicas which other brokers have become inactive or have restarted. The high watermark then need not wait
+/// for followers on those brokers.
 fn notify_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     let is_active =
         |side: &Option<Arc<BrokerImage>>| side.as_ref().is_some_and(|broker| broker.is_active());

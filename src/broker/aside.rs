@@ -3,8 +3,7 @@
 //! A data core (a thread that serves connections) would delay all of its connections while it handled such a request. Like a data core,
 //! each thread of the pool is asynchronous: while one request waits, the thread handles other requests.
 //!
-//! A connection has at most one request in the pool. The connection's later requests start only after that request is answered. The
-//! exception is `CallRegistry`, whose requests may overlap.
+//! A client's later requests on the same connection wait until its request in the pool is answered, unless that is a `CallRegistry`.
 
 use std::pin::Pin;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever the metadata list a different directory.
 //!
 //! - One request is in flight at a time. New reports wait for the next request.
-//! - A report is resent until the controller accepts it, and is kept until the metadata list the reported directory.
+//! - A report is resent until the controller accepts it or rejects it as invalid. An accepted report is kept until the metadata show it.
 //! - A report is dropped if its replica is no longer in the metadata. The controller would reject such a report forever, which would block
 //!   the valid reports in the queue (KAFKA-17190).
 
@@ -343,7 +343,7 @@ mod tests {
             reports.add(key(400, partition), directory(8000));
         }
         reports.add(key(500, 1), directory(8000));
-        // Simulate the controller's answer to each attempt.
+        // The controller would reject any report that is sent for the deleted topic.
         for _ in 0..3 {
             for gone in due(&mut reports, &image) {
                 let unknown = ErrorCode::UnknownTopicId;

@@ -46,8 +46,7 @@ fn audit_subject(cx: &Context, body: &Body) -> Option<AuditedRequestKind> {
 }
 
 /// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an operator who aborts a transaction.
-/// If nodes do not authenticate with a shared secret, the sender counts as a coordinator when it uses the user, listener and client id with
-/// which this node would send markers.
+/// The sender counts as a coordinator if it has a node's principal, or uses the same user, listener and client id as this node would.
 fn is_marker_from_coordinator(cx: &Context) -> bool {
     if cx.api != ApiKey::WriteTxnMarkers {
         return false;
@@ -100,7 +99,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         .await;
         reply
     });
-    // The spawned task is cancelled only when this thread's runtime stops. This future is then cancelled too, so `Silent` is not reached.
+    // The spawned task is cancelled only when this thread's runtime stops, and then nobody waits for the reply.
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 

@@ -140,10 +140,10 @@ pub(crate) fn load(
     log.read(offset, limits)
 }
 
-/// Waits until the range is in the page cache.
+/// Tries to load the range into the page cache, and blocks meanwhile. Errors are ignored.
 fn load_into_page_cache(range: &FileRange) {
     let Some(file) = range.file().and_then(fs::File::fd) else {
-        // A range without a file descriptor is always small, so simply read it.
+        // Without a file descriptor, fall back to an ordinary read.
         drop(range.read_to_vec());
         return;
     };

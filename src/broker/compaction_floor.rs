@@ -2,7 +2,7 @@
 //!
 //! A replica that misses a tombstone would keep the deleted value. A replica that misses an abort marker would serve aborted records. So
 //! each open compacted log gets a *floor*: the lowest offset up to which the other replicas have compacted. The cleaner removes tombstones
-//! and markers only below the floor. If a replica does not answer, the floor is 0.
+//! and markers only below the floor. If a replica does not answer, the floor is 0. Without `Feature::Repair`, no floor applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

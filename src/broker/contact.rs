@@ -20,8 +20,8 @@ use ottla_telemetry::clock;
 
 use staleness::Staleness;
 
-/// The process counts as paused if two periodic clock readings are at least the broker session timeout divided by this number apart. A
-/// shorter pause cannot make the session expire.
+/// A gap of at least `session timeout / PAUSE_SESSION_DIVISOR` between two periodic clock readings counts as a pause of the process.
+/// Shorter gaps are unlikely to make the broker's session expire.
 const PAUSE_SESSION_DIVISOR: u32 = 4;
 /// To detect pauses of the process, the clock is read every `shortest_pause() / TICKS_PER_PAUSE`.
 const TICKS_PER_PAUSE: u32 = 3;
@@ -106,7 +106,7 @@ impl Contact {
         self.is_replaced.load(Ordering::Relaxed)
     }
 
-    /// Whether this broker must not act on its metadata, because the metadata have stopped advancing or lack the fencing of this broker.
+    /// Whether this broker must not act on its metadata: they have stopped advancing, or do not show yet that this broker was fenced.
     pub(super) fn is_outdated(&self) -> bool {
         self.is_stale() || self.is_replaced()
     }

@@ -87,7 +87,7 @@ pub struct Learned {
     pub(crate) alive: Arc<()>,
     /// Whether the last fetch came from a follower.
     pub(crate) is_follower: Cell<bool>,
-    /// How many of the connection's next fetches are expected to read from the disk.
+    /// How many of the connection's next log reads go straight to the thread pool, because a recent read needed the disk.
     pub(crate) cold_fetches: Cell<u8>,
     /// A cache of the partitions in the connection's last `Fetch` request, for clients that do not use fetch sessions.
     pub(crate) last_fetch: LastFetch,
@@ -95,8 +95,8 @@ pub struct Learned {
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
     /// A cache for `Produce`: the last request's client id, and the account that tracks the memory of that client's producer state.
     pub(crate) producer: RefCell<Option<(String, Holder)>>,
-    /// For each partition, the first batch of a transaction, which later batches must not overtake. The entry applies until the batch is
-    /// appended or fails with a non-retriable error.
+    /// For each partition, the first batch of a transaction, which later batches must not overtake. The entry is removed when a
+    /// transactional batch for the partition succeeds or fails with a non-retriable error.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
     /// For each partition, the first batch that must be sent again because the schema registry was unavailable.
     pub(crate) first_unchecked: RefCell<BTreeMap<ReplicaKey, Unsent>>,
@@ -178,14 +178,14 @@ impl Context {
         self.client_id.as_deref() == Some(OWN_CLIENT_ID)
     }
 
-    /// Whether this node made the request internally, for example for a mirror. The principal alone does not show this, because an operator
-    /// who uses `--secret-file` has a node's principal too. Only an internal request has the peer port 0.
+    /// Whether a node made the request on its own behalf, for example for a mirror. Such requests have the peer port 0. The principal alone
+    /// does not show this, because an operator who uses `--secret-file` has a node's principal too.
     pub(crate) fn is_own_work(&self) -> bool {
         principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
     }
 
     /// Identifies the client, so that a coordinator can count the state that this request creates against the client's memory limit. `None`
-    /// for a request that this node made internally.
+    /// for a request that a node made on its own behalf.
     pub(crate) fn coordinator_caller(&self) -> Option<Caller> {
         let connection = &self.connection;
         let client_id = self.client_id.as_deref().unwrap_or_default();

@@ -4,7 +4,7 @@
 //! the node that receives the call rejects it, and may name the current leader.
 //!
 //! - If this node is the controller, its broker's calls are still encoded and passed to `ControllerService`, like calls from other nodes.
-//! - A call that certainly had no effect is retried until its timeout. A call that may have had an effect is not retried.
+//! - A call that reached no controller is retried until its timeout. A call that may have had an effect is not retried.
 //! - The connections run on the quorum's Tokio runtime, so that one busy request thread cannot delay the calls of other threads.
 
 use std::error::Error;
@@ -369,7 +369,7 @@ impl Inner {
         let hint = self.hint.swap(NO_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
-        // Never choose this node unless it is a voter: a leader that was removed from the quorum still considers itself the leader.
+        // Choose this node only if it is a voter: a leader that was removed from the quorum still considers itself the leader.
         let can_lead = |node: &NodeId| is_other(node) || metrics.voters.contains_key(node);
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());

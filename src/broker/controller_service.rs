@@ -58,8 +58,7 @@ struct Inner {
 
 /// Finds out which process runs at the address of a member of the quorum.
 pub trait Processes: Send + Sync {
-    /// Returns the incarnation id (unique to each process start) of the process at `node`'s address. `None` if no process there reports an
-    /// id.
+    /// Returns the incarnation id (unique to each process start) of the process at `node`'s address, or `None` if it cannot be obtained.
     fn find(
         self: Arc<Self>,
         node: BrokerId,

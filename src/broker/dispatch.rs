@@ -1,6 +1,6 @@
 //! Routes each request to the handler of its API, or forwards it to the controller.
 //!
-//! A handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>` in `handler/x.rs`, and finds the API
+//! A typical handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>` in `handler/x.rs`, and finds the API
 //! version in `cx.version`. The connection's later requests usually do not start until the handler has finished.
 //!
 //! Produce and Fetch do their own decoding and encoding, because they must wait without blocking later requests, and must avoid
@@ -43,7 +43,7 @@ pub struct Dispatcher {
     connection: Rc<ConnectionContext>,
     /// The client id of the last request. It is cached because it rarely changes.
     client_id: RefCell<Option<Rc<str>>>,
-    /// The cached traffic counters of `client_id`. They are looked up when the first request with that client id finishes.
+    /// The cached traffic counters of `client_id`, which are looked up on first use.
     traffic: RefCell<Option<Arc<CallerTraffic>>>,
 }
 
@@ -172,8 +172,8 @@ impl Dispatcher {
         self.answer(frame.into()).await
     }
 
-    /// Returns why the quorum's listener must reject a request of `api`, if it must. The API may be served only by brokers, the client may
-    /// be anonymous where a login is required, or the node may not have loaded the current ACLs yet.
+    /// Returns the reason to reject a request on the quorum's listener, if any: only brokers serve `api`, a login is required but the
+    /// client is anonymous, or the node has not loaded the current ACLs yet.
     fn quorum_listener_refusal(&self, api: ApiKey) -> Option<CloseReason> {
         if !is_on_quorum_listener(api) {
             return Some(CloseReason::OnlyForBrokers(api));
@@ -414,8 +414,8 @@ async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
     confirmation.await.unwrap_or(reply)
 }
 
-/// Forwards the request, unless this node is the controller. If forwarding fails, the local handler builds the error response, or
-/// closes the connection if the body is malformed.
+/// Forwards the request to the controller. The local handler answers instead if this node is the controller or forwarding fails. It finds
+/// the forwarding error in `cx.unanswered`.
 pub(super) async fn ask_controller(mut cx: Context, body: Body) -> Reply {
     match cx
         .broker

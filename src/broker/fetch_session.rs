@@ -41,7 +41,7 @@ const EVICTABLE_AFTER: Duration = Duration::from_mins(2);
 
 /// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
 const CONSUMER_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
-/// The text that names the cache's limit when the node reports to the operator that it has refused a fetch session.
+/// How the report about a refused fetch session describes the cache's limit to the operator.
 const LIMIT_NAME: &str =
     "the size of its cache of fetch sessions (max.incremental.fetch.session.cache.slots)";
 
@@ -140,7 +140,7 @@ pub struct SessionAsk {
 }
 
 impl SessionAsk {
-    /// Whether the request uses, creates or closes a session. Other requests need not take the cache's lock.
+    /// Whether the request names a session or asks for a new one. Other requests need not take the cache's lock.
     pub(crate) fn concerns_sessions(&self) -> bool {
         self.session_id != 0 || self.session_epoch != FINAL_EPOCH
     }
@@ -223,7 +223,7 @@ impl Visit {
         (Self { session, number }, size)
     }
 
-    /// Locks the session. Returns `None` if a later fetch has superseded this one.
+    /// Locks the session. Returns `None` if this fetch has left the session's queue, for example because a later fetch superseded it.
     pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
         Some(self.session.lock()).filter(|session| session.line.contains(self.number))
     }
@@ -246,7 +246,7 @@ impl Visit {
 /// Whether and how a `Fetch` request uses a fetch session.
 #[derive(Debug)]
 pub enum Admission {
-    /// The request lists all its partitions, and the response has session id 0.
+    /// The fetch is served without a session, and the response has session id 0.
     Sessionless,
     /// The request lists all its partitions, and a session may be created from them.
     Full,
@@ -318,7 +318,7 @@ impl SessionCache {
         }
     }
 
-    /// Raises the memory limits in proportion to the broker's `replica_count`, to leave room for the followers' sessions.
+    /// Scales the memory limits with the broker's `replica_count`, to leave room for followers' sessions. The defaults are the minimum.
     pub(crate) fn fit(&mut self, replica_count: usize) {
         let all = replica_count * PARTITION_BYTES;
         self.limits.session_bytes = SESSION_BYTES_MAX.max(all);

@@ -8,7 +8,7 @@ use ottla_wire::reader::Reader;
 use super::targets::Target;
 
 /// Completes the audit entries of an `UpdateMirror` request. It adds the source cluster's address to the mirror's own entry, and appends
-/// an entry for each affected topic, ACL and quota.
+/// an entry for each affected topic, ACL and quota. Does nothing for a dry run or a malformed request.
 pub(super) fn expand(
     targets: &mut Vec<Target>,
     before: &MetadataImage,

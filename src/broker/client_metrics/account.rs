@@ -5,7 +5,7 @@ use ottla_telemetry::holdings::{Hold, Kind, Size};
 use super::instances::Account;
 use super::series::Series;
 
-/// The text that names the limit [`super::instances::SIZE_MAX`] when the node reports to the operator that it has dropped metrics.
+/// How the report about dropped metrics describes the limit [`super::instances::SIZE_MAX`] to the operator.
 const LIMIT_NAME: &str = "its fixed limit of 32 MiB for the metrics that clients push";
 
 impl Account for Hold {

@@ -2,7 +2,7 @@
 //! uses no I/O and no clock.
 //!
 //! - There are at most [`COUNT_MAX`] instances, and their series use at most [`SIZE_MAX`] bytes in total.
-//! - A client's metric series is kept only while a subscription that matches the client requests the metric.
+//! - A client's metric series is dropped when no subscription that matches the client requests the metric any more.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -20,8 +20,8 @@ pub(super) const COUNT_MAX: usize = 16_384;
 pub(super) const SIZE_MAX: usize = 32 << 20;
 /// The most bytes that the series of one instance may use.
 pub(super) const INSTANCE_SIZE_MAX: usize = 2 << 20;
-/// The minimum time for which a client instance is kept after its last request, so that a scrape can still see its last values. A client
-/// that is still connected and not terminating is kept for three push intervals, if that is longer.
+/// The minimum idle time before a client instance expires, so that a scrape can still see its last values. An instance that is still
+/// connected and not terminating expires after three push intervals, if that is longer.
 const RETENTION_MIN: Duration = Duration::from_mins(1);
 /// A request triggers a scan for expired instances only if the last scan was at least this long ago.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -34,9 +34,9 @@ const EARLY_REQUEST_TOLERANCE: Duration = Duration::from_millis(5);
 pub(crate) enum Refusal {
     /// The client's previous push had the `terminating` flag.
     Terminated,
-    /// The push interval has not elapsed since the client's last request.
+    /// The request arrived before the end of the current push interval.
     TooEarly,
-    /// The push has an outdated subscription id.
+    /// The push does not have the client's current subscription id.
     UnknownSubscription,
     UnknownCompression,
     /// The payload exceeds `telemetry.max.bytes`, before or after decompression.
@@ -95,7 +95,7 @@ struct Instance {
 /// The rate limit of one client's telemetry requests, which rejects requests that arrive before the push interval has elapsed.
 #[derive(Debug, Default)]
 struct RequestRateLimit {
-    /// The time of the last request that was not too early.
+    /// When the current push interval started.
     last_at: Option<MonoMillis>,
     /// Whether the request at `last_at` was a push. The first push after a subscription request is accepted at any time, because clients
     /// send that push after a random delay.
@@ -105,7 +105,7 @@ struct RequestRateLimit {
 }
 
 impl RequestRateLimit {
-    /// Starts the next push interval at `now` and returns `true`, unless the request arrives too early in the current interval.
+    /// Starts the next push interval at `now`. Returns `false` and changes nothing if the request is too early.
     fn try_start_interval(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
         let is_due = self
             .last_at

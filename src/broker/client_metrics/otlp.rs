@@ -19,8 +19,8 @@ pub(super) const ATTRIBUTE_COUNT_MAX: usize = 16;
 /// OTLP's `AGGREGATION_TEMPORALITY_DELTA`, which marks a sum whose values are increments since the previous push.
 pub(super) const DELTA: i32 = 1;
 
-/// Decodes a `PushTelemetry` payload. Returns the data points of the metrics that `terms` subscribes to. Also returns how many points were
-/// dropped because the payload had too many, or because their names or attributes were too large.
+/// Decodes a `PushTelemetry` payload. Returns the data points of the subscribed metrics, and how many of their points were dropped for
+/// exceeding a size or count limit.
 pub(super) fn decode_points(
     push: &Push<'_>,
     size_max: usize,

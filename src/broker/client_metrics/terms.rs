@@ -1,7 +1,7 @@
 //! Combines the subscriptions that match a client into its *terms*: which metrics it must push, and how often. Pure: it uses no I/O and no
 //! clock.
 //!
-//! Every node computes the same terms, so a client can switch nodes without sending `GetTelemetrySubscriptions` again.
+//! The terms depend on no per-node state, so a client can usually switch nodes without sending `GetTelemetrySubscriptions` again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

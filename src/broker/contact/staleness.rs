@@ -19,7 +19,7 @@ pub(super) struct Staleness {
     fenced_in: ImageVersion,
     /// Whether calls from other nodes fail to reach this node, in which case metadata changes cannot reach it either.
     is_deaf: bool,
-    /// Set while the metadata are behind or cannot be updated: (this broker's version, when it got stuck, heartbeat answers since).
+    /// Set while the metadata are behind or cannot be updated: (this broker's version, when it got stuck, heartbeat answers while stuck).
     stuck: Option<(ImageVersion, MonoMillis, u32)>,
     /// While the metadata are stale, the version that they must reach to count as current again.
     awaited: Option<ImageVersion>,

@@ -30,7 +30,7 @@ impl Default for LastFetchBudget {
 #[derive(Debug, Default)]
 pub(crate) struct LastFetch(RefCell<Option<(Arc<Mutex<Session>>, OwnedSemaphorePermit)>>);
 
-/// A clone is empty. A connection's context is cloned only for requests other than fetches, which do not need the cache.
+/// A clone starts with an empty cache, because the cache's share of the memory budget cannot be duplicated.
 impl Clone for LastFetch {
     fn clone(&self) -> Self {
         Self::default()
@@ -41,7 +41,7 @@ impl LastFetch {
     /// Starts a full fetch request, reusing the cached partition state. If the previous fetch still uses that state, starts from scratch.
     pub(crate) fn visit(&self, room: &LastFetchBudget, ask: &SessionAsk) -> Visit {
         let mut last = self.0.borrow_mut();
-        // `Partitions` never frees memory, so also discard the cache if the client now fetches far fewer partitions.
+        // `Partitions` keeps the slots of removed partitions, so also discard the cache if the client now fetches far fewer partitions.
         let fitting = (ask.partitions.len() * PARTITION_BYTES).saturating_mul(4);
         let unused = last.take().filter(|(session, share)| {
             Arc::strong_count(session) == 1 && share.num_permits() <= fitting

@@ -1,7 +1,7 @@
 //! Tracks which of a reader's partitions a fetch has to read. A *reader* is a consumer or a follower.
 //!
-//! A partition is either *awake* or *resting*. A fetch reads only the awake ones, so a resting partition costs nothing. A partition
-//! may rest only if reading it again would give the same result, which requires two things:
+//! A fetch reads the *awake* partitions and skips the *resting* ones. A partition may rest only if reading it again would give the same
+//! result, which requires two things:
 //!
 //! - The reader has all records that it may read, and there is no error to report.
 //! - The session has watched the replica for changes since before the last fetch began, and has seen no change. The leader therefore need
@@ -25,9 +25,8 @@ use ottla_replica::{Replica, Watching};
 use super::{PARTITION_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
 use crate::handler::fetch::Follower;
 
-/// Limits the change notifications that replicas queue for a session whose client has stopped fetching. The limit is this number plus
-/// `UNREAD_CHANGES_PER_PARTITION` for each partition. Beyond the limit, it is cheaper to stop the notifications and to subscribe to all
-/// replicas again at the next fetch.
+/// A session queues at most this many change notifications, plus `UNREAD_CHANGES_PER_PARTITION` for each partition. Beyond that, the
+/// notifications stop, and the next fetch subscribes to all replicas again. This limits the cost of a client that has stopped fetching.
 const UNREAD_CHANGES_BASE: usize = 256;
 const UNREAD_CHANGES_PER_PARTITION: usize = 16;
 
@@ -278,7 +277,7 @@ impl Partitions {
         self.begun_count
     }
 
-    /// Marks each partition whose replica has changed, so that the fetch reads it. Returns `true` if there are now more partitions to read,
+    /// Marks each partition whose replica has changed, so that the fetch reads it. Returns `true` if there may be more partitions to read,
     /// in which case the caller must call [`Partitions::find`] again.
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
@@ -412,8 +411,7 @@ impl Partitions {
         if self.viewpoint == *viewpoint {
             return;
         }
-        // Followers and consumers subscribe to different kinds of changes, so subscribe again if the client has switched between these
-        // roles.
+        // Followers and consumers watch different kinds of changes, so subscribe again if the client has switched roles.
         if self.viewpoint.follower.is_some() == viewpoint.follower.is_some() {
             self.mark_all_changed();
         } else {

@@ -22,8 +22,8 @@ use crate::context::Context;
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_PER_ROW_MAX: usize = 16;
-/// When choosing the partition in which a group is furthest behind, ages of unread records within this tolerance count as equal. The
-/// partitions' leaders measure the ages at slightly different times.
+/// The ages of unread records count as equal if they differ by at most this much, because partition leaders measure them at slightly
+/// different times. Used to find the partition in which a group is furthest behind.
 const AGE_TOLERANCE_MS: u64 = 1000;
 
 /// Returns one config entry for each row of `section` (such as topics, groups or clients). An entry is named after its topic, group or

@@ -1,5 +1,5 @@
-//! `AlterClientQuotas`: sets and removes quotas. If one change to an entity (such as a user) is invalid, all changes to that entity are
-//! rejected. The changes to the remaining entities go to the controller in one command.
+//! `AlterClientQuotas`: sets and removes quotas. Each entry of the request changes one entity, such as a user, and is rejected as a whole
+//! if one of its changes is invalid. The valid entries go to the controller in one command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -35,7 +35,7 @@ pub(crate) async fn handle<'r>(
         validate_only: request.validate_only,
     };
     let altered = alter_quotas(cx, command).await;
-    // As in Kafka, the response has no duplicates: if an entity, or a type within an entity, is named twice, the last occurrence wins.
+    // The response lists each entity once. A repeated entity gets the result of its last entry, even if its first entry was applied.
     let (mut answered, mut entries) = (BTreeSet::new(), Vec::new());
     for (entry, checked) in request.entries.into_iter().zip(checked).rev() {
         let parts = entry.entity.into_iter();

@@ -1,6 +1,6 @@
 //! `AlterShareGroupOffsets`: sets the start offsets of a share group, which must have no members. A missing group is created.
 //!
-//! A request from a cluster mirror also carries the group's complete delivery state (`Progress`) for each partition. That state is then
+//! A request from a cluster mirror may also carry the group's complete delivery state (`Progress`) for a partition. That state is then
 //! used instead of the start offset.
 
 use std::collections::BTreeMap;

@@ -147,7 +147,7 @@ fn advertised_versions(api: ApiKey) -> ApiVersion {
     }
 }
 
-/// Whether `name` consists of letters, digits, dots and dashes, and starts and ends with a letter or digit (KIP-511).
+/// Whether `name` consists of ASCII letters, digits, dots and dashes, and starts and ends with a letter or digit (KIP-511).
 fn is_valid_software_name(name: &str) -> bool {
     let is_inner = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     name.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -132,7 +132,7 @@ fn member_response(member: ConsumerDescribedMember, image: &MetadataImage) -> Me
     }
 }
 
-/// Converts an assignment for the response. Deleted topics are left out, because their names are no longer known.
+/// Converts an assignment for the response, leaving out deleted topics.
 fn assignment_response(partitions: &Partitions, image: &MetadataImage) -> Assignment<'static> {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         Some(TopicPartitions {

@@ -8,13 +8,13 @@ use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use super::create_topics::{create_needed, with_defaults};
 use crate::context::Context;
 
-/// Creates `__consumer_offsets` if it does not exist.
+/// Tries to create `__consumer_offsets` if it does not exist.
 pub(super) async fn ensure_offsets_topic(cx: &Context) {
     let more = vec![("compression.type", "producer".to_owned())];
     create_if_missing(cx, GROUP_TOPIC, cx.broker.config.group.topic, more).await;
 }
 
-/// Creates `__transaction_state` if it does not exist.
+/// Tries to create `__transaction_state` if it does not exist.
 pub(super) async fn ensure_transaction_topic(cx: &Context) {
     let config = &cx.broker.config.transaction;
     let more = vec![

@@ -124,8 +124,8 @@ pub(crate) fn with_defaults(name: &str) -> CreatableTopic<'_> {
     }
 }
 
-/// Creates topics automatically, as if the client had sent `CreateTopics`. Returns the error of each topic that was rejected, except for
-/// temporary errors.
+/// Creates topics automatically, as if the client had sent `CreateTopics`. Returns the errors of rejected topics. A timeout, throttling or
+/// a change of controller is only logged, so a topic without an error may still be missing.
 pub(crate) async fn create_needed(
     cx: &Context,
     topics: Vec<CreatableTopic<'_>>,
@@ -150,8 +150,7 @@ pub(crate) async fn create_needed(
                 match topic.error_code {
                     // `TopicAlreadyExists` counts as success: a concurrent request has just created the topic.
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
-                    // These errors are temporary, so leave them out of `refusals`. The client is then told that the topic is unknown, and
-                    // retries.
+                    // Leave these temporary errors out of `refusals`. A later request tries to create the topic again.
                     ErrorCode::NotController
                     | ErrorCode::RequestTimedOut
                     | ErrorCode::ThrottlingQuotaExceeded => {
@@ -231,7 +230,7 @@ fn topic_result<'r>(
     result
 }
 
-/// Removes the configs, partition count and replication factor from `result`, unless the client has `DescribeConfigs` on the topic.
+/// Hides the configs, partition count and replication factor of a successful `result`, unless the client may describe the topic's configs.
 pub(crate) fn redact(cx: &Context, result: &mut CreatableTopicResult<'_>) {
     if result.error_code == ErrorCode::None
         && !permits(

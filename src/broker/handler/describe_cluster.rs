@@ -99,7 +99,7 @@ fn list_brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> N
         })
     });
     // Kafka's clients send requests to the node that is reported as the controller, so they must be given a broker's id. ottla's client
-    // only displays the id, so it gets the real controller even if that node is not a broker.
+    // gets the real controller even if that node is not a broker.
     let leader = cx
         .broker
         .admin

@@ -115,7 +115,7 @@ fn topic_partitions<'a>(
         .map(|partition| (&*topic.topic, *partition))
 }
 
-/// Returns the directory that holds the replica's log, or in which the log will be created. Returns `None` if the log is offline.
+/// Returns the directory assigned to the replica's log. Returns `None` if there is none, or if the log is offline.
 fn online_directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc<LogDir>> {
     if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
         return None;

@@ -23,7 +23,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::scrub::Pass;
 
-/// A request that names no partitions gets the replicas that are damaged or may have lost records. At most this many are listed.
+/// The maximum number of replicas listed if the request's `topics` is null, which asks for those that are damaged or may have lost records.
 const DAMAGED_REPLICAS_MAX: usize = 10_000;
 /// The maximum number of holes (offset ranges that are missing because of corruption) listed for one replica.
 const HOLES_MAX: usize = 100;

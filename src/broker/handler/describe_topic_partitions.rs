@@ -58,7 +58,8 @@ pub(crate) async fn handle<'r>(
     )
 }
 
-/// Whether the request's pagination cursor is absent or valid. A valid cursor names a requested topic and a non-negative partition.
+/// Whether the pagination cursor is absent or valid. Its partition must not be negative.
+/// If the request lists topics, the cursor must name one of them.
 fn has_valid_cursor(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
     request.cursor.as_ref().is_none_or(|cursor| {
         let is_asked_for = request.topics.is_empty()

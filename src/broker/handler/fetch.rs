@@ -3,8 +3,8 @@
 //! A fetch is first admitted to its session. Then `targets` finds the replica of each partition, `steps` and `read` read the logs, `park`
 //! waits for more records if necessary, and `answer` builds the response.
 //!
-//! A partition is *resting* if the client has read all of it and nothing has changed since. Otherwise it is *awake*. A fetch reads only the
-//! awake partitions: see [`crate::fetch_session::Partitions`].
+//! A fetch skips *resting* partitions, which the client has read to the end and which have not changed. It reads the others, which are
+//! *awake*: see [`crate::fetch_session::Partitions`].
 //!
 //! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset. Both
 //!   offsets and the records come from one view of the partition, so they are consistent.
@@ -14,13 +14,14 @@
 //!   earlier fetches are answered (decision 0013).
 //! - Permissions are checked for each request, not once per session. A client that claims to be a follower without permission gets an error
 //!   for every partition, and is treated as a consumer for quotas and sessions.
-//! - The response refers to records as file ranges, so the handler never copies them into memory. The log reads them only for verification,
-//!   if it has not recently written or verified them (invariant S9).
+//! - The response refers to records as file ranges instead of holding copies. The log verifies the records unless it has recently written
+//!   or verified them (invariant S9).
 //! - A wake-up does not say which partition has new records, so a waiting fetch reads all awake partitions again when it is woken.
-//! - As in Kafka, a consumer's fetch still waits if some of its partitions are unknown or unauthorized. Other errors are returned at once.
-//!   A follower's fetch with an unknown partition returns at once too: the follower may have learned of a new topic before the leader, and
-//!   the topic's producers are waiting for that follower.
-//! - If `replica.selector.class` enables it, a consumer that names its rack is redirected to a replica in that rack, where it reads
+//! - As in Kafka, a consumer's fetch still waits if only some of its partitions are unknown or unauthorized. Other errors end the wait,
+//!   except for a log that is still opening.
+//! - A follower's fetch with an unknown partition returns at once. The follower may have learned of a new topic before the leader, and the
+//!   topic's producers are waiting for that follower.
+//! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a replica in that rack, where it reads
 //!   committed records (KIP-392).
 //! - Partitions are read in order until the byte limit is reached. A session rotates that order, so that no partition starves.
 
@@ -97,11 +98,11 @@ struct AdmittedFetch {
     visit: Visit,
     /// The partitions that may have something new for the client (the awake partitions), in the order in which they are read.
     targets: Vec<Target>,
-    /// The number of partitions that this fetch skips, because the client has read them to the end and they have not changed since.
+    /// The number of partitions that this fetch skips, usually because they are unchanged and the client has read them to the end.
     resting_count: usize,
     /// The version of the metadata from which `targets` was computed.
     judged_by: ImageVersion,
-    /// How many fetches the session had begun when `targets` was computed. If the session's count differs, `targets` is out of date.
+    /// The session's count of begun fetches when `targets` was computed. `targets` is out of date once that count changes.
     begun_count: u64,
     /// Gives access to tiered records, if the cluster has an object store.
     remote: Option<Arc<crate::remote::Remote>>,

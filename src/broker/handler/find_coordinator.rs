@@ -1,9 +1,9 @@
 //! `FindCoordinator`: returns the broker that coordinates a group or a transactional id.
 //!
-//! The first authorized request creates the coordinator's internal topic.
+//! An authorized request tries to create the coordinator's internal topic if it is missing.
 //!
-//! If the cluster's feature level does not support transactions, a request for a transaction coordinator gets an authorization error. That
-//! error makes clients fail at once. After other errors, clients would retry until they time out.
+//! If the cluster needs an upgrade to support transactions, a request for a transaction coordinator gets an authorization error. That
+//! error makes clients fail at once instead of retrying until they time out.
 
 use std::borrow::Cow;
 

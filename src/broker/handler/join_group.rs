@@ -1,4 +1,4 @@
-//! `JoinGroup`: adds a member to the next generation of a classic group. The response waits until the rebalance's join phase has ended.
+//! `JoinGroup`: adds a member to a classic group. During a rebalance, a successful response waits until the join phase has ended.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::context::Context;
 const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
 /// The first version with a rebalance timeout. Earlier versions use the session timeout instead (KAFKA-8653).
 const REBALANCE_TIMEOUT_SINCE: i16 = 1;
-/// The first version in which a new member first receives its id, and must then join again with that id (KIP-394).
+/// The first version in which a new member without an instance id receives its member id, and must then join again with it (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// The first version that sends a missing protocol name as null instead of as an empty string.
 const NULL_PROTOCOL_SINCE: i16 = 7;

@@ -24,7 +24,7 @@ pub(super) fn name_of(cx: &Context, id: TopicId) -> Option<Arc<str>> {
     Some(image.deletions().kept(id)?.name().clone())
 }
 
-/// Sends `change` to the controller. On success, waits until this node has applied the resulting metadata to its replicas.
+/// Sends `change` to the controller. On success, waits a limited time for this node to apply the resulting metadata to its replicas.
 pub(super) async fn alter(cx: &Context, timeout_ms: i32, change: AlterKeptTopics) -> Outcome {
     // If the feature level is too low, deleted topics are not kept. Reject the request here, because it was not forwarded to the
     // controller.

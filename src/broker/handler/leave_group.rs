@@ -1,4 +1,4 @@
-//! `LeaveGroup`: removes members from a classic group. Before version 3, a request names only the member that sends it.
+//! `LeaveGroup`: removes members from a group. Before version 3, a request names only one member.
 
 use ottla_coordinator::group::names::{InstanceId, MemberId};
 use ottla_coordinator::group::request::{Leave, Leaving};

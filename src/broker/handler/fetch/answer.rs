@@ -1,6 +1,6 @@
 //! Builds the response to a fetch from the results of its reads.
 //!
-//! An incremental response lists only the partitions that have changed. A full response lists every partition of the request. For an
+//! An incremental response omits partitions with nothing to report. A full response lists every partition of the request. For an
 //! unchanged partition that the fetch has skipped, it repeats the offsets that were last sent to the client.
 
 use std::borrow::Cow;
@@ -215,7 +215,7 @@ fn partition_data(
     }
 }
 
-/// Whether `code` counts as a failed fetch in the metrics. Errors caused by a leader change or an out-of-range offset do not count.
+/// Whether `code` counts as a failed fetch in the metrics. A leader change, an opening log and an out-of-range offset do not count.
 fn counts_as_failed_fetch(code: ErrorCode) -> bool {
     use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
     let is_usual = matches!(

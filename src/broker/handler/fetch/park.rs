@@ -26,7 +26,8 @@ use crate::reply::Reply;
 /// If a consumer's response would be empty while a log is still opening, a shorter `max_wait` is extended to this time.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// Waits until the follower's earlier fetches are answered and its limit on bytes in flight allows a response, and then serves the fetch.
+/// Serves the fetch once the follower's earlier fetches are answered and its limit on bytes in flight allows a response. Rejects the fetch
+/// if it is superseded first, or if the session closes or the broker stops.
 pub(super) async fn wait_for_turn(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     admitted.targets = Vec::new();
     let has_turn = tokio::select! {
@@ -135,7 +136,7 @@ async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> FetchResults 
         admitted.find_targets(cx);
     }
     let mut reading = steps::read(cx, admitted).await;
-    // Stop waiting if a partition was deleted during the wait.
+    // Stop waiting if a partition became unknown or unauthorized during the wait.
     reading.is_urgent |= unknown(admitted) > unknown_before;
     reading
 }

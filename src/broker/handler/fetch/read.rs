@@ -38,7 +38,7 @@ pub struct PartitionRead {
     /// The end of the returned records, where the follower's next fetch continues. Set only for a follower with several fetches in flight,
     /// whose request has a nonzero `stream_id`.
     sent: Option<Sent>,
-    /// Whether the read was postponed because it may need the disk. The partition has records for the client, but `range` is `None`.
+    /// Whether the read was postponed because it may need the disk. `range` is then `None`.
     pub(super) is_deferred: bool,
 }
 
@@ -94,7 +94,7 @@ pub struct Reader {
 pub(super) struct FetchResults {
     pub(super) partitions: Vec<PartitionRead>,
     pub(super) bytes: u64,
-    /// The number of partitions that may receive records while the fetch waits. Partitions that were skipped as unchanged count too.
+    /// The number of partitions read so far or skipped, except those with `Target::is_unknown`. The fetch does not wait if this is 0.
     awaited_count: usize,
     /// Whether the fetch must respond without waiting for `min_bytes`, for example because a partition has an error or more records than
     /// fit.
@@ -104,7 +104,7 @@ pub(super) struct FetchResults {
     /// Set if a partition needs records that are not yet downloaded from the object store. The value is the broker's count of finished
     /// downloads just before the first cache miss. The fetch wakes up when that count changes.
     pub(super) download_count_at_miss: Option<u64>,
-    /// Whether any of these reads went to the disk instead of being served from the page cache.
+    /// Whether disk access was detected during these reads.
     pub(super) has_needed_disk: bool,
 }
 
@@ -164,7 +164,7 @@ impl FetchResults {
 
     /// Whether the fetch should wait for a log to open, even beyond `max_wait`. Only a consumer's fetch that has found no records does.
     ///
-    /// A follower never waits for a log to open. The follower acknowledges the records of its other partitions with its next fetch, so a
+    /// A follower's wait is never extended. The follower acknowledges the records of its other partitions with its next fetch, so a
     /// delay would hold up `acks=all` producers.
     pub(super) fn waits_to_open(&self, fetch: &Fetch) -> bool {
         self.is_opening && self.bytes == 0 && fetch.viewpoint.follower.is_none()
@@ -356,7 +356,7 @@ fn read_snapshot(
     }
     let range = found.map_err(|error| {
         let code = error.code();
-        // Log only unexpected errors. The storage layer has already logged any corruption when it found the corruption.
+        // Log only unexpected errors. The storage layer logs corruption itself.
         if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. })
             && !log.is_suspect()
         {

@@ -168,7 +168,7 @@ fn load(log: &LogView, offset: Offset, limits: ReadLimits) -> Result<Option<File
     cold_reads::load(log, offset, limits).map(Some)
 }
 
-/// Reads only if `offset` is at the end of the readable range, which needs no file access. Otherwise returns `None` to defer the read.
+/// Reads only if `offset` is at or past the end of the readable range, which needs no file access. Otherwise defers the read with `None`.
 fn read_if_at_end(
     log: &LogView,
     offset: Offset,

@@ -26,7 +26,7 @@ pub(super) struct Target {
     /// Whether the metadata allow the fetching follower to be in the ISR.
     pub(super) is_eligible: bool,
     pub(super) replica: Result<Arc<Replica>, ErrorCode>,
-    /// Whether the partition is unknown, or the consumer may not read it. This is always false for a follower's fetch.
+    /// Whether the partition is unknown, or the consumer may not read it. Always false if the client claims to be a follower.
     pub(super) is_unknown: bool,
     /// Whether the local replica is a follower from which this consumer may read.
     pub(super) is_followed: bool,
@@ -37,8 +37,7 @@ pub(super) struct Target {
 }
 
 impl AdmittedFetch {
-    /// Begins this fetch in its session, and fills `targets` with the partitions to read. Returns `true` if this broker has not yet applied
-    /// the latest metadata to one of those partitions.
+    /// Begins this fetch in its session, and then calls `find_targets` and returns its result.
     pub(super) fn begin(&mut self, cx: &Context) -> bool {
         if let Some(mut session) = self.visit.open() {
             session.partitions.begin();
@@ -55,8 +54,8 @@ impl AdmittedFetch {
                 .is_some_and(|it| it.partitions.begun_count() != self.begun_count)
     }
 
-    /// Fills `targets` with the partitions to read. Returns `true` if this broker has not yet applied the latest metadata to one of those
-    /// partitions.
+    /// Fills `targets` with the partitions to read. Returns `true` if a lookup failed because this broker has not yet applied the metadata
+    /// to the replica.
     pub(super) fn find_targets(&mut self, cx: &Context) -> bool {
         let Some(mut session) = self.visit.open() else {
             // A later fetch of the same client has superseded this fetch.

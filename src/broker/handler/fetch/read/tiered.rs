@@ -25,8 +25,8 @@ pub(super) fn read(
     let is_local = offset >= moment.log.log_start();
     let Some(log) = remote.log(replica.key()) else {
         if !is_local && moment.led.is_none() && replica.is_tiered() {
-            // Send the consumer to the leader. This follower may have deleted its local copy of uploaded records before its metadata list
-            // the upload, so the offset may still be valid.
+            // Send the consumer to the leader, because the offset may still be valid. This follower may have deleted uploaded records
+            // although its metadata do not show the upload yet.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return read_snapshot(moment, ask, reader, look);
@@ -45,7 +45,7 @@ pub(super) fn read(
     } else {
         let arrivals = remote.arrivals();
         if let Some(chunk) = remote.view_at(replica.key(), offset) {
-            // Answer at once: more records follow this downloaded chunk, so waiting for `min_bytes` would only slow the consumer down.
+            // Answer at once. A read covers only one downloaded chunk, so waiting for `min_bytes` would not enlarge the result.
             reading.is_urgent = true;
             // A chunk (one downloaded object) holds only part of the leader epoch history, so the usual divergence check is unreliable. Run
             // the check only if the client's last epoch is older than the epoch of the record before `offset`. In that case the client,
