@@ -252,7 +252,7 @@ impl<Q: Question> Pending<Q> {
     /// Waits for the response.
     ///
     /// # Errors
-    /// The coordinator has rejected the request, is still loading, or is not on this broker.
+    /// The request has failed, or the coordinator is loading, unavailable or not on this broker.
     pub async fn answer(self) -> Result<Q::Answer, GroupError> {
         Q::answer(self.0.get().await?)
     }

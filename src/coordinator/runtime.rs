@@ -101,7 +101,7 @@ pub trait Machine: Debug + Default + Send + 'static {
     /// Called when work that the machine requested with `Output::Work` has finished.
     fn work_done(&mut self, cx: &Cx<'_, Self::Settings>, work: Self::Work);
 
-    /// Turns the records collected since the last flush into a batch, and returns all outputs that the runtime must carry out.
+    /// Encodes the records collected since the last flush, and returns all outputs that the runtime must carry out.
     ///
     /// # Errors
     /// The records exceed a size limit of their format.

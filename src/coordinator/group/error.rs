@@ -8,10 +8,10 @@ use crate::core::Unserved;
 /// Why a request about a group fails. Each variant maps to an error code of Kafka's protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// This broker does not lead the group's partition of `__consumer_offsets`.
+    /// This broker is not, or is no longer, the group's coordinator.
     #[error("this broker does not coordinate the group")]
     NotCoordinator,
-    /// The coordinator is still loading its log.
+    /// The client must retry, usually because the coordinator is still loading its log. Also used to defer an offset fetch.
     #[error("the group is being loaded")]
     LoadInProgress,
     /// The coordinator cannot serve the request now, or does not know whether its write was committed. The client retries.
@@ -20,7 +20,7 @@ pub enum GroupError {
     /// The group id is empty or not allowed.
     #[error("the group's id is not valid")]
     InvalidGroupId,
-    /// The session timeout is below `group.min.session.timeout.ms` or above `group.max.session.timeout.ms`.
+    /// The session timeout is outside the range from `group.min.session.timeout.ms` to `group.max.session.timeout.ms`.
     #[error(
         "the session timeout is outside the range from group.min.session.timeout.ms to group.max.session.timeout.ms"
     )]
@@ -60,8 +60,8 @@ pub enum GroupError {
     /// The epoch in the request is not the member's current epoch.
     #[error("the member epoch in the request is stale")]
     StaleMemberEpoch,
-    /// A partition leader's write of a share group's progress is outdated: another leader has since loaded the progress, or an operator
-    /// has reset the progress.
+    /// A partition leader's request to load or save a share group's progress is outdated. For example, a newer leader has loaded the
+    /// progress, or an operator has reset it.
     #[error("another leader has loaded the share group's progress, or an operator has reset it")]
     FencedStateEpoch,
     /// The broker does not offer the requested assignor.
@@ -73,13 +73,13 @@ pub enum GroupError {
     /// The metadata of a commit is longer than `offset.metadata.max.bytes`.
     #[error("the offset's metadata is longer than offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
-    /// The records that the request would write do not fit in one batch of `__consumer_offsets`.
+    /// The estimated size of the records that the request would write exceeds `GroupConfig::event_bytes_max`.
     #[error(
         "the group's records would exceed a quarter of segment.bytes of __consumer_offsets; raise the limit with \
          `ottla topic alter __consumer_offsets --set segment.bytes=BYTES`, and raise socket.request.max.bytes to the same value"
     )]
     TooLarge,
-    /// No such group.
+    /// The group does not exist, or a share group does not use the topic whose progress is loaded or saved.
     #[error("there is no such group")]
     GroupIdNotFound,
     /// The group exists, but is not of the kind that the request is for: `classic`, `consumer` or `share`.

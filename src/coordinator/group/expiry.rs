@@ -19,8 +19,8 @@ const LOG_LINE_FLUSH_BYTES: usize = 4096;
 pub(super) struct Facts {
     pub(super) now: WallMillis,
     pub(super) retention: Duration,
-    /// How long after a membership change no offset expires in a group that has members. A topic may only seem unsubscribed during
-    /// this time, because its only consumer is restarting.
+    /// In a group with members, no offset expires for this long after a membership change. A topic may have no subscriber only
+    /// because its consumer is restarting.
     pub(super) grace: Duration,
     /// The expiry rule for the group's protocol and state.
     pub(super) expiry: Expiry,

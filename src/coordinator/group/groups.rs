@@ -1,7 +1,7 @@
 //! Holds all groups of one partition of `__consumer_offsets` with their offsets, and routes each request to its group.
 //!
 //! - At any time, a group is either a classic, a consumer or a share group. The first join or commit creates it. A classic or consumer
-//!   group is deleted with tombstones when it has neither members nor offsets.
+//!   group with neither members nor offsets is deleted by the next expiry check.
 //! - Replaying the log rebuilds the groups as they were written, so a failover only restarts the members' sessions.
 
 pub(crate) mod footprint;
@@ -117,12 +117,12 @@ struct Group {
     /// Keeps an otherwise empty group until the next expiry check, as Kafka does. Set when the group's offsets are deleted, by an
     /// operator or along with their topic. An operator can thus delete first the offsets and then the group without an error.
     is_kept_until_expiry_check: bool,
-    /// The timestamp of the last log record that changed the membership state. For an empty consumer group, that is the epoch record
-    /// written when the last member left. Compaction keeps the epoch record, so the timestamp survives a reload.
+    /// The timestamp of the group's last non-offset record, or the time of the load if that is unknown. For an empty consumer group,
+    /// this is when the last member left. Compaction keeps the epoch record written then, so the timestamp survives a reload.
     members_changed_at: Option<WallMillis>,
     /// The value of `Groups::metadata_changes` when this group was last notified of a change in the cluster metadata.
     metadata_changes: u64,
-    /// Until this time, the group rejects membership and offset requests. Set while a large group is being deleted in several steps.
+    /// Until this time, the group rejects the requests listed in `requested_group`. Set while a large group is deleted in steps.
     closed_until: MonoMillis,
     /// Set if the offsets of a deleted or restored topic could not be cleaned up because of an open transaction. The cleanup runs again
     /// when a transaction with offsets in this group ends.
@@ -173,7 +173,7 @@ impl Group {
         }
     }
 
-    /// Whether the group can be dropped, because it has no state in memory or in the log.
+    /// Whether the group can be dropped, because it has no state in memory or in the log. Never true for a share group.
     fn is_nothing(&self) -> bool {
         let is_unwritten = match &self.kind {
             Kind::Classic(group) => group.is_forgettable(),
@@ -269,7 +269,7 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         match (fact, &mut group.kind) {
             (Fact::Offset(of, value), kind) => {
-                // A share group never has offset records. This record therefore comes from an older release that ignored the share group
+                // A share group never commits offsets. A new offset therefore comes from an older release that ignored the share group
                 // and reused its id for another kind of group. Discard the share group.
                 if value.is_some() && matches!(kind, Kind::Share(_)) {
                     *kind = Kind::empty_classic(&id);
@@ -975,8 +975,8 @@ impl Groups {
         let mut fx = Effects::default();
         let part = group.offsets.after(None).take(OFFSETS_PER_DELETION_STEP);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
-        // Reject the group's membership and offset requests during the deletion. The deadline reopens the group if the deletion is
-        // abandoned because these tombstones are not committed in time.
+        // Reject joins, commits and fetches during the deletion. If these tombstones are not committed in time, the deletion is
+        // abandoned and the group reopens.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
         Some(self.track_outcomes(vec![(id.clone(), fx)]))
     }

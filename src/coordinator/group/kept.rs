@@ -26,7 +26,7 @@ pub(super) fn is_placeholder_name(name: &str) -> bool {
 }
 
 /// The topic name that the keys of this topic's offsets should contain: the real name, or a placeholder while the topic is deleted but
-/// restorable. `None` if the topic is permanently deleted.
+/// restorable. `None` if the topic is permanently deleted or unknown.
 pub(super) fn home(image: &MetadataImage, id: TopicId) -> Option<Arc<str>> {
     match image.topics().by_id(id) {
         Some(topic) => Some(topic.name().clone()),

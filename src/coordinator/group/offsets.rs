@@ -27,8 +27,8 @@ pub enum Expiry {
     Never,
     /// The period starts when the offset is committed.
     SinceCommit,
-    /// The period starts when the group became empty. The value is that time. If it is `None`, the timestamp of the group's last
-    /// membership record is used.
+    /// The period starts when the group became empty, or at the commit if that is later. The value is when the group became empty. If
+    /// it is `None`, the timestamp of the group's last membership record is used.
     SinceEmpty(Option<WallMillis>),
 }
 
@@ -97,7 +97,7 @@ impl Offsets {
         self.heap_bytes + topics + pending
     }
 
-    /// When the newest offset was committed.
+    /// The latest commit time of any offset that was stored here, even if that offset has been deleted.
     pub(super) fn last_commit(&self) -> Option<WallMillis> {
         self.last_commit
     }
@@ -164,7 +164,7 @@ impl Offsets {
     }
 
     /// Returns the records that move the offset under `of` to its correct key, after its topic was deleted or restored. If the topic is
-    /// permanently deleted, the records only remove the offset.
+    /// permanently deleted, they only remove the offset.
     ///
     /// A tombstone for the old key would also drop an open transaction's offset under that key. If such an offset is still needed, the
     /// tombstone is left out, and a later call writes it.
@@ -198,7 +198,7 @@ impl Offsets {
     }
 
     /// Returns the record that copies the offset under `from` to the key `to`. `None` if there is nothing to copy, or if `to` already
-    /// holds the same value or a newer offset of the same topic.
+    /// holds the same value or an offset of the same topic with a higher `duplicate_offset_rank`.
     fn copy_offset_fact(
         &self,
         homes: Homes<'_>,
@@ -220,8 +220,8 @@ impl Offsets {
         (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
     }
 
-    /// Called before the key `of` is overwritten. If the key holds an offset of a different topic, returns the record that copies that
-    /// offset to the topic's id-based placeholder name. The topic's real name is not safe, as two restored topics may have swapped names.
+    /// Called before the key `of` is overwritten. If the key holds another topic's offset that is still needed, returns the record that
+    /// copies it to that topic's placeholder name. The topic's real name is not safe, as two restored topics may have swapped names.
     fn save_displaced_offset_fact(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
         let id = homes.topic(&of.topic, Origin::of(self.latest_written_value(of)?))?;
         if kept::home(homes.image, id)? == of.topic {

@@ -1,7 +1,7 @@
 //! Limits how often a group may do work that grows with its size, because all groups of a broker share one thread.
 //!
-//! A small group never waits. A large group pauses after such work, for about fifty times as long as the work took. It then handles all
-//! members that arrived during the pause together. Work is counted instead of timed, so the pauses are deterministic.
+//! A small group never waits. A large group pauses in proportion to the work, for at most a second. It then handles all members that
+//! arrived during the pause together. Work is counted instead of timed, so the pauses are deterministic.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) fn pause_after(work: usize, settings: &GroupConfig) -> Duration {
     Duration::from_millis(millis as u64).min(PAUSE_MAX)
 }
 
-/// The maximum number of timed-out members that a group removes in one step.
+/// The maximum number of timed-out members that a consumer group removes in one step.
 pub(super) fn member_removals_per_step(settings: &GroupConfig) -> usize {
     (settings.work_at_once / MEMBER_WORK).max(1)
 }

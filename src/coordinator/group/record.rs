@@ -53,7 +53,7 @@ impl Record {
         !matches!(self.fact, Fact::Offset(..))
     }
 
-    /// The record's estimated size in the log. The estimate is at least half the real size.
+    /// A rough estimate of the record's size in the log. Some fields are not counted.
     pub fn bytes(&self) -> usize {
         RECORD_BYTES + self.group.as_str().len() + self.fact.bytes()
     }
@@ -108,7 +108,7 @@ pub struct ClassicMemberValue {
     pub session_timeout: Duration,
     /// The member's metadata for the chosen protocol.
     pub subscription: Bytes,
-    /// The member's assignment, as the group's leader encoded it.
+    /// The member's encoded assignment.
     pub assignment: Bytes,
 }
 
@@ -125,7 +125,7 @@ impl ClassicMemberValue {
 pub struct ConsumerEpochValue {
     /// The group's epoch.
     pub epoch: i32,
-    /// A hash of the subscribed topics' metadata (KIP-1101), or 0 if it is not known.
+    /// A hash of the subscribed topics' metadata (KIP-1101). It is 0 if it was not computed or none of the topics exists.
     pub metadata_hash: i64,
 }
 

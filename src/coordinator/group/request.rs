@@ -22,9 +22,9 @@ pub use crate::core::{AskId, TopicPartition};
 use crate::share::Stored;
 use ottla_metadata::{PartitionIndex, TopicId};
 
-/// An upper bound on the fixed overhead of a log record, in bytes. Size estimates add the lengths of the record's strings to it.
+/// The estimated fixed overhead of a log record, in bytes. Size estimates add the lengths of the record's strings to it.
 pub(super) const RECORD_BYTES: usize = 96;
-/// An upper bound on the fixed overhead of one list entry in a record, such as a member or a topic. Strings are counted separately.
+/// The estimated fixed overhead of one list entry in a record, such as a member or a topic. Strings are counted separately.
 pub(super) const FIELD_BYTES: usize = 32;
 
 /// Partitions by topic.
@@ -244,7 +244,7 @@ pub struct Joined {
     pub protocol_type: Arc<str>,
     /// The protocol that was chosen.
     pub protocol: Arc<str>,
-    /// The member that computes the group's assignment.
+    /// The member that computes the group's assignment. Empty in a consumer group, where the coordinator computes it.
     pub leader: MemberId,
     /// Whether the leader should skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
@@ -396,7 +396,7 @@ pub struct ConsumerHeard {
     pub epoch: i32,
     /// How long to wait before the next heartbeat.
     pub heartbeat_interval: Duration,
-    /// The member's assignment. `None` if it is unchanged and the member already knows it.
+    /// The member's assignment. `None` if the member already knows it, or is leaving.
     pub assignment: Option<Partitions>,
 }
 
@@ -420,7 +420,7 @@ pub struct CommitOffsets {
     pub group: GroupId,
     /// The sender. An admin tool, or a consumer with a manual assignment, sends an empty member id and the generation -1.
     pub by: Identity,
-    /// Whether the request's version has separate errors for an unknown group and a wrong generation (from version 9).
+    /// Whether the request's version has separate errors for an unknown group and a wrong generation (`OffsetCommit` from version 9).
     pub knows_unknown_group: bool,
     /// How long to keep the offsets, if the client specifies that (versions 2 to 4).
     pub retention: Option<Duration>,
@@ -608,7 +608,7 @@ impl Request {
 
     /// Whether the request counts as a write. The coordinator rejects writes while too many of its records are uncommitted.
     ///
-    /// Heartbeats of existing members do not count, although they can write records. The number of members bounds those records, and
+    /// Heartbeats other than joins do not count, although they can write records. The number of members bounds those records, and
     /// rejecting the heartbeats would make the members' sessions expire.
     pub fn writes(&self) -> bool {
         match self {
@@ -638,7 +638,7 @@ impl Request {
         }
     }
 
-    /// Estimates the size of the request's data in the log. The group id counts once for each record, because it is in every key.
+    /// A rough estimate of the size that the request's data would have in the log. Requests that carry no such data count as 0.
     pub fn bytes(&self) -> usize {
         let of = |group: &GroupId, of: &TopicPartition| {
             RECORD_BYTES + group.as_str().len() + of.topic.len()
@@ -734,7 +734,7 @@ pub trait Question {
     /// Extracts the typed answer from the response to this request.
     ///
     /// # Errors
-    /// The coordinator has rejected the request.
+    /// The response contains an error.
     fn answer(response: Response) -> Result<Self::Answer, GroupError>;
 }
 

@@ -1,17 +1,17 @@
 //! The state machine for one partition of `__consumer_offsets`. It passes events to the groups, collects their records into batches,
 //! and holds their responses until those batches are committed.
 //!
-//! - A response waits for the records of its own event, and for all earlier records about its group's members. So no member acts on a
-//!   generation that a failover could undo, and no acknowledged commit can be lost (invariant C2).
-//! - Batches are appended in the order of their ids. If the log definitely rejects a batch, the memory no longer matches the log, so
-//!   the runtime discards the shard and reloads it. A batch with an unknown outcome needs no rollback: either it is in this leader's
-//!   log, or this broker is no longer the leader.
-//! - The records of all events between two flushes share a batch (group commit).
+//! - A group's response waits for the records of its own event, and for all earlier records about the group's members. So no member acts
+//!   on a generation that a failover could undo, and no acknowledged commit can be lost (invariant C2).
+//! - Batches are appended in the order of their ids. If the log definitely rejects a non-transactional batch, the memory no longer
+//!   matches the log, so the runtime discards the shard and reloads it. A batch with an unknown outcome needs no rollback: either it is
+//!   in this leader's log, or this broker is no longer the leader.
+//! - The records of all events between two flushes share a batch, up to a size limit (group commit).
 //! - Each transactional offset commit and each marker has its own batch, because the log checks whether the producer is fenced. Nothing
 //!   depends on such a batch before it is committed, so its rejection fails only its own request.
 //! - The background scan of all groups runs in short steps, called slices. A tick runs the next slice only after the previous slice's
 //!   records are committed, so the scan does not fill the log's queue or the memory.
-//! - Groups in a read-only cluster have no members. Members could not commit offsets, and would keep a mirror from storing offsets.
+//! - In a read-only cluster, all members are removed. They could not commit offsets, and would keep a mirror from storing offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,8 +46,8 @@ pub enum Action {
     Note(GroupId, String),
 }
 
-/// The record count at which a batch is closed. A batch can exceed this limit and `BATCH_BYTES_MAX`, because the records that one event
-/// writes for a group are never split.
+/// The record count at which a batch is closed. A batch can exceed this limit and `BATCH_BYTES_MAX`, because the records of one
+/// `Effects` value are never split.
 const BATCH_RECORDS_MAX: usize = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
@@ -400,8 +400,8 @@ impl Shard {
         self.uncommitted.wait(id, until, (ask, held));
     }
 
-    /// The id of the batch with the newest records. If no records are waiting for a flush, this is the last uncommitted batch, if any.
-    /// Otherwise it is the id that the next flush will use.
+    /// The id of the batch with the newest uncommitted records, which may be the open batch. If there are no such records, this is the
+    /// id of the next batch.
     fn last_batch(&self) -> BatchId {
         let last = self
             .uncommitted

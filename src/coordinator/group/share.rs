@@ -41,7 +41,7 @@ pub(super) struct ShareGroup {
     subscribed: Counts<Arc<str>>,
     /// The target assignment. It is used only if the group divides its partitions among the members.
     division: Division,
-    /// Whether topics were created, deleted or expanded since the last heartbeat.
+    /// Whether the next heartbeat must look for newly created topics. Set initially and after a change of the cluster metadata.
     are_topics_stale: bool,
     sessions: Deadlines<MemberId>,
     /// The estimated memory use of the members' subscriptions and assignments. `replay` updates this total for each member record.
@@ -182,7 +182,7 @@ impl ShareGroup {
         heap::MEMBER * self.members.len() + self.member_bytes
     }
 
-    /// Returns the number of partitions for which the group stores delivery progress, and the estimated memory use of that progress.
+    /// Returns the number of partitions for which the group has stored state, and the estimated memory use of that state.
     pub(super) fn progress_count_and_heap_bytes(&self) -> (usize, usize) {
         let count = self.partitions.len();
         let entry_bytes = heap::OFFSET + size_of::<LoggedState>();

@@ -28,7 +28,7 @@ struct GroupAccount {
 #[derive(Debug)]
 struct MembersAccount {
     hold: Hold,
-    /// The client that is charged for the members' memory. `None` until a client uses the group.
+    /// The client that is charged for the members' memory. `None` until `charge_if_unowned` sets it.
     holder: Option<Holder>,
 }
 

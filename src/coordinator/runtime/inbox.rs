@@ -51,7 +51,7 @@ pub(super) struct Appended {
     pub(super) end: Result<Offset, RequestError>,
 }
 
-/// A metadata update, with the topics that were deleted since the previous update.
+/// A metadata update. `deleted` has the names of newly deleted topics, and the placeholder names of newly restored or purged topics.
 #[derive(Debug)]
 pub(super) struct MetadataUpdate<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
@@ -68,11 +68,11 @@ pub(super) struct Inputs<M: Machine> {
     pub(super) asked: VecDeque<QueuedRequest<M>>,
     pub(super) appended: Vec<Appended>,
     pub(super) done: Vec<Job<M>>,
-    /// The partitions that the thread must look at again, because the local replica's state has changed or the log is not fully loaded.
+    /// The partitions that the thread must look at again, for example because the local replica has changed or a load is unfinished.
     pub(super) changed: BTreeSet<PartitionIndex>,
     pub(super) news: Option<MetadataUpdate<M>>,
     pub(super) is_stopping: bool,
-    /// The number of requests that the thread has taken but not handled yet. They count towards `QUEUED_REQUESTS_MAX`.
+    /// The number of requests that the thread still had to handle when it last called `take`. They count towards `QUEUED_REQUESTS_MAX`.
     taken_count: usize,
 }
 

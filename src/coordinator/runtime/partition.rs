@@ -39,8 +39,8 @@ const LOAD_RETRY_DELAY: Duration = Duration::from_secs(10);
 const APPEND_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The timeout of an append. It is never reached in practice, because an open log accepts a batch immediately.
 const APPEND_TIMEOUT: Duration = Duration::from_mins(1);
-/// The log end offset from which a shard (one partition's coordinator state) counts as large. A large shard is dropped on a separate
-/// thread, so that freeing its memory does not stall the coordinator's thread.
+/// A shard (one partition's coordinator state) counts as large if its log end offset is at least this. A large shard is dropped on a
+/// separate thread, so that freeing its memory does not stall the coordinator's thread.
 const LARGE_SHARD_RECORDS_MIN: u64 = 2000;
 /// When the map of unanswered requests (`Serving::asked`) is empty, it is shrunk to this capacity.
 const REQUEST_TABLE_CAPACITY: usize = 256;
@@ -70,7 +70,7 @@ enum State<M: Machine> {
     Unloaded,
     /// The replica has been asked to open its log. Contains the time at which to repeat that request.
     Opening(MonoMillis),
-    /// The log is being replayed up to the end offset that it had when the load began.
+    /// The log is being replayed: up to its end when the load began, or up to the high watermark if `M::FOLLOWS_LOG` is set.
     Loading(LeaderEpoch, Arc<LogView>, Box<M>),
     /// The log has been replayed. The shard starts serving once the high watermark reaches this offset.
     AwaitingCommit(LeaderEpoch, Offset, Box<M>),
@@ -89,7 +89,7 @@ struct Serving<M: Machine> {
     life: Arc<()>,
     asked: HashMap<AskId, ReplyTo<M>>,
     next_ask: u64,
-    /// The batches that are not in the log yet, in order. The first may already have been submitted to the replica.
+    /// The batches whose append is not confirmed yet, in order. The first may already have been submitted to the replica.
     unappended_batches: VecDeque<Encoded>,
     sending: AppendState,
 }
@@ -376,7 +376,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Replays the next chunk of the log if necessary, and returns whether the shard has caught up.
+    /// Replays the next chunk of the log if necessary. Returns `false` if more remains to be replayed, or if this replay fails.
     fn replay_next_chunk(&mut self, now: MonoMillis, led: &Led) -> bool {
         let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
         let read = match &mut self.state {

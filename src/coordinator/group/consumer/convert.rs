@@ -1,7 +1,7 @@
 //! Upgrades a classic group to a consumer group, and downgrades it again, while its members keep consuming.
 //!
-//! - Invariant C1: members keep their partitions, including those that a cooperative member has not revoked yet. If two members claim a
-//!   partition, the first member gets it.
+//! - Invariant C1: members keep their partitions, including those that a cooperative member has not revoked yet. A partition that two
+//!   members claim goes to only one of them.
 //! - The old group's tombstones and the new group's records are written in the same batch.
 //! - A downgrade uses the group epoch as the generation, so neither epochs nor generations decrease.
 
@@ -26,7 +26,7 @@ use crate::group::record::{
 use crate::group::request::{ConsumerHeartbeat, Partitions};
 
 /// Checks that a classic group can be upgraded, and that the sender of `heartbeat` can then join it. Both are checked in advance, so
-/// that a rejected heartbeat changes nothing. A group without members can always be upgraded.
+/// that a rejected heartbeat changes nothing. For a group without members, only the heartbeat is checked.
 ///
 /// # Errors
 /// - [`GroupError::NotUpgradable`] if the settings or the members prevent an upgrade.

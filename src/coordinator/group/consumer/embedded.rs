@@ -31,7 +31,7 @@ pub(super) struct Subscription {
 #[derive(Debug, Default)]
 pub(super) struct Assigned {
     pub(super) partitions: Partitions,
-    /// Whether the assignment contains user data, which only custom assignors send.
+    /// Whether the assignment contains user data, which is taken as a sign of a custom assignor.
     pub(super) has_user_data: bool,
 }
 

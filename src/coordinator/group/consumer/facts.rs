@@ -66,7 +66,7 @@ impl Facts {
         self.stable_counts.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Whether every member has reached its target assignment. This runs for each heartbeat, so it must not iterate over the members.
+    /// Whether every member is stable at the target's epoch. This runs for each heartbeat, so it must not iterate over the members.
     pub(super) fn are_all_reconciled(&self) -> bool {
         self.stable_member_count(self.target_epoch()) == self.members().len()
     }
@@ -145,7 +145,7 @@ impl Facts {
         self.epoch.map_or(0, |value| value.epoch)
     }
 
-    /// The hash of the subscribed topics' metadata at the start of the current group epoch.
+    /// The hash of the subscribed topics' metadata that is stored with the group epoch, or 0 if no epoch is stored.
     pub(super) fn metadata_hash(&self) -> i64 {
         self.epoch.map_or(0, |value| value.metadata_hash)
     }

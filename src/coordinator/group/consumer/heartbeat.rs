@@ -1,7 +1,7 @@
 //! Handles `ConsumerGroupHeartbeat`, in which a member reports its subscription and its partitions, and receives its assignment.
 //!
 //! - A rejected heartbeat changes nothing, because all checks run before the first write.
-//! - The response contains the assignment only if it has changed or the member may have missed it.
+//! - The response contains the assignment only if it has changed or the member may not know it.
 
 use std::sync::Arc;
 

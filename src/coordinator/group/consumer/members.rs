@@ -78,7 +78,7 @@ pub(super) struct Members {
     assignors: Counts<Arc<str>>,
     /// The number of members that use the classic protocol.
     classic_count: usize,
-    /// The size that the classic members' subscriptions would have in the record of a classic group.
+    /// The sum of the sizes of each classic member's largest protocol. It estimates the size of the group's record after a downgrade.
     classic_bytes: usize,
     classic_votes: Votes,
     heap_bytes: usize,

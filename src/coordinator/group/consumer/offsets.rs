@@ -1,8 +1,8 @@
 //! Decides which clients may commit and fetch a consumer group's offsets.
 //!
 //! - Invariant C4: a fenced member cannot commit.
-//! - A member may commit with an older epoch for the partitions that it has owned continuously since that epoch (KIP-1251). This is
-//!   safe because no other member has owned them in the meantime.
+//! - A member of the consumer protocol may commit with an older epoch for the partitions that it has owned ever since that epoch
+//!   (KIP-1251). This is safe because no other member has owned them in the meantime.
 
 use std::collections::BTreeMap;
 

@@ -107,7 +107,7 @@ impl ConsumerGroup {
 }
 
 /// Checks that the heartbeat has epoch 0 (a join) or the member's current epoch. The previous epoch is accepted too, if all
-/// partitions that the heartbeat reports as owned are assigned to the member.
+/// partitions that the heartbeat reports as owned are assigned to the member. A member in an unknown state must report that it owns none.
 fn check_epoch(
     current: &ConsumerCurrentValue,
     heartbeat: &ConsumerHeartbeat,

@@ -21,7 +21,7 @@ const UNRELEASED_PARTITIONS: i8 = 2;
 /// The state of a member's reconciliation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MemberState {
-    /// The member has been assigned its whole target, although it may not have confirmed that yet.
+    /// The member has no partitions to revoke and waits for none. Its epoch may still be behind that of the latest target.
     Stable,
     /// The member must revoke partitions before it can advance.
     UnrevokedPartitions,
@@ -93,7 +93,7 @@ where
     advance_to_target_epoch(current, &kept, goal)
 }
 
-/// Advances the member to the target's epoch, and assigns it all partitions of its target that no other member owns.
+/// Advances the member to the target's epoch. It gets the partitions of its target that it subscribes to and no other member owns.
 fn advance_to_target_epoch<F>(
     current: &ConsumerCurrentValue,
     kept: &Partitions,

@@ -1,6 +1,6 @@
 //! Resolves a consumer group's subscription patterns to topics, and starts a new group epoch when the subscribed topics change.
 //!
-//! - A new pattern is resolved immediately, so that its member gets partitions in its first response.
+//! - A new pattern is normally resolved immediately, so that its member need not wait for a refresh.
 //! - A *refresh* resolves all patterns again when topics have changed or the results are old, but at most every ten seconds.
 //! - As in Kafka, a pattern matches only the topics that the sender of the current heartbeat is authorized to see. The join of a
 //!   classic member resolves no patterns.
@@ -36,7 +36,7 @@ const PATTERNS_PER_HEARTBEAT: usize = 4;
 /// a refresh is due after the group is loaded from the log.
 #[derive(Clone, Debug)]
 pub(super) struct PatternRefresh {
-    /// Whether topics have changed since the last refresh, or a new pattern is waiting to be resolved.
+    /// Whether a refresh is needed: none has run yet, topics have changed, or a new pattern is waiting to be resolved.
     pub(super) is_due: bool,
     /// When the last refresh started. Before the first refresh, this is when the first new pattern was resolved.
     last_started_at: Option<MonoMillis>,

@@ -1,6 +1,6 @@
 //! Computes the target assignment, which gives each member the partitions that it should eventually own.
 //!
-//! - After the group epoch has risen, the next heartbeat computes the target, with the assignor that most members ask for.
+//! - After the group epoch has risen, a heartbeat or a classic join computes the target, with the assignor that most members ask for.
 //! - Two computations are at least one assignment interval apart. Unless the operator has set that interval, it depends on the group's
 //!   size.
 //! - A member's target is written only if it has changed.

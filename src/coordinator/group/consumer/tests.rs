@@ -120,7 +120,7 @@ impl World {
         [(self.topic(topic), indexes.collect())].into()
     }
 
-    /// Calls `act` on the group, then appends the records that the group wrote to the log and replays them on `replica`.
+    /// Calls `act` on the group, and replays the records that it wrote on `replica`. All but classic group records are added to `log`.
     fn run_event<T>(
         &mut self,
         act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T,

@@ -18,7 +18,7 @@ pub(crate) struct Footprint {
     pub(crate) member_count: usize,
     /// The members' memory use. Includes the clients that have received a member id but have not joined with it yet.
     pub(crate) member_bytes: usize,
-    /// The number of committed offsets, or of partitions in which a share group has progress.
+    /// The number of committed offsets, or of partitions for which a share group has stored state.
     pub(crate) offset_count: usize,
     /// The time of the last commit or the last change of the members, whichever is later.
     pub(crate) active_at: Option<WallMillis>,
@@ -67,7 +67,7 @@ impl Groups {
         };
         let has_had_members = member_count > 0 || epoch > 0;
         let table_bytes = heap::MEMBER_TABLES * usize::from(has_had_members);
-        // Ignore `members_changed_at` if the group never had members, because it then only says when this coordinator loaded the group.
+        // Ignore `members_changed_at` if the group never had members, because it may then be just the time when the group was loaded.
         let changed_at = group.members_changed_at.filter(|_| has_had_members);
         Some(Footprint {
             bytes: heap::GROUP + id.as_str().len() + table_bytes + offset_bytes,

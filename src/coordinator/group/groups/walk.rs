@@ -23,7 +23,7 @@ use crate::group::offsets::{Entry, Written};
 use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
-/// The number of offsets that one slice (one step of the background scan) visits. A group without offsets counts as one offset.
+/// The work budget of one slice (one step of the background scan), in offsets visited. A group without offsets counts as one offset.
 const OFFSETS_PER_SLICE: usize = 256;
 /// The number of offsets that the background scan visits right after a load or a metadata change. This is less than `OFFSETS_PER_SLICE`
 /// because all of the coordinator's partitions then scan at the same moment.
@@ -39,7 +39,7 @@ pub(super) struct Walk {
     /// Whether another pass over the groups is needed. A running pass is not restarted, because frequent restarts could keep the last
     /// groups from ever being visited.
     pub(super) is_wanted: bool,
-    /// The names of deleted topics that the metadata no longer record, and whose offsets must still be removed.
+    /// The names of deleted topics whose deletion the metadata does not record, and whose offsets must still be removed.
     pub(super) dropped: BTreeSet<Arc<str>>,
     pass: Option<Pass>,
     report: Report,
@@ -48,7 +48,7 @@ pub(super) struct Walk {
 #[derive(Clone, Debug)]
 struct Pass {
     expires_offsets: bool,
-    /// A copy of `Walk::dropped` from the start of the pass. When the pass ends, no offsets of those deleted topics remain.
+    /// A copy of `Walk::dropped` from the start of the pass. These names are removed from `Walk::dropped` when the pass ends.
     dropped: BTreeSet<Arc<str>>,
     /// The last group that the pass has finished.
     done: Option<GroupId>,
@@ -138,7 +138,7 @@ impl Groups {
         self.run_slice(cx, OFFSETS_PER_SLICE)
     }
 
-    /// Like `sweep`, but with a smaller work budget, `OFFSETS_PER_SHORT_SLICE`. A partition with few offsets is still scanned completely.
+    /// Like `sweep`, but with a smaller work budget, `OFFSETS_PER_SHORT_SLICE`.
     pub(in crate::group) fn sweep_briefly(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.run_slice(cx, OFFSETS_PER_SHORT_SLICE)
     }
@@ -432,7 +432,7 @@ impl Group {
     }
 }
 
-/// The group and the keys of the offsets that a request stores or deletes.
+/// The group and the offset keys of a request to commit, delete or restore individual offsets.
 fn offset_keys_written_by<'a>(
     cx: &Cx<'_>,
     request: &'a Request,

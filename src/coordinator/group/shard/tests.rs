@@ -31,7 +31,7 @@ struct World {
     settings: GroupConfig,
     image: MetadataImage,
     actions: Vec<Action>,
-    /// The batches that the shard has asked to append and that are not in `log` yet, in order.
+    /// The non-transactional batches that the shard has asked to append and that are not in `log` yet, in order.
     wanted: Vec<(BatchId, Vec<Record>)>,
     /// The ids of transactional batches and markers, which `log` cannot represent.
     transactional_batches: Vec<BatchId>,
@@ -105,7 +105,7 @@ impl World {
         self.with_shard(|shard, _, actions| shard.flush(actions));
     }
 
-    /// Appends all batches that the shard has requested, without committing them.
+    /// Flushes the shard and appends its non-transactional batches, without committing them.
     fn append(&mut self) {
         self.flush();
         for (id, records) in std::mem::take(&mut self.wanted) {
@@ -125,7 +125,7 @@ impl World {
         self.handle_event(Event::Committed(end));
     }
 
-    /// Appends and commits the shard's batches and sends it ticks, until no deadline is due. Does not advance the clock.
+    /// Appends and commits the shard's non-transactional batches and sends it ticks, until no deadline is due. The clock stands still.
     fn run_until_idle(&mut self) {
         loop {
             self.append();

@@ -1,5 +1,5 @@
 //! The `simple` assignor for share groups. In each topic, every partition gets a member and every subscriber gets a partition, as
-//! evenly as possible. Members keep their partitions as far as the balance allows.
+//! evenly as possible. It tries to let members keep their partitions.
 
 use std::collections::BTreeSet;
 

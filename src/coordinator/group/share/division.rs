@@ -22,11 +22,11 @@ use crate::group::request::Partitions;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Division {
     target: BTreeMap<MemberId, Partitions>,
-    /// False if a new reassignment pass is needed: no pass has run yet, or members or topics have changed since the last pass began.
+    /// False if a new reassignment pass is needed: no pass has run yet, or members or topics may have changed after the last one began.
     is_current: bool,
     /// The topics that the running reassignment pass has not assigned yet.
     remaining_topics: Vec<Arc<str>>,
-    /// The minimum number of topics that one heartbeat assigns.
+    /// One heartbeat assigns at least this many topics, or all that remain.
     topics_per_heartbeat_min: usize,
     next_pass_at: MonoMillis,
 }

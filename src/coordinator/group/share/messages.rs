@@ -86,7 +86,7 @@ pub enum ShareFact {
 pub struct ShareGroupValue {
     pub epoch: i32,
     /// The topics in which the group may have progress. The value is the topic's partition count when the group first used the topic,
-    /// or 0 if the topic was created after a member subscribed. Partitions beyond this count are consumed from their first record.
+    /// or 0 if the topic was created after a member subscribed. By default, partitions added later are consumed from their first record.
     pub topics: BTreeMap<TopicId, i32>,
 }
 

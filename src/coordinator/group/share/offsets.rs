@@ -198,7 +198,7 @@ impl ShareGroup {
         None
     }
 
-    /// Deletes the group's progress in the topics for which `should_delete` is true, and returns those topics.
+    /// Removes the group's topics for which `should_delete` is true, with their progress. Returns the removed topics.
     pub(in crate::group) fn delete_progress(
         &mut self,
         should_delete: &dyn Fn(TopicId) -> bool,

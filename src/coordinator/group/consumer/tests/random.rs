@@ -10,7 +10,7 @@ use super::*;
 enum OwnershipReport {
     /// The member has applied its latest assignment, and reports it.
     Done,
-    /// The member is still applying its assignment, and omits its partitions.
+    /// The member is still applying its assignment, and omits its partitions. In a heartbeat with all fields, this acts like `Lagging`.
     Silent,
     /// The member has not started to apply its assignment, and reports its old partitions.
     Lagging,
@@ -85,7 +85,7 @@ struct SimulatedConsumer {
     epoch: i32,
     subscription_index: usize,
     has_new_subscription: bool,
-    /// The member's latest assignment, without the partitions that it has since reported as not owned.
+    /// The member's latest assignment, minus the partitions that it later reported as not owned.
     told: Partitions,
     /// The partitions that the member is still consuming.
     owned: Partitions,

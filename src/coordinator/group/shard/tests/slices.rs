@@ -191,7 +191,7 @@ fn apply_step(world: &mut World, step: Step) {
 }
 
 /// Invariant C2: fetches return the right offsets while a background pass moves a deleted or restored topic's offsets to new keys.
-/// After each step, the test either finishes the pass or leaves the pass partway through group "a". The test tries every combination.
+/// After each step, the test either runs the pass to its end or goes straight to the next step. It tries every combination.
 #[test]
 fn fetches_are_correct_while_a_deleted_topics_offsets_are_being_moved() {
     use Step::{
