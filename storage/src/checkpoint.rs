@@ -35,7 +35,7 @@ pub enum CheckpointError {
     /// The last line has no newline. The file may have been cut off in the middle of a number, so that number cannot be trusted.
     #[error("checkpoint ends within a line")]
     Unterminated,
-    /// The first line is missing or is not `0`, the only supported format version.
+    /// The first line is missing or does not hold the supported format version.
     #[error("checkpoint has no version line of {VERSION}")]
     Version,
     /// The second line, which holds the number of entries, is missing or is not a number.

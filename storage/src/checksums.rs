@@ -25,7 +25,7 @@ use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 pub(crate) const FILE: &str = "checksums";
 /// The size limit of a `checksums` file. It leaves room for the entries of a million segments, and for as many outdated lines.
 const FILE_BYTES_MAX: u64 = 512 << 20;
-/// A `checksums` file with at most this many entries fits in one disk block, so an append is no cheaper than a rewrite.
+/// A `checksums` file with at most this many entries takes about one disk block, so an append is no cheaper than a rewrite.
 const SMALL_FILE_ENTRIES_MAX: usize = 64;
 
 /// The CRCs in one directory's `checksums` file, which is read on first use. Callers must not write from two threads at the same time.

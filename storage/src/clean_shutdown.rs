@@ -22,7 +22,7 @@ pub fn encode(broker_epoch: i64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanStop {
     pub(crate) broker_epoch: Option<i64>,
-    /// The size at shutdown of the partition journal, the file that records each partition's state. Earlier releases do not write the size.
+    /// The size of the partition journal at shutdown. Earlier releases do not write it.
     pub(crate) journal_bytes: Option<u64>,
 }
 

@@ -6,8 +6,8 @@
 //!
 //! - Only sealed segments are cleaned, and only below the high watermark, the last stable offset and the recovery point in the journal. No
 //!   later truncation, transaction abort or recovery scan is expected to reach those segments.
-//! - Offsets, epochs, sequences and the order of records never change. A copy has the same end offset as the last segment that it replaces.
-//!   A gap between two segments therefore indicates lost records, even in a compacted log.
+//! - Offsets, epochs, sequences and the order of records never change. A copy has the same end offset as the last segment that it replaces,
+//!   so compaction creates no gap between segments.
 //! - Every leader epoch keeps its first batch, even if that batch becomes empty, so the epoch's start can be rebuilt from the batches.
 //! - Readers can always read the latest value of each key, because they see a copy replace the original segments atomically. On disk the
 //!   replacement takes several steps. A crash after any step leaves either the originals or the copy (see `swap`).

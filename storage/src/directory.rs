@@ -216,7 +216,7 @@ impl Directory {
         self.health.failure().cloned()
     }
 
-    /// Whether the directory has at least `crowded_from` logs. Such a directory skips the index and snapshot files of small logs.
+    /// Whether the directory has at least `crowded_from` logs. Such a directory may skip the index and snapshot files of small logs.
     pub(crate) fn is_crowded(&self) -> bool {
         self.journal.len() >= self.crowded_from
     }
@@ -229,7 +229,7 @@ impl Directory {
         self.is_full.load(Ordering::Acquire)
     }
 
-    /// Marks the disk as full after a write failed for lack of space, and starts polling for free space.
+    /// Marks the disk as full, and starts polling for free space.
     pub(crate) fn mark_full(&self) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             tracing::error!(path = %self.path.display(), "disk full: appends are refused until you \

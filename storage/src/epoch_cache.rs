@@ -9,12 +9,12 @@
 
 use crate::ids::{LeaderEpoch, Offset};
 
-/// One leader epoch and its start offset, which is the log end offset at the time when the epoch began.
+/// One leader epoch and the offset at which it starts in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
     /// The leader's epoch.
     pub epoch: LeaderEpoch,
-    /// The first offset of the epoch.
+    /// The first offset of the epoch. `truncate_from_start` may raise it to the log start offset.
     pub start: Offset,
 }
 
@@ -23,7 +23,7 @@ pub struct EpochEntry {
 pub struct EpochEnd {
     /// The log's highest epoch that is not above the requested epoch. If all of the log's epochs are higher, this is the requested epoch.
     pub epoch: LeaderEpoch,
-    /// The offset after the last record of `epoch`.
+    /// The start offset of the next higher epoch, or the log end offset if `epoch` is the latest.
     pub end: Offset,
 }
 
@@ -50,8 +50,8 @@ impl EpochCache {
         cache
     }
 
-    /// Records that `epoch` begins at `start`, and removes conflicting entries. Returns true if the cache changed. The caller must then
-    /// rewrite the `leader-epoch-checkpoint` file.
+    /// Records that `epoch` begins at `start`, and removes conflicting entries. Does nothing if `epoch` is already the latest epoch and
+    /// begins at or below `start`. Returns true if the cache changed, which makes the `leader-epoch-checkpoint` file out of date.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if self
             .entries
@@ -60,7 +60,7 @@ impl EpochCache {
         {
             return false;
         }
-        // Remove each entry whose epoch is at least `epoch` or whose start is at least `start`. Such an entry has no records in the log.
+        // Remove conflicting entries, so that epochs and start offsets stay strictly increasing.
         while self
             .entries
             .last()

@@ -113,7 +113,7 @@ pub trait Fs: Debug + Send + Sync {
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
     /// Creates `dir` and its missing parents, and makes each directory durable before creating the next. If `dir` already exists, its
-    /// parent is synced anyway, because a killed process may have created `dir` without that sync.
+    /// parent is still synced if permissions allow, because a killed process may have created `dir` without that sync.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Renames a file or a directory. If a file named `to` exists, that file is replaced atomically.

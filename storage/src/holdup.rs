@@ -59,10 +59,10 @@ pub enum Holdup {
     },
 }
 
-/// A segment with a timestamp in the future.
+/// A segment whose timestamp may be in the future. `is_far_ahead` tells whether the timestamp causes a notable delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Postdated {
-    /// The segment's highest timestamp.
+    /// The segment's highest timestamp, or its file's modification time if no record has a timestamp.
     pub timestamp: WallMillis,
     /// The offset after the segment's last record.
     pub end: Offset,

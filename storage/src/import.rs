@@ -67,9 +67,9 @@ pub struct ImportedLog {
     pub state: Option<LogState>,
     /// The offset after the last record.
     pub log_end: Offset,
-    /// The total size in bytes of the segments that are hard-linked to Kafka's files.
+    /// The total size in bytes of the segments that are hard-linked to Kafka's files, or would be if the log is only checked.
     pub linked_bytes: u64,
-    /// The total size in bytes of the segments that are copied from Kafka's files.
+    /// The total size in bytes of the segments that are copied from Kafka's files, or would be if the log is only checked.
     pub copied_bytes: u64,
     /// The number of bytes left out because a crash had interrupted a write. It counts from the incomplete batch to the end of the log.
     pub torn_bytes: u64,

@@ -3,9 +3,9 @@
 //! - Invariant S8: an index is only a cache. Requests return the same results if an index is lost, rebuilt or rejected. A lookup may return
 //!   a position before the wanted batch, but never after that batch.
 //! - In the offset index, offsets and positions strictly increase. In the time index, timestamps strictly increase and offsets never
-//!   decrease. An append that violates this order is rejected, and a file that violates it is corrupt.
+//!   decrease. An entry that violates this order is not appended, and a file that violates it is corrupt.
 //! - The active segment's indexes are in memory. One writer appends entries, and readers use snapshots. A sealed segment's indexes are read
-//!   from the index files.
+//!   from the index files, once those are written.
 //!
 //! The layout is in docs/formats/indexes.md.
 

@@ -73,7 +73,7 @@ pub struct LogState {
     pub active_base: Offset,
     /// The size in bytes that the active segment had when the log ended at `log_end`.
     pub active_size: u64,
-    /// Whether the log may have unsynced writes.
+    /// Whether the log needs a recovery scan after a crash, for example because it may have unsynced writes.
     pub is_dirty: bool,
 }
 
@@ -135,7 +135,7 @@ struct JournalState {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The rewritten file that will replace `file`. Until its rename is durable, every new record is written to both files.
+    /// The rewritten file that will replace `file`. While it is set, every new record is written to both files.
     successor: Option<RewrittenFile>,
     /// Buffers the records that are appended while the journal is being rewritten. The rewrite then adds them to the new file.
     records_during_rewrite: Option<Vec<u8>>,
@@ -144,7 +144,7 @@ struct JournalState {
     live_bytes: u64,
     appended: u64,
     synced: u64,
-    /// The sequence number of the last record that removed a log. `sync_removals` uses it to decide whether a sync is needed.
+    /// The sequence number of the last record that may have removed a log. Records from before startup all count as number 1.
     last_removal: u64,
 }
 
@@ -344,7 +344,7 @@ impl Journal {
     /// Appends a record with the state of a log, without syncing it. Returns the record's number, for use with [`Journal::is_synced`].
     ///
     /// # Errors
-    /// The write failed. The recorded state is then unchanged.
+    /// The record cannot be encoded or written. [`Journal::state`] then still returns the old state.
     pub fn put(&self, key: LogKey, state: LogState) -> io::Result<u64> {
         self.append(Entry::Put(key, state))
     }

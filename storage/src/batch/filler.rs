@@ -9,7 +9,7 @@ use super::header::{Attributes, BatchHeader, HEADER_SIZE};
 use super::view::{BatchView, crc_of};
 use crate::ids::{LeaderEpoch, Offset};
 
-/// The most offsets that one batch, or one segment, can cover.
+/// The most offsets that one filler or placeholder can cover.
 pub(crate) const OFFSET_SPAN_MAX: u64 = i32::MAX as u64;
 
 /// Encodes a filler, which is a valid batch that covers `offsets` but has no records. The range must not be empty or longer than
@@ -68,7 +68,7 @@ fn encode_empty_batch(
     bytes(&header)
 }
 
-/// Whether the batch has no records and no producer, so that it carries nothing but its offsets.
+/// Whether the batch has no records and no producer. The CRC is not checked, so this is also true for a placeholder.
 pub(crate) fn is_filler(header: &BatchHeader) -> bool {
     header.record_count == 0 && header.producer_id().is_none()
 }

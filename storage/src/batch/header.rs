@@ -244,7 +244,7 @@ impl BatchHeader {
         rest.is_empty().then_some(out)
     }
 
-    /// The first offset that the batch covers. Producers send 0, and the leader assigns the real offset on append.
+    /// The first offset that the batch covers. Producers normally send 0, and the leader assigns the real offset on append.
     pub const fn base_offset(&self) -> Offset {
         self.base_offset
     }

@@ -64,7 +64,7 @@ pub enum RecordError {
     Trailing {
         /// The record count in the batch header.
         count: u32,
-        /// The number of bytes after the last record.
+        /// The number of bytes found after the last record. A streaming scan counts only those that it has already decompressed.
         bytes: usize,
     },
     /// The record count in the batch header is negative.

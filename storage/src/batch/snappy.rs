@@ -3,8 +3,8 @@
 //! - A stream is a 16-byte header followed by chunks. A chunk is a big-endian length and a raw snappy block, into which the writer
 //!   compresses at most 32 KiB. Where two streams are concatenated, the header appears again between two chunks.
 //! - Input that does not start with the header is read as one raw snappy block. This is the format that librdkafka sends.
-//! - A block that does not fit the caller's buffer is decompressed incrementally. Encoders reset their state every 64 KiB, so a
-//!   back-reference reaches at most 64 KiB back. The decoder keeps 1 MiB of earlier output anyway.
+//! - A block that does not fit the caller's buffer is decompressed incrementally. The decoder then keeps 1 MiB of earlier output for
+//!   back-references. The usual encoders refer at most 64 KiB back.
 
 use std::io::{self, Read, Write};
 
@@ -193,7 +193,7 @@ impl<'a> IncrementalDecoder<'a> {
         Ok(count)
     }
 
-    /// Decompresses up to `WINDOW_SIZE` more bytes. All earlier output must have been read. Returns `None` if the block is invalid.
+    /// Decompresses up to `WINDOW_SIZE` more bytes. All earlier output must have been read. Returns `None` if the block cannot be decoded.
     fn decompress_more(&mut self) -> Option<()> {
         let old = self.recent.len().saturating_sub(WINDOW_SIZE);
         self.recent.drain(..old);
@@ -280,7 +280,6 @@ mod tests {
         assert_eq!(decompress(&block).unwrap(), b"no framing");
     }
 
-    /// A block that declares an impossibly large size is rejected before any memory is allocated for it.
     #[test]
     fn a_block_that_declares_an_impossible_size_is_refused() {
         let mut lie = vec![0xff, 0xff, 0xff, 0xff, 0x07];

@@ -330,7 +330,7 @@ proptest! {
     }
 }
 
-/// Asserts that `walk` and the full record decoder find the same records, and that they either both fail or both succeed.
+/// Asserts that `walk` and the full decoder find the same records, and both fail or both succeed. Skips a batch that does not decompress.
 fn assert_walk_matches_decoder(batch: &BatchView<'_>) {
     let Ok(codec) = batch.header().attributes().compression() else {
         return;
@@ -387,7 +387,7 @@ fn walk_handles_records_larger_than_the_buffer() {
     }
 }
 
-/// Calls every accessor and decoder that a malformed batch might cause to panic.
+/// Runs the offset and sequence accessors, the order check and both record decoders on each batch, to show that they do not panic.
 fn run_all_decoders(buffer: &[u8]) {
     for batch in Batches::new(buffer).flatten() {
         let header = batch.header();

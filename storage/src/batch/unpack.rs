@@ -1,7 +1,7 @@
 //! Streaming decompression of a batch's records, so that the caller does not have to hold the whole output in memory.
 //!
-//! - Each decoder keeps only the output that later bytes may refer to. That is 32 KiB for gzip, and about one block for snappy and LZ4. For
-//!   zstd it is the frame's window size, at most 128 MiB.
+//! - Each decoder keeps a bounded amount of output: 32 KiB for gzip, up to 2 MiB for snappy, and about one block for LZ4. For zstd it is
+//!   the frame's window size, at most 128 MiB.
 //! - Each thread reuses its zstd context.
 
 use std::cell::RefCell;

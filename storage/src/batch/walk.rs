@@ -17,7 +17,6 @@ use super::view::BatchView;
 use crate::cursor::Cursor;
 use crate::time::WallMillis;
 
-/// The size of the decompression buffer.
 const DECOMPRESSION_BUFFER_SIZE: usize = 256 << 10;
 /// The maximum encoded size of a varint.
 const VARINT_SIZE_MAX: usize = 10;

@@ -25,7 +25,7 @@ use crate::journal::{LogKey, LogState};
 /// The size limit of the checkpoint file. It is enough for about a million logs with the longest topic names. A larger file is ignored.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// For each log of a data directory that has been compacted, the first offset that the cleaner has not processed yet.
+/// The first dirty offset of each compacted log in a data directory. The cleaner has processed everything below that offset.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedOffsets {
     known: Mutex<CachedOffsets>,

@@ -236,7 +236,7 @@ impl CleanerContext {
         let result = chosen.log.clean(&tools, &mut &*self);
         let took = self.clock.mono().since(since);
         match &result {
-            // Do not count or log a pass that copied nothing. Such a pass only looked for tombstones and transaction markers to remove.
+            // Do not count or log a pass that only scanned for tombstones and transaction markers, and found none.
             Ok(report) if report.segments_before == 0 => {}
             Ok(report) => {
                 self.counters.count_round(report.records_dropped, took);

@@ -42,13 +42,14 @@ impl CompactedLog {
         self.has_sealed_segments() && self.0.mailbox.deletes() != Deletes::Finished
     }
 
-    /// Allows compaction to remove expired tombstones and transaction markers below `offset`. Every other replica must have been compacted
-    /// up to that offset.
+    /// Allows compaction to remove expired tombstones and transaction markers below `offset`. To uphold invariant R10, pass an offset up to
+    /// which every other replica has been compacted.
     pub fn allow_deletes_below(&self, offset: Offset) {
         self.0.mailbox.set_deletable_end(offset);
     }
 
-    /// Whether the cleaner has given up on this log after a permanent error. This ends when the segment that caused the error is deleted.
+    /// Whether the cleaner has given up on this log after a permanent error. It tries again once the log is truncated or reopened, or the
+    /// segment that caused the error is deleted.
     pub fn is_uncleanable(&self) -> bool {
         let Some(uncleanable_offset) = self.0.mailbox.uncleanable_offset() else {
             return false;

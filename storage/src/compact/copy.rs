@@ -29,7 +29,7 @@ pub(super) struct RoundProgress {
     /// The leader epoch of the last batch that was read.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
-    /// The earliest time at which a later pass can remove a tombstone or transaction marker, judging by the batches read so far.
+    /// Among the batches read so far, the one that will first need another pass to remove a tombstone or transaction marker.
     pub(super) first_expiring: Option<ExpiringBatch>,
 }
 
@@ -263,7 +263,7 @@ impl SegmentCopy {
             file.set_modified(modified).map_err(CleanError::of_call)?;
         }
         file.sync().map_err(CleanError::of_sync)?;
-        // The batches were indexed in order, so closing the index cannot fail.
+        // An error is ignored, because the indexes are only a cache (invariant S8).
         let _ = self.index.close();
         Ok(Some(CleanedCopy {
             originals: group.originals.clone(),

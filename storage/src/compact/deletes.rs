@@ -77,7 +77,7 @@ impl Deletes {
 mod tests {
     use super::*;
 
-    /// Invariant R10: an expired tombstone triggers a cleaner pass only after every replica has been compacted beyond the tombstone.
+    /// Invariant R10: an expired tombstone triggers a cleaner pass only if it is below `deletable_end`, so that no replica still needs it.
     #[test]
     fn expired_tombstones_make_a_round_due_only_once_removable() {
         let at = WallMillis::from_millis;

@@ -25,12 +25,12 @@ pub enum CleanError {
     /// The process or the machine has run out of file descriptors or memory.
     #[error("out of file descriptors or memory")]
     OutOfResources,
-    /// A file system call failed. If the failure is permanent, the directory goes offline.
+    /// A file system call failed, which takes the directory offline.
     #[error("a file system call failed")]
     Io {
         /// The operating system's error.
         source: io::Error,
-        /// Whether the failed call was a sync. A failed sync is never retried, and takes the directory offline (invariant S7).
+        /// Whether the failed call was a sync.
         is_sync: bool,
     },
     /// A segment can't be read.
@@ -81,7 +81,7 @@ impl CleanError {
         }
     }
 
-    /// Whether the error is permanent, so that the cleaner should give up on the log. False for I/O errors, because a retry may succeed.
+    /// Whether another pass would fail in the same way, so that the cleaner should give up on the log. False for I/O errors.
     pub fn is_about_the_log(&self) -> bool {
         match self {
             Self::Aborted | Self::DiskFull | Self::OutOfResources | Self::Io { .. } => false,

@@ -1,7 +1,7 @@
 //! Decides which adjacent segments compaction merges into one segment. Each such run of segments is a *group*. Pure: it uses no I/O and no
 //! clock.
 //!
-//! - A group spans at most `i32::MAX` offsets, which is the most that one segment can cover.
+//! - A group of several segments spans at most `i32::MAX` offsets, so that its relative offsets fit an index entry.
 //! - The merged segment may be slightly larger than the originals if batches are recompressed. The segment size limit of a compacted log
 //!   leaves room for this growth.
 //! - A segment that exceeds the size limit on its own still forms a group.

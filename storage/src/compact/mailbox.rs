@@ -58,8 +58,8 @@ pub(crate) struct CleanerMailbox {
     /// `None` means that there is no such restriction.
     deletable_end: Mutex<Option<Offset>>,
     deletes: Mutex<Deletes>,
-    /// The log end offset at the last time when the log had gone without writes for a long time. Uncompacted segments below this offset
-    /// are due for compaction, regardless of the dirty ratio.
+    /// The log end offset when the log was last found to be idle. Uncompacted segments below this offset are due for compaction, regardless
+    /// of the dirty ratio.
     idle_end: Mutex<Offset>,
 }
 

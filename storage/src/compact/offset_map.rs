@@ -85,7 +85,7 @@ impl OffsetMap {
 
     /// Returns the index of the slot that holds `hash`, or of the empty slot where `hash` belongs. Returns `None` if there are no slots.
     ///
-    /// The search always reaches an empty slot, because the load factor is below 100 percent.
+    /// The table always has an empty slot, because the load factor is below 100 percent.
     fn find_slot(&self, hash: [u64; 2]) -> Option<usize> {
         let [high, low] = hash;
         let count = self.slots.len();

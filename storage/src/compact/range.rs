@@ -1,7 +1,7 @@
 //! Decides which part of a log may be compacted, and whether compacting it is worthwhile. Pure: it uses no I/O and no clock.
 //!
 //! - The *clean* part has already been compacted. The *dirty* part follows, and ends at the first segment that must not be compacted. Such
-//!   a segment is the active segment, is younger than `min.compaction.lag.ms`, or has records that are not yet committed and synced.
+//!   a segment is the active segment, is younger than `min.compaction.lag.ms`, or extends beyond `LogFacts::stable_end`.
 //! - The cleaner's checkpoint says where the dirty part begins. If the checkpoint is outside the log, the log start offset is used instead.
 
 use std::time::Duration;
@@ -31,8 +31,8 @@ pub(crate) struct LogFacts {
     pub(crate) checkpoint: Option<Offset>,
     /// The minimum of the high watermark, the last stable offset and the recovery point. Nothing at or above it may be cleaned.
     pub(crate) stable_end: Offset,
-    /// The log end offset at the last time when the log had gone without writes for a long time. Uncompacted segments below this offset
-    /// are due for compaction, regardless of the dirty ratio.
+    /// The log end offset when the log was last found to be idle. Uncompacted segments below this offset are due for compaction, regardless
+    /// of the dirty ratio.
     pub(crate) idle_end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) lag_min: Duration,
@@ -78,7 +78,7 @@ pub(crate) struct CleaningRange {
     /// The number of segments below `end`.
     pub(crate) segment_count: usize,
     pub(crate) dirtiness: Dirtiness,
-    /// The end offset of the last fully compacted segment. `clean_count` is the number of segments below this offset.
+    /// The base offset of the first segment that is not fully compacted. `clean_count` is the number of segments below this offset.
     pub(crate) clean_end: Offset,
     clean_count: usize,
     /// The first sealed segment that may not be cleaned yet, which begins at `end`. It is `None` if the range includes all sealed segments.

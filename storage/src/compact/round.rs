@@ -1,7 +1,7 @@
 //! Runs one compaction pass (a *round*) over one log, on a cleaner thread.
 //!
-//! - If a round fails, the segments that it has already replaced stay compacted, and the log remains valid. The first dirty offset does not
-//!   advance, so the next round starts where the failed round started.
+//! - If a round fails, the segments that it has already replaced stay compacted, and the log remains valid. The first dirty offset advances
+//!   only after the round has processed its last segment.
 //! - A round aborts as soon as it notices that the log was truncated, closed or removed.
 
 use std::sync::Arc;

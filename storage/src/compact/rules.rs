@@ -3,7 +3,7 @@
 //! - For each key, the record with the highest offset is kept.
 //! - A tombstone is kept until its *delete horizon*. The cleaner writes this expiry time into the batch when it first processes the
 //!   tombstone (KIP-534). A transaction marker gets a delete horizon once its transaction has no batches left.
-//! - Invariant R10: tombstones and markers are also kept until every replica has been compacted beyond them. A replica that missed a
+//! - Invariant R10: tombstones and markers are also kept while another replica may still need them. A replica that missed a
 //!   tombstone or a marker would keep deleted or aborted records.
 //! - Records without a key are removed. No record could ever supersede them, and a compacted topic does not accept them.
 //! - Records beyond the range that the offset map covers are kept, unless they were aborted. A cleaned segment therefore has no aborted
@@ -50,7 +50,7 @@ pub(crate) struct LastOfProducer {
     /// The last offset of the producer's data in the range being compacted. Later batches are ignored, because a truncation may
     /// remove them.
     pub(crate) data: Option<Offset>,
-    /// The producer epoch of the producer's last transaction marker. `None` if the producer has written data in that epoch.
+    /// The producer's current epoch, whose transaction markers are kept. `None` if the producer's state holds a data batch of that epoch.
     pub(crate) marker: Option<ProducerEpoch>,
 }
 
@@ -245,7 +245,7 @@ impl Rules<'_> {
         self.now.saturating_add(self.delete_retention)
     }
 
-    /// Whether this is the last batch of an active producer. If it were removed, the producer's next batch would look out of sequence.
+    /// Whether the batch holds an active producer's last sequence number or its epoch, which must survive compaction.
     fn is_last_batch_of_producer(&self, header: &BatchHeader) -> bool {
         let last = header.producer_id().and_then(|id| self.producers.get(&id));
         let is_control = header.attributes().is_control();

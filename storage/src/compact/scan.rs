@@ -19,7 +19,7 @@ use crate::view::LogView;
 #[derive(Debug)]
 pub(super) struct Prescan {
     pub(super) aborted: Vec<AbortedTxn>,
-    /// The number of uncompacted records in the range to clean. It is an upper bound on the number of keys that the offset map must hold.
+    /// The number of records in the range's data batches that are not fully compacted. The offset map needs at most this many keys.
     pub(super) dirty_records: u64,
     /// The offset at which compaction must stop: the end of the range to clean, or the start of an earlier transaction that is still open.
     pub(super) end: Offset,

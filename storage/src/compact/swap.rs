@@ -1,13 +1,12 @@
 //! Replaces the files of a group of segments with their compacted copy.
 //!
-//! What a crash leaves after each step, and what the next opening makes of it (`recovery::leftovers`):
+//! The steps, and how `recovery::leftovers` handles a crash after them:
 //!
-//! 1. The copy is written and synced as `.log.cleaned`: the originals are the log, the copy is removed.
-//! 2. It is renamed to `.log.swap`, and the directory synced: from here on the copy counts, and opening the log goes on
-//!    with what is left to do.
+//! 1. The copy is written and synced as `.log.cleaned`. After a crash, recovery keeps the originals and removes the copy.
+//! 2. The copy is renamed to `.log.swap`, and the directory is synced. After a crash from here on, recovery completes the swap.
 //! 3. The indexes of the first original are removed, all files of the others renamed to `.deleted`; the directory is synced.
 //! 4. The copy takes the name of the first original's log file; the directory is synced.
-//! 5. Its indexes are written. Without them they are made again (invariant S8).
+//! 5. The copy's indexes are written. Missing indexes are rebuilt (invariant S8).
 //!
 //! New readers use the copy even before step 2. A read in progress keeps the original files open. A reader with an older view of the log
 //! can still read the original files while they are open. That reader ignores the index files, which may now describe the copy.
@@ -60,7 +59,7 @@ impl CleanedCopy {
     }
 }
 
-/// Deletes the `.log.cleaned` file that an abandoned compaction wrote for segment `base`. On failure, the next opening of the log does so.
+/// Deletes the `.log.cleaned` file that an abandoned compaction wrote for segment `base`. A failure is only logged.
 pub(super) fn discard(log: &LogShared, base: Offset) {
     let path = log.home.path(base, FileKind::Log);
     let removed = log

@@ -106,7 +106,7 @@ impl TxnTracker {
         false
     }
 
-    /// Advances past a control batch. Returns true if the batch is obsolete: it is empty, or the scan saw no data of its transaction.
+    /// Advances past a control batch. Returns true if it has a producer and is obsolete: empty, or a marker whose data was not seen.
     /// `marker` is `None` if the batch is empty or its control record is not a transaction marker.
     pub(crate) fn observe_control_batch(
         &mut self,

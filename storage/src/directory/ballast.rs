@@ -1,8 +1,8 @@
 //! The ballast: a file that reserves disk space for the time when the disk is full.
 //!
 //! When the disk fills up, the directory deletes the ballast. The freed space lets the partition journal, deletions and coordinators keep
-//! writing, while produce requests are refused. Once twice the ballast's size is free, the directory recreates the ballast and accepts
-//! appends again.
+//! writing, while produce requests are refused. Once twice the ballast's size is free, and at least `FREE_BYTES_MIN`, the directory
+//! recreates the ballast and accepts appends again.
 
 use std::io;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ impl CheapRolls {
     }
 
     /// Whether a segment roll may append to the `checksums` file or skip the producer snapshot. `is_small` says that the file in question
-    /// fits in one disk block. Such a file is normally written in full, because the shortcut would save no I/O.
+    /// takes at most about one disk block. Such a file is normally written in full, because the shortcut would save no I/O.
     pub(crate) fn allows_shortcut(&self, is_small: bool) -> bool {
         let is_included = !is_small || self.includes_small_files.load(Ordering::Relaxed);
         is_included && self.is_allowed.load(Ordering::Relaxed)

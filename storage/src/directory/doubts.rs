@@ -25,8 +25,8 @@ pub(crate) struct Doubts {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     keys: Mutex<Keys>,
-    /// The logs that were added to `keys` since startup, and whose recovery scan has not yet warned that records may be lost. A log stays
-    /// here when it leaves `keys`, because a partition's only replica can count as in sync before the scan has finished.
+    /// The logs that `mark_in_doubt` has marked, and for which the warning about lost records is still due. A log stays here when it leaves
+    /// `keys`, because a partition's only replica can count as in sync before its recovery scan has finished.
     unreported: Mutex<Keys>,
     /// The contents of the `logs-in-doubt` file, or `None` if the file is not in use. This lock is held while the file is written. It is
     /// separate from the lock on `keys`, so that lookups never wait for the disk.

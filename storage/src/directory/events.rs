@@ -1,6 +1,6 @@
 //! The events that a data directory sends to the rest of the node, and the clock that the directory reads.
 //!
-//! - Events are sent from I/O threads, so a receiver must not block. It should queue the event and return.
+//! - Events may be sent from any thread that uses the directory, so a receiver must not block. It should queue the event and return.
 //! - An event is only a hint that some state has changed. The receiver reads the current state from the log or the directory.
 
 use std::fmt::Debug;
@@ -41,7 +41,7 @@ pub trait LogEvents: Debug + Send + Sync {
 /// An event that concerns one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogEvent {
-    /// All records below `up_to` were on stable storage when this event was sent. The log may have been truncated since, so read the
+    /// All records below `up_to` were on stable storage when this event was sent. A later truncation can lower that offset, so read the
     /// current value from [`PartitionLog::flushed_end`](crate::log::PartitionLog::flushed_end).
     Flushed {
         /// The offset after the last flushed record.

@@ -1,6 +1,6 @@
 //! Flushes logs in groups, so that many logs share one sync of the partition journal.
 //!
-//! Logs with few new bytes are flushed first, and share one sync of the write-ahead log. The other logs sync their own files.
+//! If the write-ahead log is enabled, logs with few new bytes can share one sync of it, and go first. The other logs sync their own files.
 //!
 //! A flush first syncs the data, leader epochs and directory entries of every log in the group. The journal marks each written log as
 //! *dirty*, which makes recovery scan the log after a crash. If such a mark is not durable yet, the flush syncs the journal too. Only then
@@ -9,7 +9,7 @@
 //! The kernel is asked to start writing all logs of a group before the first log is synced. This is only an optimization: a log counts as
 //! flushed when its own syncs have succeeded.
 //!
-//! A dirty log also has a *settle* timer. The timer flushes the log, and marks the log clean if no write has arrived during that flush.
+//! A dirty log also has a *settle* timer. The timer flushes the log, and marks the log clean if no write or file operation is left pending.
 //!
 //! No log is in a group twice. A group comes either from the flush queue or from the settle timers, and a log has at most one queued flush
 //! and one settle timer. Retries also use the flush queue or the settle timers.
@@ -28,7 +28,8 @@ use crate::write_ahead::{self, WRITE_BYTES_MAX, Waiting};
 /// A flush uses one thread for this many logs. Starting a thread costs about as much CPU time as four syncs.
 pub(crate) const LOGS_PER_THREAD: usize = 8;
 
-/// Flushes `logs` in groups of limited size. Reports each outcome with a `Flushed` or `FlushFailed` event. Closed logs are skipped.
+/// Flushes the open logs among `logs` in groups of limited size, and sends `Flushed` or `FlushFailed` for each. After a temporary failure,
+/// the log's flush is retried later instead.
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Threads) {
     let mut logs = flush_via_write_ahead(directory, logs)
         .into_iter()
@@ -125,7 +126,7 @@ fn sync_log(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, Sync
     } else {
         SyncFailure::Permanent
     };
-    // Report the fault to the directory at once, so that no thread goes on to another log after a failed sync (invariant S7).
+    // Report the fault at once, so that the other threads skip their remaining logs after a failed sync (invariant S7).
     directory.handle(fault);
     Err(failed)
 }

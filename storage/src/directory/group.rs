@@ -17,7 +17,7 @@ use crate::journal::LogKey;
 
 /// The maximum number of logs that are synced together. A rotating disk needs about half a second to write to that many files.
 const GROUP_LOGS_MAX: usize = 64;
-/// The maximum total of unsynced bytes in logs that are synced together. Writing this much takes about half a second at 32 MB/s.
+/// The limit on the unsynced bytes of a group of several logs. Writing this much takes about half a second at 32 MB/s.
 const GROUP_BYTES_MAX: u64 = 16 << 20;
 /// The maximum number of threads that work on a group of logs in parallel, including the directory's I/O thread.
 const THREADS_MAX: usize = 8;
@@ -79,7 +79,7 @@ impl Threads {
     }
 }
 
-/// Runs `work` on `count` threads, including the calling thread.
+/// Runs `work` on the calling thread, and on up to `count - 1` new threads.
 fn run_on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     if count <= 1 {
         return work();

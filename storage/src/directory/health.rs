@@ -16,7 +16,7 @@ use crate::ids::DirectoryId;
 pub struct DirectoryFailure {
     /// The path of the data directory.
     pub path: PathBuf,
-    /// The error of the call that failed.
+    /// The error that took the directory offline.
     pub source: io::Error,
 }
 

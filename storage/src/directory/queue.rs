@@ -4,9 +4,9 @@
 //!   and a few jobs pending. The number of open logs therefore limits such work.
 //! - Flushes have priority, and are taken together so that they share one sync of the journal. After a flush, jobs and due timers alternate
 //!   for as long as the flush took. At least one waiting job or timer runs, so no kind of work can starve another.
-//! - *Unhurried* flushes are flushes for which no client waits. Only a few are added to each group of normal flushes, so that thousands of
+//! - *Unhurried* flushes are flushes for which no client waits. Each turn of flushes takes a limited number of them, so that thousands of
 //!   unhurried flushes do not delay acknowledgements.
-//! - Jobs keep their order. Consecutive jobs that concern the files of different logs are taken as one group.
+//! - Jobs are taken in order. Consecutive jobs that concern the files of different logs may be taken as one group and run in parallel.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -34,7 +34,7 @@ pub(crate) enum Work {
     Job(Job),
     /// Run these jobs in parallel. They concern different logs and subdirectories.
     Group(Vec<LogJob>),
-    /// The log's flush timer has fired. Flush the log, and record that it needs no recovery if no write arrives during the flush.
+    /// The log's flush timer has fired. Flush the log, and record that it needs no recovery if no write or file operation is left pending.
     Settle(Weak<LogShared>),
 }
 

@@ -1,4 +1,4 @@
-//! Implements `Fs` on the real file system, with unbuffered calls such as `pread` and `pwritev`. Calls that fail with `EINTR` are retried.
+//! Implements `Fs` on the real file system, with unbuffered calls such as `pread` and `pwritev`. Reads and writes are retried on `EINTR`.
 
 use std::fs;
 use std::io::{self, IoSlice};
@@ -174,7 +174,7 @@ impl Fs for StdFs {
     }
 }
 
-/// Locks a file with both `flock` and `fcntl`. Java programs such as Kafka use `fcntl` locks, which `flock` alone usually does not block.
+/// Locks a file with `flock` and, where possible, with `fcntl`. Kafka uses `fcntl` locks, which `flock` alone usually does not block.
 fn lock_with_fcntl_and_flock(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
     // Fail only if another process holds the lock. Any other error is taken to mean that the file system does not support `fcntl` locks.
@@ -211,7 +211,7 @@ fn sync_open_dir(dir: &fs::File) -> io::Result<()> {
 
 fn sync_existing_dir_entry(dir: &Path) -> io::Result<()> {
     match sync_dir_entry(dir) {
-        // This process may not open the parent, so it cannot sync the parent. Assume that another user created `dir` durably long ago.
+        // This process lacks permission to open the parent, so it cannot sync it. Assume that another user created `dir` durably long ago.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         done => done,
     }

@@ -18,11 +18,11 @@ use crate::segment::scan::ScanError;
 /// Where `read_batches` stopped in a segment file, and what follows that position.
 #[derive(Clone, Copy, Debug)]
 pub struct FileEnd {
-    /// The byte position after the last batch that was valid and accepted.
+    /// The byte position after the last accepted batch.
     pub position: u64,
     /// Whether the file has more bytes after `position`.
     pub is_early: bool,
-    /// Whether the file has another intact batch somewhere after `position`.
+    /// Whether an intact batch was found beyond `position`.
     pub hides_batches: bool,
 }
 
@@ -51,7 +51,7 @@ pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
     Ok(segments)
 }
 
-/// Calls `accept` for each batch of a segment file. Stops when `accept` returns false, or at an incomplete or corrupt batch.
+/// Calls `accept` for each batch of a segment file. Stops when `accept` returns false, or at a batch that cannot be parsed.
 ///
 /// # Errors
 /// The file cannot be read, or holds messages in a format from before Kafka 0.11.
@@ -72,7 +72,7 @@ pub fn read_batches(
         }
     };
     // Check whether reading stopped at a legacy message (magic 0 or 1). An interrupted write can leave zeros, which look like magic 0. So
-    // also require a nonzero CRC, which a legacy message has just before the magic byte.
+    // also require nonzero bytes in the CRC field, which a legacy message has just before the magic byte.
     let mut head = [0; 17];
     let count = file.read_at(&mut head, position).map_err(unreadable)?;
     if count == head.len() && head[16] < 2 && head[12..15] != [0; 3] {

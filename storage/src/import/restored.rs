@@ -83,7 +83,7 @@ impl RestoredLog {
         })
     }
 
-    /// Resumes an interrupted restore of the same backup. Keeps the intact batches in `dir`, and deletes everything else there.
+    /// Resumes an interrupted restore of the same backup. Keeps the intact prefix of the log in `dir`, and deletes everything else there.
     ///
     /// # Errors
     /// The directory cannot be read or written.

@@ -1,7 +1,7 @@
 //! Maintains the offset index and the time index of one segment, both on append and during recovery.
 //!
-//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries depend only on the batches and the `IndexLimits`, so
-//! recovery rebuilds the same index that appending produced.
+//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries that it adds depend only on the batches and the
+//! `IndexLimits`, so recovery can rebuild the indexes from the segment.
 
 use super::offset::{ActiveOffsetIndex, OffsetEntry};
 use super::time::{ActiveTimeIndex, TimeEntry};
@@ -48,8 +48,7 @@ pub struct SegmentIndex {
     max_timestamp: Option<TimestampOffset>,
     /// The offset after the last batch. A next batch that starts higher reveals an offset gap. `None` just after loading or truncating.
     next_offset: Option<Offset>,
-    /// An offset index entry for the last batch, if that batch was not indexed. The entry is added later if an offset gap follows
-    /// the batch.
+    /// The offset index entry for the last batch that `observe` saw, if it was not added. It is needed if an offset gap follows the batch.
     unindexed: Option<OffsetEntry>,
 }
 
@@ -170,7 +169,7 @@ impl SegmentIndex {
     /// Adds the segment's highest timestamp to the time index, if it is not there yet. Call it when the segment is rolled or closed.
     ///
     /// # Errors
-    /// [`IndexError::NotRising`], which cannot happen if the batches were observed in order.
+    /// [`IndexError::Full`] if the time index has no free slot. The other errors require a batch that is out of order or out of range.
     pub fn close(&mut self) -> Result<(), IndexError> {
         match self.max_timestamp {
             Some(TimestampOffset { timestamp, offset }) => {
@@ -180,8 +179,8 @@ impl SegmentIndex {
         }
     }
 
-    /// The highest timestamp in the segment and the last offset of the first batch that has it.
-    /// `None` if no batch has a timestamp.
+    /// The highest timestamp in the segment and the last offset of the first batch that has it. Batches without records are ignored.
+    /// `None` if no record has a timestamp.
     pub const fn max_timestamp(&self) -> Option<TimestampOffset> {
         self.max_timestamp
     }

@@ -42,7 +42,7 @@ pub enum Entry {
 pub enum DecodeError {
     /// The header is incomplete, or has the wrong magic bytes or checksum.
     NotAJournal,
-    /// A later release wrote the file in a newer format.
+    /// The format version is unknown, normally because a later release wrote the file.
     Newer {
         /// The format version in the file's header.
         found: u32,
