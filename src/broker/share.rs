@@ -51,7 +51,7 @@ use lender::Lender;
 /// How long a request waits for the group's coordinator to save the request's changes.
 /// This must stay below 5 seconds, because the franz-go client gives up 5 seconds after a fetch's maximum wait.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The longest member id, which is the length of a UUID with hyphens.
+/// The maximum length of a member id. It fits a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 /// A topic id and a partition index from a request. The partition may not exist.
@@ -91,7 +91,7 @@ impl Refusal {
         }
     }
 
-    /// Adds the error code's standard message if there is no message yet.
+    /// Adds the error code's standard message, unless there is a message already or the code is `NONE`.
     pub(crate) fn with_default_message(self) -> Self {
         let Self { code, message } = self;
         Self {

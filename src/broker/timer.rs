@@ -35,7 +35,7 @@ impl Timers {
         self.alarm
     }
 
-    /// Wakes `waker` once, at `deadline` or at most a tick later.
+    /// Sets a timer that wakes `waker` once. It is due at `deadline`, rounded up to a multiple of `TICK_MILLIS`.
     pub(crate) fn set(&mut self, deadline: MonoMillis, waker: Waker) -> TimerId {
         let tick = deadline.as_millis().div_ceil(TICK_MILLIS);
         let due = MonoMillis::from_millis(tick.saturating_mul(TICK_MILLIS));

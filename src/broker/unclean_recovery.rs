@@ -26,7 +26,7 @@ use crate::Broker;
 
 /// The pause before `DescribeLogs` is resent after an incomplete or outdated answer, for example while the broker's logs are opening.
 const INCOMPLETE_ANSWER_RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How often the leaderless partitions are checked for a due election if no broker answers. Also the pause after a failed request.
+/// The usual wait between checks for a due election while no broker answers. Also the pause after a failed request.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Limits the cost of scanning all leaderless partitions for due elections. After a scan that elects no leader, the next scan waits
 /// for this time multiplied by the number of those partitions.

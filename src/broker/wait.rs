@@ -53,7 +53,7 @@ impl Wait {
         })
     }
 
-    /// Marks the result at index `part` as awaited. Returns the handle through which the partition's replica reports that result.
+    /// Counts one more pending result. Returns the handle through which a replica stores that result in slot number `part`.
     pub(crate) fn ask(self: &Arc<Self>, part: usize) -> AskedBy {
         self.state.lock().undecided += 1;
         AskedBy {

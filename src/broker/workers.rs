@@ -2,7 +2,7 @@
 //!
 //! The cost of such work is not known in advance, so it is tried with growing budgets. The core gives up after [`CORE_WORK`]. A thread
 //! for short work then starts over with a larger budget, and finally a thread for long work runs it without a limit. Short work
-//! therefore never queues behind long work.
+//! therefore never queues behind a job with an unlimited budget.
 //!
 //! - There are few threads, which limits the memory that the work uses.
 //! - A connection has at most one request in the pools' queues, because its later requests wait for the queued request.

@@ -78,7 +78,7 @@ pub enum Command {
     Heartbeat(Heartbeat),
     /// Elect leaders.
     ElectLeaders(ElectLeaders),
-    /// Run unclean elections: for each partition without an eligible replica, elect the replica with the most complete log.
+    /// Run unclean elections in leaderless partitions, based on the replicas' descriptions of their logs.
     RecoverPartitions(RecoverPartitions),
     /// Elect the replica that an operator names.
     ElectReplica(ElectReplica),
@@ -155,7 +155,7 @@ impl Command {
     }
 }
 
-/// The result of a command. A list holds one result for each item of the command, in the same order.
+/// The result of a command. Except for `ElectLeaders`, a list holds one result for each item of the command, in the same order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The result of [`Command::CreateTopics`].
@@ -322,7 +322,7 @@ pub enum NameError {
     /// The name is "." or "..".
     #[error("'.' or '..' is not allowed")]
     Dots,
-    /// The name has more than 249 characters.
+    /// The name has more than 249 bytes.
     #[error("the length of '{name}' is longer than the max allowed length 249")]
     Length {
         /// The invalid topic name.
@@ -422,7 +422,7 @@ pub enum PlacementError {
     /// No broker can lead a new partition, for example because all are fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
-    /// Too few brokers can take a replica, because some brokers have all their data directories in `cordoned.log.dirs`.
+    /// Too few brokers can take a replica or none can lead, and some brokers have all their data directories in `cordoned.log.dirs`.
     #[error(
         "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) \
          have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
@@ -440,7 +440,7 @@ pub enum PlacementError {
     TooFewBrokers {
         /// The requested replication factor.
         wanted: usize,
-        /// The number of brokers that could hold a replica.
+        /// The number of registered brokers that are neither shutting down nor being decommissioned.
         registered: usize,
     },
 }
@@ -549,7 +549,7 @@ pub enum CreatePartitionsError {
         /// The requested number of partitions.
         total: i32,
     },
-    /// The topic is mirrored, so the source cluster determines the number of partitions.
+    /// The topic is mirrored or is being restored from a backup, so its source determines the number of partitions.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
     /// The topic is internal, and its partition count determines where each key is stored.
@@ -605,7 +605,7 @@ pub enum NamedResource {
     Topic(String),
     /// One broker, or all brokers if the name is empty.
     Broker(String),
-    /// A consumer group, whether it exists or not.
+    /// A consumer group or a share group, whether it exists or not.
     Group(String),
     /// A subscription to clients' metrics, whether it exists or not.
     ClientMetrics(String),
@@ -625,7 +625,7 @@ pub enum NamedResource {
 pub enum ConfigChange {
     /// Changes only the listed keys.
     Incremental(Vec<(String, ConfigOp)>),
-    /// Replaces all of the resource's configs. Null values are rejected.
+    /// Replaces the resource's configs, but keeps a few keys that ottla sets itself. Null values are rejected.
     Replace(Vec<(String, Option<String>)>),
 }
 
@@ -687,7 +687,7 @@ pub enum AlterConfigsError {
         /// The code of the resource type.
         kind: i8,
     },
-    /// The request appends to or subtracts from a config that is not a list.
+    /// The request appends to or subtracts from a key that is unknown or is not treated as a list.
     #[error("Can't {op} to key {key} because its type is not LIST.")]
     NotAList {
         /// The name of the attempted operation: append or subtract.
@@ -721,7 +721,7 @@ pub enum AlterConfigsError {
         /// The key.
         key: String,
     },
-    /// The values are valid individually, but conflict with each other.
+    /// The values conflict with each other, or with existing settings.
     #[error("{0}")]
     Conflict(String),
     /// The name of a group resource is empty.
@@ -780,7 +780,7 @@ pub enum AlterConfigsError {
         "No other node can be the controller. Start a node with the role `controller`, or give one a vote with `ottla quorum add`."
     )]
     NoControllerLeft,
-    /// The topic is mirrored, and the source cluster determines this setting.
+    /// The setting cannot change while the topic is mirrored or is being restored from a backup.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
     /// A value is invalid.
@@ -810,7 +810,7 @@ pub struct RegisterBroker {
     /// Identifies this run of the broker's process.
     pub incarnation: Incarnation,
     /// The broker epoch that the broker saved at its last clean shutdown. If this is the epoch of the broker's last registration, the
-    /// broker has lost no acknowledged records.
+    /// directories that are still present have lost no acknowledged records.
     pub previous_epoch: Option<BrokerEpoch>,
     /// The address of each of the broker's listeners.
     pub endpoints: Vec<EndpointRecord>,
@@ -928,13 +928,13 @@ pub enum AllocateError {
     /// The broker is not registered, or the request's broker epoch is stale.
     #[error(transparent)]
     Broker(#[from] ChangeBrokerError),
-    /// All 2^63 producer ids have been allocated.
+    /// Too few producer ids are left for another block.
     #[error("No producer id is left.")]
     NoneLeft,
 }
 
 impl AlterConfigs {
-    /// Whether the request changes any broker configs.
+    /// Whether the request names a broker resource.
     pub fn is_about_brokers(&self) -> bool {
         let is_broker = |one: &AlterResource| matches!(one.resource, NamedResource::Broker(_));
         self.resources.iter().any(is_broker)

@@ -54,8 +54,8 @@ pub use kept::expired as expired_deletions;
 pub use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 
-/// The most metadata records that one admin operation may produce. This bounds a request's memory use, but still allows creating a topic
-/// with 100 000 partitions.
+/// The limit on the metadata records of one admin operation, such as creating topics. It bounds a request's memory use, but still allows
+/// a topic with 100 000 partitions.
 pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
 /// A large operation, such as fencing a broker, is committed in several steps. A step ends once it has this many metadata records.
 pub(crate) const STEP_RECORDS_MAX: usize = 4_096;
@@ -74,7 +74,7 @@ pub struct Settings {
     pub founder_count: usize,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
-    /// The most metadata records that one admin operation may produce.
+    /// The limit on the metadata records of one admin operation, such as creating topics.
     pub operation_records_max: usize,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,

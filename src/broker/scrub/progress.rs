@@ -1,6 +1,6 @@
 //! The file `scrub-progress`, which lets a scheduled pass continue after a restart (docs/formats/scrub-progress.md).
 //!
-//! Every data directory holds the same copy. The file is only a hint: it is never synced, and a damaged one counts as missing.
+//! Each usable data directory gets a copy. The file is only a hint: it is never synced, and a damaged one counts as missing.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +16,7 @@ const FILE: &str = "scrub-progress";
 const VERSION: i32 = 0;
 const FILE_BYTES: u64 = 52;
 
-/// The saved progress of the scheduled passes. A later state compares as greater.
+/// The saved progress of the scheduled passes. A later state compares as greater, unless the clock was set back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
     /// When the last scheduled pass started. Before the first pass, this is when the progress file was created.

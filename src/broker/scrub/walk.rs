@@ -249,7 +249,7 @@ fn log_if_open(replica: &Replica) -> Option<Arc<LogView>> {
     }
 }
 
-/// Estimates the bytes that scrubbing the replica's log is charged against the rate limit. Returns 0 if the log is absent or offline.
+/// Estimates the bytes that the replica's log counts against the rate limit. Returns 0 if the log is absent or its directory is unusable.
 fn estimate_scrub_bytes(replicas: &Replicas, replica: &Replica) -> u64 {
     let key = Replicas::log_key(replica.key());
     let dir = replicas

@@ -82,7 +82,7 @@ impl Requested {
 }
 
 impl Applied {
-    /// Waits until the acknowledgements are saved, and returns each partition's outcome, sorted by partition. Success has the code NONE.
+    /// Waits until the acknowledgements are saved or `deadline` passes. Returns the outcomes, sorted by partition. Success is `NONE`.
     pub(crate) async fn confirm(self, deadline: MonoMillis) -> Vec<(Key, Refusal)> {
         for (_, receipt) in &self.receipts {
             if let Ok(Some((lender, revision))) = receipt {

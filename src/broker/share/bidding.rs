@@ -33,8 +33,7 @@ pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: b
     session.with_turns(|turns| turns.conclude_bid(has_objection))
 }
 
-/// The recipients of `TakeShareTurn`, or none if the feature level is too low for that request. All other unfenced brokers are asked,
-/// because this broker does not know from which brokers the member fetches.
+/// The other unfenced brokers, because the member may fetch from any of them. Empty if the feature level is too low for `TakeShareTurn`.
 fn brokers_to_ask(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     if !image.supports(Feature::ShareTurns) {
         return Vec::new();

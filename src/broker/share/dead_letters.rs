@@ -1,4 +1,4 @@
-//! Writes a dead letter for each record that a member has rejected, or that has reached the delivery limit (KIP-1191).
+//! Writes dead letters for records that a member has rejected, or that have reached the delivery limit (KIP-1191).
 //!
 //! Invariant C6: the group is done with such a record only after the record's dead letter is replicated. A failed write is retried for
 //! as long as the group has a dead-letter topic. After a failover, a letter may be written twice.
@@ -119,7 +119,7 @@ struct WrittenLetters {
     incomplete: Vec<i64>,
 }
 
-/// Writes as many letters as fit in one batch.
+/// Writes at most one batch of letters, from the start of `letters`.
 async fn write_one_batch(
     cx: &Context,
     lender: &Lender,

@@ -1,8 +1,7 @@
 //! The background task for one share group and partition (one `Lender`). The task loads the group's progress, expires record locks and
 //! retry delays, and saves changes of the delivery state with the group's coordinator.
 //!
-//! Only one save runs at a time. All changes made during a save go into the next save. The task sets no timer while there are no record
-//! locks, retry delays or recent saves.
+//! Only one save runs at a time. All changes made during a save go into the next save.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,7 +31,7 @@ const RETRY_PAUSE_STEPS_MAX: u32 = 25;
 
 const RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// For this long after a save, only a change that a request is waiting for triggers another save. Other changes are batched.
+/// For this long after a save, `Lender::change_and_save_lazily` does not wake the task, so that several changes share the next save.
 const SAVE_LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {

@@ -27,7 +27,7 @@ use crate::context::Context;
 use crate::partitions::Missing;
 use crate::reply::FileSlice;
 
-/// While a group's progress is still being loaded, an empty fetch waits at least this long, even if its own maximum wait is shorter.
+/// While a group's progress is being loaded, a fetch may wait this long for records, even if its own maximum wait is shorter.
 const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 /// How often a fetch polls a partition when no notification will come, for example while the partition's log is being opened.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -55,7 +55,7 @@ pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
 
 struct ReservedRecords {
     lender: Arc<Lender>,
-    /// Identifies the reservation, which is cancelled on drop. `None` once the records are locked for the member.
+    /// Identifies the reservation, which is cancelled on drop. `None` once it has been passed to `Window::hand_over`.
     reservation: Option<Revision>,
     records: FileSlice,
 }
@@ -111,8 +111,8 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Waits until the reservations are saved, and locks the records for the member. The lock timeouts start now, so send the response
-    /// without delay.
+    /// Waits for the reservations to be saved, at most until `deadline`, and locks the saved ones for the member. The lock timeouts
+    /// start then, so send the response without delay.
     pub(crate) async fn take(mut self, deadline: MonoMillis) -> Vec<(Key, Delivery)> {
         for loan in self.loans.values() {
             // An error can be ignored. An unsaved reservation is not handed over, and the member fetches again.

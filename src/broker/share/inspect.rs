@@ -25,7 +25,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Sends `InspectSharePartitions` to the leaders of `keys` in parallel. The result omits partitions with an error or without an answer.
 ///
 /// With `was_reset`, the leaders drop the delivery state that an offset reset has made obsolete. For each partition that `has_work`
-/// selects, the leader loads the group's progress even if no member is fetching.
+/// selects, the leader loads the group's progress even if no member is fetching, unless `is_progress_frozen` is true.
 pub(crate) async fn ask_all_leaders(
     cx: &Context,
     group: &GroupId,
@@ -166,8 +166,8 @@ async fn inspect(
     Ok(answer)
 }
 
-/// Whether the topic is mirrored or the cluster is read-only, in which case no lender may be started. A lender would write dead letters
-/// and expire retry delays, and so change the group's progress, which is copied from the source cluster.
+/// Whether the topic is mirrored or the cluster is read-only. An inspection then starts no `Lender`, which would change the group's
+/// progress by writing dead letters and expiring retry delays.
 fn is_progress_frozen(cx: &Context, wanted: &WantedPartition) -> bool {
     let image = cx.broker.metadata.load();
     let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));

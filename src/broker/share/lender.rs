@@ -45,8 +45,7 @@ pub(super) struct Lender {
 struct State {
     phase: Phase,
     rules: ShareRules,
-    /// The last revision of the delivery state that the coordinator has saved. It is stored outside `phase`, so that a request can still
-    /// read it after the lender has ended.
+    /// The last revision that the coordinator has saved. It is outside `phase`, so that requests can read it after the lender has ended.
     saved: Revision,
     session_count: usize,
     waiting_sessions: VecDeque<Arc<Inbox>>,

@@ -58,11 +58,11 @@ impl ReadRequest {
 #[derive(Debug)]
 pub(super) struct FoundBatches {
     pub(super) batches: Vec<Extent>,
-    /// Whether the read stopped at a limit, so that waiting would not yield more records.
+    /// Whether the read stopped at a limit or came from the object store. The fetch then does not wait for `min_bytes`.
     pub(super) has_more: bool,
     /// The byte position in `range` at which each batch starts, followed by the end position of the last batch.
     bounds: Vec<u64>,
-    /// The indexes of the batches that have fewer records than offsets, because of compaction.
+    /// The indexes of the deliverable batches that have fewer records than offsets, because of compaction.
     sparse: Vec<usize>,
     range: FileRange,
 }
@@ -72,7 +72,8 @@ impl FoundBatches {
         self.bounds[self.batches.len()]
     }
 
-    /// The offset ranges of the batches. Offsets that compaction has removed are left out, so that they do not use up the fetch's limits.
+    /// The offset ranges of the batches. Offsets that compaction has removed from a deliverable batch are left out, so that they do not
+    /// use up the fetch's limits.
     ///
     /// The list ends before a partly compacted batch that cannot be parsed, for example because of its size. If that batch is the first,
     /// its whole offset range is returned, and the member acknowledges the missing offsets as gaps.
@@ -148,7 +149,7 @@ pub(super) fn visible_end(led: &Led, rules: &ShareRules) -> Offset {
     }
 }
 
-/// The offset up to which this log agrees with the log of the leader in `epoch`.
+/// The offset at which leader epoch `epoch` ends in this log, or the log end offset if the lookup finds nothing.
 pub(super) fn end_of_epoch(led: &Led, epoch: i32) -> i64 {
     let found = LeaderEpoch::from_wire(epoch).and_then(|epoch| led.end_offset_for(epoch));
     found

@@ -10,7 +10,7 @@ use ottla_telemetry::problems::{Code, Problem};
 use super::dead_letters::{configured_topic, dead_letter_config};
 use crate::Broker;
 
-/// Returns a problem for each group that this broker coordinates and whose dead-letter topic is unusable.
+/// Returns a problem for each group that this broker coordinates and that has a `settings_error`.
 /// The check needs only the metadata, so it works before any member has fetched.
 pub(crate) fn dead_letter_config_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     configured_groups(broker, image)

@@ -52,7 +52,7 @@ pub(crate) struct Session {
 struct State {
     /// The epoch of the next request; `None` once the session has ended.
     epoch: Option<i32>,
-    /// The group's settings at the last request. When the settings change, the next fetch checks all of the session's partitions again.
+    /// The group's settings at the last `update`. When they change, the next fetch checks all of the session's partitions again.
     rules: Option<ShareRules>,
     fetched: BTreeSet<Key>,
     /// The delivery state of each partition that the session uses. An entry stays when the member stops fetching the partition, because
@@ -268,7 +268,7 @@ impl Session {
         )
     }
 
-    /// Detaches from a lender that has ended, or whose partition this broker no longer leads.
+    /// Detaches the session from the partition's `Lender`, if it is attached.
     pub(super) fn drop_lender(&self, key: Key) {
         if let Some(lender) = self.state.lock().lenders.remove(&key) {
             lender.dequeue_session(&self.inbox);

@@ -4,8 +4,8 @@
 //! record that must be delivered alone ends up in one poll with other records. So before a broker delivers, it asks the other brokers
 //! for permission. That request is a *bid*.
 //!
-//! - A broker objects to a bid while the member is processing that broker's records. It also objects if it has a pending bid of its own,
-//!   and its last turn was before the bidder's.
+//! - A broker may object to a bid while the member is processing that broker's records (see `Separation`). It also objects if it has a
+//!   conflicting bid of its own, and its last turn was before the bidder's.
 //! - A broker that agrees to a conflicting bid loses its own pending bid, and must bid again. So two conflicting bids never both succeed.
 //! - Brokers stop bidding for a member that keeps acknowledging quickly, so fast consumers cause no extra requests.
 //! - A turn is not a lock that must be released. A lost message can cause a redelivery, but cannot block a member.
@@ -62,7 +62,7 @@ pub(super) struct Bid {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Agreed,
-    /// The member is busy with this broker's records.
+    /// The member is busy with this broker's records, or this broker is about to deliver some.
     Busy,
     /// The answering broker has a pending bid with priority. The other broker must wait, and the answering broker should bid again now.
     Outbid,

@@ -147,7 +147,7 @@ pub(crate) async fn write_deferred_markers(broker: &Arc<Broker>) -> bool {
                 partition: *index,
             });
             // These errors mean that no marker is needed. A newer producer or coordinator epoch in the log shows that the transaction ended
-            // before the topic was deleted.
+            // before the topic was deleted. `PolicyViolation` comes from a mirrored partition.
             let ended = &[
                 ErrorCode::InvalidProducerEpoch,
                 ErrorCode::TransactionCoordinatorFenced,
@@ -192,8 +192,7 @@ mod tests {
     use crate::handler::tests::with_world;
 
     /// Invariant C3: a producer must not begin a new transaction before its coordinator knows of the previous transaction's
-    /// deferred marker.
-    /// Otherwise that marker could end the new transaction too.
+    /// deferred marker. Otherwise that marker could end the new transaction too.
     #[test]
     fn a_transaction_waits_until_its_coordinator_knows_the_deferred_marker() {
         with_world(&[], |world| async move {

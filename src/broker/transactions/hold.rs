@@ -38,7 +38,7 @@ impl HeldMarkers {
 }
 
 impl Broker {
-    /// Waits until every decided transaction has all of its markers. Then holds back new markers until the guard is dropped or expires.
+    /// Waits for the pending markers of this broker's coordinators. Then holds back new markers until the guard is dropped or expires.
     /// Returns `None` on a timeout or another failure, for example if a coordinator moves or another such request is already queued.
     pub async fn hold_markers(&self) -> Option<HeldMarkers> {
         let (hold, held) = oneshot::channel();
@@ -47,7 +47,7 @@ impl Broker {
     }
 }
 
-/// Writes the markers of all decided transactions, sends the backup its `HeldMarkers` guard, and waits until that guard is dropped or
+/// Writes the pending markers. If that succeeds in time, sends the backup a `HeldMarkers` guard, and waits until the guard is dropped or
 /// expires. The caller must not start to send other markers meanwhile.
 pub(super) async fn drain_and_hold_markers(
     broker: &Arc<Broker>,

@@ -1,8 +1,8 @@
 //! Before a transaction first writes to a partition, the partition's leader checks with the transaction coordinator (KIP-890).
 //!
 //! In version 2 of the transaction protocol, the check adds the partition to the transaction. In version 1, the check verifies that the
-//! client has added the partition. The leader notes its log end offset before the check. The log rejects the write if a marker of the
-//! producer has been appended since then.
+//! client has added the partition, and can be disabled. The leader notes its log end offset before the check. The log rejects the write
+//! if a marker of the producer was appended after that point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) struct Claim {
 /// Why a partition could not be verified as part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unverified {
-    /// The coordinator is unavailable. The client should retry.
+    /// The coordinator is unavailable, or its answer fits no other variant. The client should retry.
     NoAnswer,
     /// The markers of the producer's previous transaction are still being written.
     Concurrent,

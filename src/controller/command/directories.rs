@@ -53,7 +53,7 @@ pub enum AssignReplicaError {
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// This partition was skipped, because the request changes more partitions than fit into one entry of the metadata log.
+    /// This partition was skipped, because the request has already produced `STEP_RECORDS_MAX` metadata records.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
 }

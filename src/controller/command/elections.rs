@@ -7,7 +7,7 @@ use super::OperationTooLarge;
 pub enum ElectionKind {
     /// Elects the first replica, if it is in sync.
     Preferred,
-    /// Elects the most complete available replica of a leaderless partition. Records that only unavailable replicas have are lost.
+    /// Elects an available replica of a leaderless partition, even if it is out of sync. Records that this replica lacks are lost.
     Unclean,
 }
 
@@ -38,7 +38,7 @@ pub enum ElectionError {
     /// The preferred replica already leads, or an unclean election was requested for a partition that has a leader.
     #[error("the partition needs no election")]
     NotNeeded,
-    /// The preferred replica is not in sync, or its broker is fenced or shutting down.
+    /// The preferred replica cannot take over, for example because it is out of sync, or its broker is fenced or drained.
     #[error("the preferred replica is not in sync, or its broker is unavailable")]
     PreferredNotAvailable,
     /// None of the replicas is available.

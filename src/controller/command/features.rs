@@ -28,7 +28,7 @@ pub struct FeatureUpdate {
 pub enum FeatureChange {
     /// Raises the level.
     Upgrade,
-    /// Lowers the level, unless that would lose data or settings.
+    /// Lowers the level, unless the cluster depends on data or settings that would be lost.
     SafeDowngrade,
     /// Lowers the level, and deletes the metadata that the lower level cannot represent.
     UnsafeDowngrade,
@@ -58,7 +58,7 @@ pub enum FeatureErrorKind {
         /// The levels that the controller supports.
         range: FeatureRange,
     },
-    /// Another node's release does not support the level.
+    /// A node's release does not support the level.
     #[error("Broker {broker} only supports versions {}-{}: install the newer release there first.", range.min, range.max)]
     NotSupported {
         /// The node.
@@ -77,7 +77,7 @@ pub enum FeatureErrorKind {
     /// A downgrade names a higher level than the current one.
     #[error("Can't downgrade to a newer version.")]
     Higher,
-    /// The downgrade would delete the configs of consumer groups.
+    /// The downgrade would delete the configs of groups.
     #[error(
         "The configs of {count} consumer groups would be deleted: remove them first, or ask for an unsafe downgrade."
     )]
@@ -130,7 +130,7 @@ pub enum FeatureErrorKind {
         "The quorum was recovered, restored or imported from Kafka, and an older release would not refuse nodes that have other metadata."
     )]
     Recovered,
-    /// Transactions were used, and an older release would treat transactional records as ordinary ones.
+    /// `__transaction_state` exists, and an older release would treat transactional records as ordinary ones.
     #[error(
         "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe \
          downgrade if that is acceptable."
@@ -223,7 +223,7 @@ pub enum FeatureErrorKind {
          `ottla backup status` no longer lists it, or delete the topic."
     )]
     Restoring,
-    /// The downgrade would disable producing over HTTP, which an operator has enabled and on which clients may depend.
+    /// The downgrade would disable producing over HTTP, on which clients may depend.
     #[error(
         "Clients could no longer produce over HTTP: set http.produce=off first, or ask for an unsafe downgrade."
     )]

@@ -18,7 +18,7 @@ pub enum AlterKeptTopics {
     },
     /// Permanently remove a deleted topic that is still restorable. The second field is the current time.
     Purge(TopicId, WallMillis),
-    /// Permanently remove the deleted topics whose restore period has ended by the given time.
+    /// Purge deleted topics whose restore period has ended by the given time, and forget old deletions.
     Expire(WallMillis),
     /// Record the outcome of a transaction that includes a deleted topic.
     DeferMarker {
@@ -52,7 +52,7 @@ pub enum KeptTopicError {
     /// The name for the restored topic belongs to an internal topic.
     #[error("{0} is the name of an internal topic: choose another name")]
     Internal(String),
-    /// The brokers that had all records of a partition have been decommissioned.
+    /// No broker that had all records of this partition is still registered.
     #[error(
         "the topic cannot be restored, because every broker that held all records of partition {0} has left the cluster"
     )]

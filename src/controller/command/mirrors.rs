@@ -15,7 +15,7 @@ pub struct UpdateMirror {
 pub enum MirrorError {
     #[error("{}", Feature::Mirrors.refusal())]
     Level,
-    /// The broker based the change on metadata that have since changed.
+    /// The change does not fit the current metadata, usually because the broker based it on an older version.
     #[error("the mirror has changed in the meantime: try again")]
     Outdated,
     #[error("topic {topic}: {reason}")]

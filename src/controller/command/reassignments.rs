@@ -64,7 +64,7 @@ pub enum ReassignError {
         /// The requested replication factor.
         to: usize,
     },
-    /// Cancelling the reassignment could lose records, because no original replica is known to have all committed records.
+    /// Cancelling the reassignment could lose records, or leave the partition without a leader.
     #[error(
         "The move of {topic}-{partition} cannot be cancelled: none of its former replicas is in sync, so records would be \
          lost. Wait for the move to finish, and then move the partition back."

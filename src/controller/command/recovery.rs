@@ -1,4 +1,4 @@
-//! The commands for unclean elections, which elect a replica that is neither in the ISR nor an eligible leader replica (ELR).
+//! The commands for unclean elections, which may elect a replica that is neither in the ISR nor an eligible leader replica (ELR).
 
 use std::time::Duration;
 

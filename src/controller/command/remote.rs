@@ -7,7 +7,7 @@ use ottla_metadata::feature::Feature;
 pub enum RemoteError {
     #[error("{}", Feature::Remote.refusal())]
     Level,
-    /// The change is based on outdated metadata. The broker can retry once it has newer metadata.
+    /// The change does not fit the current metadata, usually because the broker based it on an older version.
     #[error(
         "the partition's leader, its remote log or the store's generation has changed meanwhile"
     )]

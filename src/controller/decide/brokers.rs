@@ -5,8 +5,8 @@
 //!   process is registered, or in the same log entry (KAFKA-18106).
 //! - A clean shutdown proves that a replica is complete only if the replica's directory is still present. A replica in a missing directory
 //!   leaves the ISR and the eligible leader replicas (ELR).
-//! - A change to many partitions is committed in several steps. The record that changes the broker's state comes last, so that the metadata
-//!   never shows a fenced leader. Unfencing and controlled shutdown write that record first.
+//! - A change to many partitions is committed in several steps. Fencing writes the broker's new state in the last step, so that the
+//!   metadata never shows a fenced leader. Unfencing and controlled shutdown write the new state in the first step.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -219,7 +219,7 @@ pub(super) fn fence(
     (records, is_last)
 }
 
-/// Unfences a broker. Also holds an election in each of the broker's partitions that has no leader, or whose leader has a damaged log.
+/// Unfences a broker, and holds elections in its leaderless partitions. The broker may also replace a damaged leader if it is in the ELR.
 pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
@@ -233,7 +233,7 @@ pub(super) fn unfence(
         }));
     }
     let candidates = Candidates::new(image).with_unfencing(broker.id);
-    // This runs for every heartbeat, so skip the scan unless some partition is waiting for this broker as a candidate for leader.
+    // This runs for each heartbeat of an unfenced broker, so skip the scan unless a partition awaits this broker as a possible leader.
     let is_last = image.topics().load(broker.id).awaited == 0
         || update_partitions(
             settings,
@@ -300,7 +300,7 @@ pub(super) fn broker_change_record(
 /// What a broker's replica may have lost when the broker leaves a partition's ISR. This decides whether the replica stays eligible to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Departure {
-    /// The replica has every acknowledged record, so it can stay eligible to lead.
+    /// The replica has lost no records, so it can stay eligible to lead.
     Clean,
     /// The replica may have lost acknowledged records, so it leaves both the ISR and the ELR.
     Unclean,

@@ -176,7 +176,7 @@ fn alter_resource_configs(
             check_topic_values(settings, after.as_ref().unwrap_or(image), name, &old, &new)?
         }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
-            // Keep the old values of these keys, because they hold internal state that clients must not change.
+            // Keep any existing values of these keys, because they hold internal state that clients must not change.
             for key in [CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS] {
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
@@ -469,7 +469,7 @@ fn apply_incremental_ops(
     Ok(new)
 }
 
-/// The current value of a list config, which is the override or else the inherited value. Returns `None` if `key` is not a list.
+/// The current value of a list config: the override, or else the inherited value. `None` if `key` does not support append and subtract.
 fn current_list_value(
     settings: &Settings,
     image: &MetadataImage,

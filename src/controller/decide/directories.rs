@@ -1,6 +1,6 @@
 //! Records which directories hold a broker's replicas, as reported by that broker.
 //!
-//! - Each partition succeeds or fails independently. An unchanged directory produces no record, so a broker can safely retry.
+//! - Each partition succeeds or fails independently. A broker can safely repeat a report.
 //! - A replica that is reported in an offline directory loses its ISR membership and its leadership in the same record. A damaged replica
 //!   is the exception: it keeps both if no intact replica can lead.
 //! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not inherit the old copy's eligibility to

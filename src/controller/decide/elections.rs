@@ -5,8 +5,8 @@
 //!
 //! - A preferred election may only start a handover, in which the leader first lets its followers catch up. So the caller has to wait for
 //!   the new leader.
-//! - An operator can request an unclean election even if the topic's setting forbids it. From feature level 7 on, the caller has to collect
-//!   the replicas' descriptions of their logs, and the `recovery` module holds the election.
+//! - An operator can request an unclean election even if the topic's setting forbids it. If the replicas' logs must be compared (from
+//!   feature level 7 on), the caller collects their descriptions, and the `recovery` module holds the election.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -37,7 +37,7 @@ pub(super) fn initial_level_record(
 }
 
 /// If `records` raise the feature level, adds records that disable restorable deletion, the schema registry and producing over HTTP.
-/// A feature is disabled only if it is newly available and the operator has not configured it.
+/// A feature is disabled only if it is newly available, has no cluster-wide setting, and is not enabled in this node's static config.
 /// The reason: after an upgrade, deleting a topic must still free disk space, and clients must not gain a new way to write.
 pub(super) fn disable_new_features_on_upgrade(
     settings: &Settings,

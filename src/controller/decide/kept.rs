@@ -1,8 +1,8 @@
 //! Keeps, restores and purges deleted topics (decision 0032).
 //!
 //! - A *kept* topic is deleted but still restorable. Its ISRs and eligible leader replicas (ELR) are not updated when brokers restart. So
-//!   after a restore, a former member of either set may lead only if its broker has not restarted since the deletion. Members that have
-//!   restarted join the last known ELR, and the `recovery` module compares their logs.
+//!   after a restore, a former member of either set stays eligible only if its broker has not restarted after the deletion. Members that
+//!   have restarted join the last known ELR, and the `recovery` module compares their logs.
 //! - The record that restores a topic is in the same log entry as the records that clear the topic's old leaders.
 
 use std::collections::BTreeSet;
@@ -241,7 +241,7 @@ fn restore(
 }
 
 /// Returns the change that clears the leader and the ISR of a restored partition, and drops the replicas on brokers that have left the
-/// cluster. Returns `None` if no remaining replica had all committed records.
+/// cluster. Returns `None` if no replica remains, if all replicas that had every committed record are gone, or if no epoch is left.
 fn clear_leader_and_isr(
     image: &MetadataImage,
     deletion: &Deletion,

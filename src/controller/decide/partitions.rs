@@ -10,11 +10,10 @@
 //!   not advance in that state, so these replicas have all committed records and can lead. The ELR is always enabled in ottla.
 //! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, the damaged replica is in
 //!   neither set.
-//! - A replica on a full disk yields the leadership to an in-sync replica with free space. It also leaves the ISR, unless the ISR would
-//!   fall below its minimum (decision 0022).
-//! - A replica on a sidelined (unhealthy) broker is treated like a replica on a full disk, except that the ISR also keeps at least two
-//!   members (decision 0044).
-//! - A running leader is replaced only with its consent: see [`handover`].
+//! - A replica on a full disk normally yields the leadership to an in-sync replica with free space. It also leaves the ISR, unless the
+//!   ISR would fall below its minimum (decision 0022).
+//! - A replica on a sidelined (unhealthy) broker is treated similarly, but the ISR also keeps at least two members (decision 0044).
+//! - In a planned change, a running leader is replaced only with its consent: see [`handover`].
 //! - From feature level 7 on, the `recovery` module chooses the leader if a partition has several replicas and none of them is eligible.
 
 mod handover;
@@ -186,12 +185,12 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Elects the preferred replica if it is eligible, even if the partition has another leader.
+    /// Makes `build` try the preferred replica first, even if the partition has another leader.
     pub(super) const fn elect_preferred_replica(&mut self) {
         self.is_first_preferred = true;
     }
 
-    /// Chooses the first eligible broker in `brokers` as the leader of a leaderless partition.
+    /// Chooses the first of `brokers` that is eligible, active and online as the leader of a leaderless partition.
     pub(super) fn elect_first_eligible(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
         self.leader = brokers.find(|broker| self.is_electable(*broker));
     }
@@ -265,8 +264,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Cancels a reassignment by removing the replicas that the reassignment added. Returns `false` if that is unsafe, because the
-    /// partition could lose acknowledged records or be unable to elect a leader.
+    /// Cancels a reassignment, so that the partition returns to its old replicas. Returns `false` if the partition could then lose
+    /// acknowledged records or be unable to elect a leader. The update is modified in either case.
     pub(super) fn cancel_move(&mut self) -> bool {
         if self.move_back_by_handover() {
             return true;
@@ -309,7 +308,7 @@ impl<'a> PartitionUpdate<'a> {
         self.recovery_state = state;
     }
 
-    /// Completes the update and returns its records, or `None` if nothing has changed.
+    /// Completes the update and returns its records, or `None` if nothing has changed or the partition's epochs are exhausted.
     pub(super) fn build(
         mut self,
         topic: TopicId,
@@ -448,7 +447,8 @@ impl<'a> PartitionUpdate<'a> {
         replicas.any(|id| self.is_electable(*id) && !self.is_full(*id))
     }
 
-    /// Removes replicas on full disks from the ISR, so that commits do not wait for them. The leader is removed last.
+    /// Removes replicas on full disks from the ISR if a replica with free space can lead, so that commits do not wait for them.
+    /// The leader is removed last.
     ///
     /// This does not shrink the ISR below its minimum. A smaller ISR would not help producers, and a new leader's high watermark could get
     /// stuck below records that are already committed.
@@ -467,6 +467,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Removes the replicas of sidelined (unhealthy) brokers from the ISR, as long as enough members remain and a healthy member can lead.
+    /// Replicas that a reassignment is adding stay.
     fn eject_sidelined(&mut self, topic: TopicId) {
         while let Some(&id) = self
             .isr
@@ -580,8 +581,8 @@ impl<'a> PartitionUpdate<'a> {
         self.last_known_elr = known;
     }
 
-    /// Updates the last known ELR as feature levels below 7 require. At those levels the list holds only the last leader, because that
-    /// replica probably has the longest log.
+    /// Updates the last known ELR as feature levels below 7 require. At those levels the list normally holds just the last leader, because
+    /// that replica probably has the longest log.
     fn update_legacy_last_known_elr(&mut self, last_leader: Option<BrokerId>) {
         if let Some(leader) = last_leader {
             self.last_known_elr = vec![leader];

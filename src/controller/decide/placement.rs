@@ -64,8 +64,8 @@ pub(super) struct Placer {
 }
 
 impl Placer {
-    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A drained or unhealthy broker gets only
-    /// follower replicas, like a fenced broker, unless no other broker can lead.
+    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A drained or unhealthy broker is placed
+    /// as a leader only if no other broker can lead.
     pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
         let assignments_of = |id| match image.assignments(id) {
             Assignments::All if image.ailment(id).is_some() => Assignments::Replicas,

@@ -7,7 +7,7 @@
 //! - The controller normally waits for all members. One intact member suffices if the topic syncs records before acknowledging them.
 //! - The controller also stops waiting if the topic allows unclean elections, or if an operator requests an unclean election. Only these
 //!   two cases are recorded as an unclean election, which permits followers to truncate committed records.
-//! - If the topic syncs acknowledged records, but every member may have lost synced records, the controller waits for all replicas.
+//! - If the topic syncs acknowledged records, but every member may have lost synced records, the normal wait is for all replicas.
 //! - After a recovery of the quorum, all surviving replicas are members, and only an operator can end the wait for them.
 
 use std::collections::BTreeSet;
@@ -74,7 +74,7 @@ pub(crate) fn available_replicas<'a>(
     replicas.filter(|id| Candidates::new(image).is_available(*id, partition.directory_of(*id)))
 }
 
-/// The replicas that held all acknowledged records before they restarted uncleanly.
+/// The members of the last known ELR that are not in the ELR, typically because they restarted uncleanly.
 fn uncleanly_restarted(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
     let known = partition.last_known_elr.iter().copied();
     known.filter(|id| !partition.elr.contains(id))

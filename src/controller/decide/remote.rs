@@ -72,7 +72,7 @@ fn records_for_change(
                 remote_log_after_change(image, &store, key, *leader_epoch, change)?,
             ));
             // After a quorum recovery, the leader may have found uploads that the metadata had lost, so the remote log may now end
-            // beyond the local log. The local log has accepted no writes since the recovery. A new leader epoch makes the leader
+            // beyond the local log. The local log has accepted no writes after the recovery. A new leader epoch makes the leader
             // continue from the end of the remote log (invariant T4).
             if matches!(change, LogChange::Replace { .. })
                 && image.may_have_forgotten_uploads(key.0, key.1)

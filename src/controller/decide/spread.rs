@@ -2,7 +2,7 @@
 //! replicas to brokers that have fewer replicas or far less data than others.
 //!
 //! - As in any reassignment, a broker keeps its replica until the replacement is in sync.
-//! - If any replica of a decommissioned broker has no destination, no replica is moved. The controller tries again later.
+//! - If any replica of a decommissioned broker has no destination, no move starts. The controller tries again later.
 //! - Balancing moves a few partitions at a time, and only while all brokers are active and no reassignment is in progress.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Builds a batch of dead letters. Each letter has the original record's headers, followed by the dead-letter headers that Kafka defines.
+//! Builds a batch of dead letters. Each letter has Kafka's dead-letter headers, after any headers copied from the original record.
 //!
 //! Every letter is adapted to the dead-letter topic's size limits and cleanup policy, because a rejected letter would block all
 //! later letters.
@@ -16,7 +16,7 @@ use ottla_storage::validate::Policy;
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 /// Limits the memory for copied headers. If a record has more headers than this, its dead letter gets at most the record's key.
 const HEADERS_MAX: u32 = 1 << 19;
-/// A batch of several letters is no larger than this, whatever the topic allows.
+/// The limit on the uncompressed size of a batch with several letters, even if the topic allows more.
 const MULTI_LETTER_BATCH_BYTES_MAX: usize = 1 << 20;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -36,7 +36,7 @@ pub(super) struct LetterBatchDraft {
 #[derive(Debug)]
 pub(super) struct LetterBatch {
     pub(super) batch: Vec<u8>,
-    /// The batch contains the letters for all dead records below this offset.
+    /// The batch contains the draft's letters for the offsets below this one.
     pub(super) end: i64,
     /// The offsets whose letters lack a full copy of the record, although the group's settings ask for one.
     pub(super) incomplete: Vec<i64>,

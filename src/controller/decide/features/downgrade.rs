@@ -51,7 +51,6 @@ struct UsageCheck {
 }
 
 impl UsageCheck {
-    /// A result without removal records.
     const fn without_removals(refusal: Option<FeatureErrorKind>) -> Self {
         Self {
             refusal,
@@ -155,7 +154,6 @@ fn has_handovers(image: &MetadataImage) -> bool {
     partitions.any(|(_, partition)| partition.is_handing_over)
 }
 
-/// The number of partitions that are being reassigned.
 fn count_reassigning_partitions(image: &MetadataImage) -> usize {
     let partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     partitions

@@ -1,4 +1,4 @@
-//! Planned leader changes. Invariant R14: a running leader is replaced only with its consent (decision 0051).
+//! Planned leader changes. Invariant R14: such a change replaces a running leader only with its consent (decision 0051).
 //!
 //! The leader may have acknowledged records with `acks=1` that no follower has yet. A change that would elect another replica therefore
 //! only asks the leader to hand over. Each later change to the partition withdraws that request if no new leader is needed any more.

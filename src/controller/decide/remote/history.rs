@@ -1,6 +1,6 @@
-//! Protects the cluster's data in the object store when a diverged copy of the same cluster writes to the same prefix (decision 0046).
+//! Protects the data in the object store when two copies of one cluster run separately and write to the same prefix (decision 0046).
 //!
-//! Brokers detect such a copy by its *stamps*, the tokens that each cluster writes to the store. A partition for which the copy has
+//! Brokers detect the other copy by its *stamps*, the tokens that each cluster writes to the store. A partition for which that copy has
 //! uploaded later records is *overtaken*, and rejects writes.
 
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ pub(super) fn replace_stamp(
         Some(next),
         old.overtaken.iter().copied().filter(is_undecided).collect(),
     );
-    // The records that a diverged copy of the cluster uploaded may exist nowhere else. So suspend the deletion of unused objects until an
+    // Another copy of this cluster has uploaded records that may exist nowhere else. So suspend the deletion of unused objects until an
     // operator resumes it.
     if let Some(store) = image.remote().store().filter(|_| !old.overtaken.is_empty()) {
         records.insert(
