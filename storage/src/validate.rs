@@ -25,8 +25,8 @@ use crate::ids::Offset;
 use crate::producer_state::ProducerAppend;
 use crate::time::WallMillis;
 
-/// `check` measures its CPU budget in work units. One unit is the cost of decompressing one byte of LZ4. Checksumming and scanning this
-/// many bytes also costs one unit.
+/// Checksumming and scanning this many bytes costs one unit of the CPU budget of `check`. One unit is about the cost of decompressing one
+/// byte of LZ4.
 const SCANNED_BYTES_PER_WORK_UNIT: usize = 4;
 
 /// How much of a batch is validated (`validate.records`).
@@ -119,7 +119,7 @@ pub struct Checked {
 pub enum Check {
     /// The batch is valid. The second field holds the recompressed batch if the topic requires a different codec.
     Passed(Checked, Option<Vec<u8>>),
-    /// The caller's CPU budget ran out before the check finished. The caller must repeat the check with a larger budget.
+    /// The caller's CPU budget is too small for this batch. The caller must repeat the check with a larger budget.
     Longer,
 }
 
@@ -175,8 +175,7 @@ impl Validated {
 /// Validates the batch that a client sent for one partition, and sets the timestamp type and maximum timestamp in the batch's header.
 ///
 /// # Errors
-/// See [`ValidateError`]. After an error, `records` must not be used. A retry by the client can help only after [`ValidateError::Crc`]
-/// or [`ValidateError::Corrupt`].
+/// See [`ValidateError`]. After an error, `records` must not be used.
 pub fn validate(
     records: &mut [u8],
     policy: &Policy,
@@ -209,7 +208,7 @@ pub fn validate(
     })
 }
 
-/// Checks the batch that a client sent for one partition. `work_left` is the CPU budget, and is reduced by the work done.
+/// Checks the batch that a client sent for one partition. `work_left` is the CPU budget. If the check passes, its cost is subtracted.
 ///
 /// One unit of work is roughly the cost of decompressing one byte of LZ4. Returns `Check::Longer` if the budget is too small.
 ///
@@ -279,7 +278,7 @@ const fn check_size(size: usize, policy: &Policy) -> Result<(), ValidateError> {
     }
 }
 
-/// Checks that the header has only values that a client may send. Returns the batch's codec.
+/// Checks the header's record count, attributes and producer fields. Returns the batch's codec.
 fn check_header(header: &BatchHeader, arrival: Arrival) -> Result<Compression, ValidateError> {
     let (count, last_offset_delta) = (header.record_count(), header.last_offset_delta());
     if last_offset_delta < 0 || i64::from(count) != i64::from(last_offset_delta) + 1 {

@@ -32,7 +32,7 @@ pub struct Finding {
     pub path: PathBuf,
     /// The offsets whose records this replica has lost, or `None` if no records are known to be lost.
     pub lost: Option<Range<Offset>>,
-    /// A description of the problem that is printed after the path, such as "is missing".
+    /// A description of the problem, such as "is missing". It is printed after the path.
     pub problem: String,
 }
 
@@ -380,8 +380,8 @@ fn list_segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> 
         .collect())
 }
 
-/// Builds a view of a closed log from its files, treating every segment as sealed. Returns `None` if the files cannot be read, or if the
-/// first segment begins above the log start offset in `state`.
+/// Builds a view of a closed log from its files, as sealed segments followed by an empty active segment. Returns `None` if the files cannot
+/// be read, or if the first segment begins above the log start offset in `state`.
 pub(crate) fn view_of_closed_log(
     fs: &Arc<dyn Fs>,
     dir: PathBuf,

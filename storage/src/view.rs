@@ -7,8 +7,8 @@
 //! - A read must start at an offset in `log_start..=log_end`. It stops at the reader's upper bound, such as the high watermark or the last
 //!   stable offset.
 //! - A file range holds only whole batches of one segment, and its bytes are never overwritten.
-//! - Invariant S9: a read returns only bytes that this process has recently written or verified. A read of records that were lost to disk
-//!   damage fails instead of skipping them.
+//! - Invariant S9: a read of a local segment returns only bytes that this process has recently written or verified. A read of records that
+//!   were lost to disk damage fails instead of skipping them.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -74,7 +74,7 @@ pub(crate) struct Active {
 /// The bounds of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// The maximum number of bytes to return. A read never returns a partial batch.
+    /// The maximum number of bytes to return, unless `is_one_batch_due` applies. A read never returns a partial batch.
     pub bytes_max: u64,
     /// Only batches whose last offset is below this offset are returned.
     pub upper_bound: Offset,
@@ -170,8 +170,7 @@ impl FileRange {
         self.is_checked
     }
 
-    /// Whether the range's start position was known without reading the segment file. That is so for a read that starts at the latest
-    /// append, for example.
+    /// Whether the read started at the latest append, or at or beyond its upper bound. In both cases its start needed no index lookup.
     pub fn is_at_tail(&self) -> bool {
         self.is_at_tail
     }
@@ -199,7 +198,7 @@ impl FileRange {
         self.len
     }
 
-    /// Whether more readable batches follow, because the read stopped at its size limit or at the end of the segment.
+    /// Whether the read stopped at its size limit, or a later segment begins below the read's upper bound.
     pub fn has_more(&self) -> bool {
         self.has_more
     }
@@ -297,8 +296,8 @@ impl LogView {
         self.log_end
     }
 
-    /// The last stable offset (LSO). Invariant R7: every transaction that began below the LSO has a commit or abort marker below
-    /// `high_watermark`.
+    /// The last stable offset (LSO). Invariant R7: every transaction with records between the log start and the LSO has a commit or abort
+    /// marker below `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let first = self.transactions.first_unstable;
         first.map_or(high_watermark, |first| {
@@ -453,8 +452,8 @@ impl LogView {
         })
     }
 
-    /// Opens each segment's `.log` file before the file is renamed or removed, so that readers of this view can keep reading. The index
-    /// files are not kept open, so later lookups in these segments do not use them.
+    /// Tries to open each segment's `.log` file before the file is renamed or removed, so that readers of this view can keep reading. The
+    /// index files are not kept open, so later lookups in these segments do not use them.
     pub(crate) fn pin_files_before_rename(&self) {
         for segment in self.segments.iter() {
             // Ignore a failure to open the file. Reads of this segment then fail with a retriable error.
@@ -493,15 +492,15 @@ impl LogView {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// Returns the end offset of the leader epoch `epoch`. If the log does not have `epoch`, returns the end offset of the closest lower
-    /// epoch. Returns `None` if `epoch` is above all epochs of the log.
+    /// Returns where the leader epoch `epoch` ends: at the start of the log's next higher epoch, or at the log end offset if `epoch` is the
+    /// latest. Returns `None` if `epoch` is above all epochs of the log.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.epochs.end_offset_for(epoch, self.log_end)
     }
 
     /// Returns consecutive batches, starting with the batch that holds `offset`. Stops at `limits` or at the end of the segment.
     ///
-    /// The range is empty if `offset` is at or beyond the upper bound, or if the first batch exceeds `bytes_max` and `is_one_batch_due` is
+    /// The range is empty if the first batch is not entirely below the upper bound, or if it exceeds `bytes_max` and `is_one_batch_due` is
     /// false.
     ///
     /// # Errors
@@ -631,7 +630,8 @@ impl LogView {
 
     /// Estimates the timestamp of the first record at or above `offset`. Returns `None` if there is no such record or it has no timestamp.
     ///
-    /// Only batch headers are read, so within a batch the result is interpolated between the base and the maximum timestamp.
+    /// Only batch headers are read. Within a batch, the result is interpolated between the first and the maximum timestamp. If the header
+    /// does not give the first timestamp, the maximum is returned.
     ///
     /// # Errors
     /// A segment is damaged or cannot be read.

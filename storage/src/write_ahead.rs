@@ -1,7 +1,7 @@
 //! The write-ahead log of a data directory. It makes small appends to many partition logs durable with one sync (decision 0055).
 //!
-//! An append is always written to its segment. A flush then copies the new bytes into an *entry* of the current write-ahead file, and
-//! syncs that file instead of the segment. [`upkeep`] later syncs the segments and removes the write-ahead file. After a crash, [`replay`]
+//! An append is always written to its segment. A flush may then copy the new bytes into an *entry* of the current write-ahead file, and
+//! sync that file instead of the segment. [`upkeep`] later syncs the segments and removes the write-ahead file. After a crash, [`replay`]
 //! copies the entries back into the segments.
 //!
 //! - A segment gets an entry only if its directory entry, earlier bytes and leader epochs are already durable ([`LogShared::extension`]).
@@ -39,8 +39,8 @@ pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
 /// The approximate size limit of one write to the write-ahead log. A write combines entries from many partition logs, so this limit bounds
 /// both the write buffer and the time that those logs wait for the sync.
 pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
-/// If at least this many logs need a flush and there is no current write-ahead file, the flush creates the file itself. That is faster than
-/// syncing each log's segment. With fewer logs, the file is created in the background.
+/// If at least this many logs need a flush and there is no current write-ahead file, the flush runs the next `upkeep` step itself, which
+/// normally creates the file. That is faster than syncing each log's segment. With fewer logs, the file is created in the background.
 const LOGS_TO_CREATE_FILE_INLINE: usize = 16;
 
 #[derive(Debug)]
@@ -141,7 +141,7 @@ impl Files {
     }
 }
 
-/// Enables or disables the write-ahead log. Its files are created and removed in the background.
+/// Enables or disables the write-ahead log. Does not wait for its files to be created or removed.
 pub(crate) fn allow(directory: &Directory, is_allowed: bool) {
     let allowed = &directory.write_ahead.is_allowed;
     let was_allowed = allowed.swap(is_allowed, Ordering::AcqRel);

@@ -14,7 +14,7 @@ use crate::fs::File;
 use crate::ids::Offset;
 use crate::index::{OffsetEntry, partition_point};
 
-/// The values against which a segment's batches are verified.
+/// A segment, with the end offset and the leader epochs that its batches must agree with.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expected<'a> {
     pub(crate) segment: VisibleSegment<'a>,
@@ -23,7 +23,7 @@ pub(crate) struct Expected<'a> {
     pub(crate) epochs: &'a EpochCache,
 }
 
-/// A byte position in a segment at which a batch is known to begin, together with an offset against which to verify that batch.
+/// The byte position at which a batch should begin in a segment, and an offset against which to verify that batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Anchor {
     /// The batch's byte position, and the previous batch's last offset plus one. The segment's first batch has no previous batch, so it

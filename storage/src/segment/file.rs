@@ -1,6 +1,6 @@
 //! The `.log` file of a segment. The file may be closed while it is idle, to save descriptors. The next read or write reopens it.
 //!
-//! - Invariant S7: a file with writes that no sync has covered keeps its descriptor. The kernel records a failed write-back in the inode,
+//! - Invariant S7: a file with writes that still need a sync keeps its descriptor. The kernel records a failed write-back in the inode,
 //!   and it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
 //! - Invariant S5: the bytes of a `FileRange` never change. Before a file is renamed or removed, it is opened for the ranges that refer to
 //!   it, and it stays open until the last range is dropped. If no descriptor is available, reads of those ranges fail instead.
@@ -83,7 +83,7 @@ impl FileIdentity {
 }
 
 impl SegmentFile {
-    /// Creates the handle for the segment at `base`. `open` is the file, if the caller has already opened it.
+    /// Creates the handle for the segment with the base offset `base`. `open` is the file, if the caller has already opened it.
     pub(super) fn new(
         base: Offset,
         home: Arc<SegmentDir>,
@@ -140,8 +140,8 @@ impl SegmentFile {
         state.open.clone()
     }
 
-    /// Returns the descriptor, and opens the file if necessary. This call may exceed the data directory's limit on open files. That is
-    /// harmless for reads, because a file that was only read can be closed again without a sync.
+    /// Returns the descriptor, and opens the file if necessary, even if that exceeds the data directory's limit on open files. The excess
+    /// is harmless for reads, because a file that was only read can be closed again without a sync.
     pub(super) fn get_or_open(&self) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.mark_used_and_get_descriptor() {
             return Ok(file);
@@ -223,7 +223,7 @@ impl SegmentFile {
     }
 
     /// Records that the file may be renamed or removed. If a `FileRange` refers to the file, opens the file first so that the range stays
-    /// readable, unless too many files are open. After an error the file is marked as `PathState::Unguarded`, and the caller may retry.
+    /// readable, unless too many files are open. After an error, the caller may retry.
     pub(crate) fn prepare_for_unlink(self: Arc<Self>, name: PathState) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(PathState::Unguarded);
@@ -288,8 +288,8 @@ impl SegmentFile {
         self.unsynced.load(Ordering::Acquire)
     }
 
-    /// Truncates the file to `size` bytes without changing the contents seen through any other hard link. If the file has such a link, the
-    /// segment's path gets a truncated copy. Call this only on the data directory's I/O thread.
+    /// Truncates the file to `size` bytes. If the file has another hard link, a truncated copy replaces it at the segment's path instead.
+    /// Does nothing if only other paths refer to the file. Call this only on the data directory's I/O thread.
     pub(crate) fn cut(&self, size: u64) -> Result<(), Fault> {
         let file = self.get_or_open().map_err(Fault::of_call)?;
         let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));

@@ -1,7 +1,7 @@
 //! The index files of a sealed segment, opened for one lookup.
 //!
 //! - The files are read on demand instead of memory-mapped, because a disk error in a mapped file would kill the process.
-//! - Each file is verified in full before it is used. A missing or damaged file counts as empty, so the lookup scans the log instead.
+//! - Each file is verified in full before its first use. A missing or damaged file counts as empty, so the lookup scans the log instead.
 
 use std::cell::{OnceCell, RefCell};
 use std::io;
@@ -22,8 +22,8 @@ const VERIFY_BLOCK_ENTRIES: usize = 64 * LOOKUP_BLOCK_ENTRIES;
 /// The results of verifying a segment's index files.
 #[derive(Debug, Default)]
 pub(super) struct IndexChecks {
-    /// Whether the offset index file has passed verification. Later lookups do not verify the file again, because readers check each
-    /// entry that they use against the batch that the entry points to.
+    /// Whether the offset index file has passed verification. While this is set, lookups do not verify the file again, because readers
+    /// check an entry against the batch that it points to.
     is_offset_index_verified: AtomicBool,
     /// Whether the offset index or the time index was found missing or damaged. Lookups then ignore both files until they are rebuilt.
     pub(super) is_bad: AtomicBool,

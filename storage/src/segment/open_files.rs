@@ -1,11 +1,11 @@
 //! Limits the number of segment files that the logs of one data directory keep open.
 //!
 //! - Idle files are closed only once the number of open files reaches the *eviction threshold*, which is two thirds of the limit. A thread
-//!   that opens a file then first visits a few open files in round-robin order. It closes each file that has not been used since the
-//!   previous visit to that file. Reading or writing a file that is already open does not involve this module.
+//!   that opens a file then first visits a few open files in round-robin order, and tries to close those that were not used since their
+//!   previous visit. At the limit, it also tries to close recently used files.
 //! - An idle file with unsynced writes is flushed, and closed at a later visit. The last third of the limit leaves time for such flushes.
 //!   At the limit, a writer that needs another descriptor gets an error until a flush has completed.
-//! - A read may open a file even at the limit. Reads exceed the limit by a few percent, plus the files that `sendfile` is using.
+//! - A read may open a file even at the limit, so the limit can be exceeded.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,11 +15,11 @@ use ottla_platform::sync::Mutex;
 
 use super::file::SegmentFile;
 
-/// The maximum number of open files that one call of `make_room` visits and tries to close. Closing a file that was written to takes three
-/// visits: the first marks it as idle, the second requests a flush, and the third closes it. So even with a fast disk, the number of open
-/// files exceeds the eviction threshold by a fraction of 3 / `EVICTION_VISITS_MAX`, or about 5 %.
+/// The maximum number of open files that one call of `make_room` visits and tries to close. Closing a file with unsynced writes normally
+/// takes three visits: the first marks it as idle, the second requests a flush, and the third closes it. So even with a fast disk, the
+/// number of open files can exceed the eviction threshold by about 5 % (3 / 64).
 const EVICTION_VISITS_MAX: usize = 64;
-/// While fewer than this many files are open, a file may be kept open (*pinned*) for a reader, however low the limit on open files is.
+/// While fewer than this many files are open, a file may be kept open (*pinned*) for a reader, regardless of the limit on open files.
 const PIN_LIMIT_MIN: usize = 16;
 
 /// A handle for counting and limiting the open segment files of one data directory. Its methods do no disk I/O.

@@ -1,4 +1,4 @@
-//! Reads the batches of a segment sequentially. The buffer has a fixed size, and grows only to hold a larger batch.
+//! Reads the batches of a segment sequentially through a buffer. The buffer exceeds its configured capacity only to hold a larger batch.
 //!
 //! The CRC of every batch is checked (invariant S4), so that callers such as the cleaner never rewrite damaged data.
 
@@ -7,8 +7,8 @@ use crate::crc::Crc32c;
 use crate::fs::{File, read_direct_at};
 use crate::segment::scan::ScanError;
 
-/// The largest batch for which the read buffer grows before the batch's CRC is verified. For a larger batch the CRC is verified first, so
-/// that a corrupt length field cannot cause a huge allocation.
+/// For a batch above this size, the CRC is verified before the read buffer grows to hold the batch. A corrupt length field therefore
+/// cannot cause a huge allocation.
 const UNVERIFIED_BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Reads the batches in the first `size` bytes of a file.
@@ -44,7 +44,7 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Switches to aligned reads, for a file on which [`bypass_cache`](crate::fs::bypass_cache) has succeeded.
+    /// Switches to the aligned reads that direct I/O requires. Call this if [`bypass_cache`](crate::fs::bypass_cache) has succeeded.
     pub(crate) fn set_direct(&mut self) {
         self.is_direct = true;
     }

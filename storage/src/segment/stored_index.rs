@@ -40,7 +40,8 @@ pub(crate) trait Entries {
         self.time_at(self.time_count().checked_sub(1)?)
     }
 
-    /// Builds an appendable index from the entries below `end`, for the segment at `base`. Returns `None` if the entries are damaged.
+    /// Builds an appendable index from the entries below the offset `end`, for the segment at `base`. Stops at an entry that cannot be
+    /// read. Returns `None` if the entries do not form a valid index.
     fn build_index_below(
         &self,
         base: Offset,
@@ -68,7 +69,7 @@ pub(crate) trait Entries {
     }
 }
 
-/// An in-memory snapshot of a segment's indexes. It is taken when the log publishes a `LogView` for readers, or seals the segment.
+/// An in-memory snapshot of a segment's offset index and time index.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredIndex {
     offsets: OffsetIndexSnapshot,

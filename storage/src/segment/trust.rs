@@ -15,7 +15,7 @@ use arc_swap::ArcSwapOption;
 use crate::ids::Offset;
 use crate::time::MonoMillis;
 
-/// For this long after bytes were written or verified, a fetch may return them without verifying their CRCs again.
+/// For up to this long after bytes were written or verified, a fetch may return them without verifying their CRCs again.
 const TRUST_PERIOD: Duration = Duration::from_secs(10);
 
 /// The time at which a range of a segment was known to be intact. `revocations` is the number of `Trust::revoke` calls for the segment up
@@ -44,7 +44,7 @@ pub(crate) struct VerifiedRange {
 
 /// Tracks which bytes of the active segment were written recently. It holds up to two marks, oldest first. A mark is a byte position and a
 /// time: all bytes after the position were written at that time or later. When the newest mark is `TRUST_PERIOD / 2` old or has been
-/// revoked, the next write adds a mark and drops the oldest mark.
+/// revoked, the next write adds a mark.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecentWrites([Option<WriteMark>; 2]);
 

@@ -1,7 +1,7 @@
 //! A segment as seen through a `LogView`, which is a reader's snapshot of the log. Appends after the snapshot are not visible.
 //!
-//! Invariant S8: an index only provides a position at or before the target of a search. If the index is damaged or missing, the search
-//! scans the segment from its start.
+//! Invariant S8: an index only provides a position at or before the target of a search. If the index is missing or is found to be damaged,
+//! the search scans the segment from its start.
 
 use std::sync::Arc;
 

@@ -22,7 +22,7 @@ pub enum ValidateError {
     /// The batch's length or magic byte is invalid (`CORRUPT_MESSAGE`).
     #[error("the records are corrupt")]
     Corrupt,
-    /// More than one batch for a partition (`INVALID_RECORD`).
+    /// More bytes follow the first batch, although only one batch for each partition is allowed (`INVALID_RECORD`).
     #[error(
         "{trailing} bytes follow the first batch, but a request may have only one batch for each partition"
     )]
@@ -100,7 +100,7 @@ pub enum ValidateError {
     /// The batch uses zstd, but the request's version does not support it (`UNSUPPORTED_COMPRESSION_TYPE`).
     #[error("zstd needs Produce version 7 or later")]
     ZstdTooEarly,
-    /// The records section does not decompress (`INVALID_RECORD`).
+    /// The records do not decompress, or use a codec feature that Java clients cannot read (`INVALID_RECORD`).
     #[error("the records do not decompress: {0}")]
     Decompress(DecompressError),
     /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`).

@@ -108,7 +108,7 @@ impl RecordFindings {
         }
     }
 
-    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `WallMillis::NONE` if no record has a timestamp.
+    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `WallMillis::NONE` if all timestamps are negative.
     fn into_result(self) -> Result<WallMillis, ValidateError> {
         match self.rejected {
             records if self.has_invalid_timestamp => {

@@ -1,4 +1,4 @@
-//! Tests that breaking each validation rule gives that rule's error, and that an accepted batch also passes the log's own checks.
+//! Tests that invalid batches are rejected with the right errors, and that an accepted batch also passes the log's own checks.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ fn valid_batch() -> Vec<u8> {
     three_record_builder(Compression::None).build().unwrap()
 }
 
-/// Returns a valid batch with `bytes` written at position `at`, and with the CRC recomputed.
+/// Returns `valid_batch()` with `bytes` written over it at position `at`, and with the CRC recomputed.
 fn patched_batch(at: usize, bytes: &[u8]) -> Vec<u8> {
     patch_and_fix_crc(valid_batch(), at, bytes)
 }
@@ -116,8 +116,8 @@ fn invalid_framing_or_a_nonzero_base_offset_is_refused() {
     assert_refused!(patched_batch(0, &[0xff]), ValidateError::BaseOffset { .. });
 }
 
-/// A flipped bit is a transmission error, so it must cause the retriable CRC error. An error about an invalid header would be fatal for the
-/// client.
+/// A flipped bit in the bytes that the CRC covers must cause the CRC error, which is retriable. An error about an invalid header would be
+/// fatal for the client.
 #[test]
 fn a_flipped_bit_is_reported_as_a_crc_error() {
     let (good, crc_end) = (valid_batch(), 21);

@@ -20,7 +20,7 @@ use crate::segment::{FileKind, Segment};
 pub struct Scrubbed {
     /// The offset at which the next step continues, or `None` at the end of the log.
     pub next: Option<Offset>,
-    /// The number of bytes that this step verified.
+    /// The number of bytes that this step verified, or 0 if the segment was corrupt or unreadable.
     pub bytes: u64,
     /// Whether this step found damage in the segment or in its index files. A damaged segment is marked for repair, and the next step
     /// starts at the following segment.
@@ -158,8 +158,8 @@ fn verify_on_disk(
     Ok(reader.next_anchor())
 }
 
-/// Verifies the segment's offset index and time index against their checksums. If either file is missing or damaged, requests a rebuild of
-/// the indexes and returns false.
+/// Verifies the segment's offset index and time index against their checksums. If either file is missing or damaged, marks the indexes as
+/// unusable and returns false.
 fn check_indexes(segment: &Segment) -> bool {
     [FileKind::OffsetIndex, FileKind::TimeIndex]
         .into_iter()

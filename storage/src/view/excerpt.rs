@@ -184,7 +184,7 @@ impl LogView {
     /// Whether compaction has removed any record in `offsets`. Records lost to disk damage do not count. Only batch headers are read.
     ///
     /// # Errors
-    /// A segment cannot be read.
+    /// A segment is damaged or cannot be read, or `offsets` starts outside the log.
     pub fn has_gaps(&self, offsets: Range<Offset>) -> Result<bool, ReadError> {
         let mut next = offsets.start;
         for range in self.locate_ranges(offsets.clone()) {

@@ -64,8 +64,7 @@ impl CoveredSegments {
             .is_some_and(|first| *first <= last_base)
     }
 
-    /// Whether no segment is left to sync. This does not imply success: a failed sync takes the data directory offline, so the caller
-    /// must check that too.
+    /// Whether no segment is left to sync. Failed syncs count as done, so the caller must also check that the data directory is online.
     pub(super) fn is_synced(&self) -> bool {
         self.unsynced.is_empty()
     }

@@ -106,8 +106,8 @@ fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
     state.active_base == entry.base && state.active_size > 0
 }
 
-/// Returns the log's state after `entry` is replayed. For an entry of the active segment, the recovery point is raised to the entry's end
-/// offset. Log recovery then treats missing records below that offset as damage (invariant S10).
+/// Returns the log's state after `entry` is replayed. If `is_in_active_segment` is true, the recovery point is raised to at least the
+/// entry's end offset. Log recovery then treats missing records below that offset as damage (invariant S10).
 fn state_after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
@@ -257,8 +257,8 @@ impl SegmentEntries<'_> {
         file.sync().map_err(Fault::Sync)
     }
 
-    /// Whether this segment's missing file was lost, rather than deleted by retention. It counts as lost if the partition journal records
-    /// it as the active segment and no later segment exists. The journal may miss a deletion, but retention always leaves a later segment.
+    /// Whether this segment's missing file was lost, rather than deleted by retention. It counts as lost if `is_active` is set and no later
+    /// segment exists. The partition journal may miss a deletion, but retention always leaves a later segment.
     fn is_missing_segment_lost(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

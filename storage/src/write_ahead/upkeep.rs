@@ -14,10 +14,10 @@ use super::format::FileName;
 use super::{CurrentFile, Files};
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 
-/// A write-ahead file is replaced this long after its first entry, so that it does not keep copies of records that retention has deleted.
+/// A write-ahead file is due for replacement this long after its first entry. This limits how long it keeps copies of deleted records.
 pub(super) const FILE_AGE_MAX: Duration = Duration::from_mins(1);
-/// A write-ahead file is created only if the free disk space is at least this many times the file's maximum size. This leaves the last free
-/// space to the segments.
+/// No write-ahead file is created if the disk reports less free space than this many times the file's maximum size. This leaves the last
+/// free space to the segments.
 const FREE_SPACE_TO_FILE_SIZE_RATIO_MIN: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]

@@ -39,7 +39,7 @@ fn appended_records_are_read_back_across_segments() {
     assert_eq!(log.log_start(), Offset::ZERO);
 }
 
-/// Invariant S5: later changes to the log do not affect an existing view.
+/// Invariant S5: later changes to the log do not affect the bytes of a `FileRange` that a reader holds.
 #[test]
 fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
     let bench = start_on_new_disk();

@@ -593,7 +593,7 @@ fn a_cleaned_segment_is_synced_periodically_while_it_is_written() {
     };
     let (at_the_end, _) = syncs(u64::MAX);
     let (often, written) = syncs(1000);
-    // Expect only one sync per 2,000 bytes, although `dirty_bytes` is 1,000. Each sync can be late by a 512-byte I/O buffer plus a batch.
+    // Require only one sync per 2,000 bytes, although `dirty_bytes` is 1,000. A sync may lag by the 512-byte I/O buffer plus one batch.
     assert!(
         often >= at_the_end + written / 2000,
         "{often} syncs, not {at_the_end}"
@@ -629,8 +629,7 @@ fn an_unchanged_segment_is_not_copied() {
     // Of the first 60 batches, only the batch at offset 21, which held the old value of "key 21", has changed.
     let mut kept = before.iter().take(60);
     assert!(kept.all(|batch| after.contains(batch) != (batch.0.base_offset() == offset(21))));
-    // `bytes_read` counts all three kinds of reads that the cleaner throttles: scanning batch headers, reading segments to copy them, and
-    // collecting the keys of uncompacted records.
+    // `bytes_read` exceeds twice the log's size, because it counts the header scan, the collection of keys, and the reads for copying.
     let size: usize = before.iter().map(|(_, bytes)| bytes.len()).sum();
     assert!(tools.counters.bytes_read() > 2 * u64::try_from(size).unwrap());
     // The cleaner copies only the segments that lose records: the segment with the old "key 21", and those with duplicate `filler` keys.
@@ -875,7 +874,7 @@ fn retention_during_cleaning_is_not_mistaken_for_damage() {
     });
     assert!(matches!(result, Err(CleanError::Aborted)), "{result:?}");
     assert!(!compacted_log(&bench, key(0)).is_uncleanable());
-    // A failed read does not make the log uncleanable either. Here a file is temporarily missing.
+    // A temporarily missing segment file does not make the log uncleanable either.
     let name = file(&segment_file_names(&bench)[1]);
     let bytes = disk.read(&name).unwrap();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());

@@ -45,8 +45,8 @@ impl Model {
         format!("value {}", self.appended)
     }
 
-    /// Records the log's flushed end offset. If the latest truncation is now durable, also drops the `histories` from before it. A
-    /// truncation is durable once later appends are flushed, or once the partition journal marks the log as clean (`is_clean`).
+    /// Records the log's flushed end offset. If the latest truncation is durable, also drops the `histories` that differ from the log. It
+    /// counts as durable once the log has grown again and is fully flushed, or once the partition journal marks the log as clean.
     fn note_flush(&mut self, log: &PartitionLog, is_clean: bool) {
         self.flushed = log.flushed_end().get();
         let is_all_flushed =

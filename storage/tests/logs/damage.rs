@@ -1,4 +1,4 @@
-//! Tests with damaged files. Readers must get either the right batches or an error, and a repair must restore every record.
+//! Tests with damaged files. Readers must get either the right batches or an error, and a repair from a copy must restore every record.
 //!
 //! These tests check the invariants S9, S10 and S11.
 
@@ -316,7 +316,7 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
-/// Invariant S9: a read never returns damaged bytes. A flipped bit loses at most one batch in a segment file, and no batch in other files.
+/// Invariant S9: a read never returns damaged bytes. A flipped bit loses at most one batch, and only if the bit is in a `.log` file.
 #[test]
 fn s9_a_flipped_bit_in_any_file_loses_at_most_one_batch() {
     for is_compacted in [false, true] {
@@ -370,8 +370,8 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
     }
 }
 
-/// Invariant S9: a batch is never served at a wrong offset. Regression: a zeroed disk sector ended with a batch's base offset, which the
-/// CRC does not cover. The batch then seemed to be at offset 0.
+/// Invariant S9: a batch is never served at a wrong offset. Regression: a zeroed disk sector covered a batch's base offset but not the rest
+/// of the batch. The CRC does not include that field, so the batch seemed to be intact and at offset 0.
 #[test]
 fn s9_a_batch_with_a_zeroed_base_offset_is_not_served_at_offset_zero() {
     for is_compacted in [false, true] {

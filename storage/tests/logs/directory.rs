@@ -235,8 +235,8 @@ fn a_recovery_scan_is_retried_after_a_full_disk() {
     assert!(bench.create(key(0), &config).is_ok());
 }
 
-/// Regression: recovery of a lost metadata quorum read a log's leader epoch only from `leader-epoch-checkpoint`. It then assigned an epoch
-/// below the epoch of the log's last batch, which took the replica offline.
+/// Regression: the procedure that rebuilds a lost metadata quorum read a log's leader epoch only from `leader-epoch-checkpoint`. It then
+/// assigned an epoch below the epoch of the log's last batch, which took the replica offline.
 #[test]
 fn a_stopped_directory_reports_a_leader_epoch_stored_only_in_batches() {
     let disk = SimDisk::new();
@@ -264,8 +264,8 @@ fn a_stopped_directory_reports_a_leader_epoch_stored_only_in_the_journal() {
     assert_eq!(first_log_of_stopped_dir(&disk).last_epoch, Some(epoch(500)));
 }
 
-/// Regression: a batch's CRC does not cover its leader epoch. Disk damage made one epoch so large that recovery of a lost metadata quorum
-/// could not assign a higher epoch.
+/// Regression: a batch's CRC does not cover its leader epoch. Disk damage made one epoch so large that the procedure that rebuilds a lost
+/// metadata quorum could not assign a higher epoch.
 #[test]
 fn a_stopped_directory_ignores_the_damaged_epoch_of_a_synced_batch() {
     let disk = SimDisk::new();
@@ -509,7 +509,7 @@ fn a_deleted_log_is_unlisted_at_once_and_its_files_are_removed_later() {
 }
 
 /// Regression: the deletion of a log was not retried if its record in the partition journal did not fit on the disk. The journal kept the
-/// old log, so the next start renamed that log's directory as a stray. By then the directory belonged to a recreated topic.
+/// old log, so the next start added `-stray` to the name of that log's directory. By then the directory belonged to a recreated topic.
 #[test]
 fn a_removal_is_retried_after_a_full_disk_and_spares_a_recreated_topic() {
     let disk = SimDisk::new();

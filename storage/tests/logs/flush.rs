@@ -85,8 +85,8 @@ fn hung_disk_detection_allows_a_read_time_to_wait_behind_other_reads() {
     assert_eq!([2, 5].map(age_after), [0, 3]);
 }
 
-/// On a saturated disk, a log rolls several times during one flush, and each roll queues jobs for the I/O thread. If that thread ran only
-/// one job between two flushes, the jobs would pile up until appends were refused or the disk was full.
+/// On a saturated disk, a log can roll several times during one flush, and each roll queues jobs for the I/O thread. If that thread ran
+/// only one job between two flushes, the jobs would pile up until appends were refused or the disk was full.
 #[test]
 fn queued_io_jobs_run_together_after_a_slow_flush() {
     let disk = SimDisk::new();
@@ -96,7 +96,7 @@ fn queued_io_jobs_run_together_after_a_slow_flush() {
     let clock = Arc::clone(&bench.clock);
     disk.during_next_sync(move || clock.advance(Duration::from_secs(1)));
     bench.dir.run_pending();
-    // Sealing a segment requests a flush. One flush serves the requests of all the sealed segments, so there are two flushes in total.
+    // Expect two flushes: the one requested above, and one that serves the flush requests of all the sealed segments.
     let sealed = bench
         .files()
         .into_iter()

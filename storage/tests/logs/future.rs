@@ -60,7 +60,6 @@ impl DirPair {
     }
 }
 
-/// Applies one random operation to the log.
 fn apply_random_operation(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
     let at = |rng: &mut Rng, log: &PartitionLog| {
         let (start, end) = (log.log_start().get(), log.log_end().get());

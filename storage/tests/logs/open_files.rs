@@ -268,8 +268,8 @@ fn file_ranges_stay_readable_after_their_closed_file_is_replaced_or_deleted() {
 
 const FIRST_SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
 
-/// Returns a log that was truncated to its first batch, and a `FileRange` read before the truncation. The segment file is not shortened
-/// until that range is dropped.
+/// Returns a log that was truncated to its first batch, and a `FileRange` read before the truncation. Holding that range delays the
+/// shortening of the segment file.
 fn truncated_log_with_reader(crowd: &CrowdedDir) -> (PartitionLog, FileRange) {
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);

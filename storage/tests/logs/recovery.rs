@@ -80,8 +80,8 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     }
 }
 
-/// A log whose tail recovery cuts off is *in doubt*: it may lack acknowledged records. Regression: a damaged last record was mistaken for
-/// an unfinished write. The replica then counted as complete, and became the leader without a comparison with other replicas.
+/// If recovery cuts off a log's tail, the log is *in doubt*: it may lack acknowledged records. Regression: a damaged last record was taken
+/// for an unfinished write. The replica then counted as complete, and became the leader without a comparison with other replicas.
 #[test]
 fn a_log_with_a_damaged_tail_stays_marked_as_possibly_incomplete() {
     type Corruption = fn(&mut Vec<u8>, usize);
@@ -449,8 +449,8 @@ fn epoch_ends(log: &PartitionLog) -> Vec<Option<EpochEnd>> {
         .collect()
 }
 
-/// Regression (invariant R6): a recovery scan that began in the middle of a leader epoch, other than the last epoch, recorded its starting
-/// point as that epoch's start offset. The previous epoch then seemed to end too late, so a diverged follower was not told to truncate.
+/// Regression (invariant R6): a recovery scan that began in the middle of an older leader epoch recorded that point as the epoch's start
+/// offset. The previous epoch then seemed to end too late, so a follower with diverging records was not told to truncate.
 #[test]
 fn a_recovery_scan_keeps_the_start_offsets_of_leader_epochs() {
     let disk = SimDisk::new();

@@ -1,4 +1,4 @@
-//! Tests that retention deletes exactly the segments that are too old or over the size limit, in both open and closed logs.
+//! Tests of retention by age and by size, in both open and closed logs.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -158,8 +158,8 @@ impl Bench {
         self.dir.run_pending();
     }
 
-    /// Advances the clock by 61 seconds and runs the jobs that are due. This flushes logs with unsynced writes, and marks idle logs as
-    /// clean in the partition journal.
+    /// Advances the clock by 61 seconds and runs the jobs that are due. Unless the disk fails, this flushes logs with unsynced writes, and
+    /// marks idle logs as clean in the partition journal.
     pub fn settle(&self) {
         // Run the pending work first, as the I/O thread would do long before the minute is over.
         self.dir.run_pending();
@@ -168,7 +168,7 @@ impl Bench {
     }
 }
 
-/// A log configuration with 1,000-byte segments and an index entry every 150 bytes, so that a few appends cause a roll.
+/// A log configuration with an index interval of 150 bytes, and with 1,000-byte segments so that a few appends cause a roll.
 pub fn small_config() -> Arc<LogConfig> {
     let segment = SegmentConfig {
         bytes: 1000,

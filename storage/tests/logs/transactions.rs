@@ -104,7 +104,7 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
         (&[begun, Data(6, 1, V1, Some(1))], "out of order"),
         (&[begun, Plain(5, 1)], "outside of its transaction"),
         (&[Data(5, i32::MAX, V1, Some(0)), Data(5, 0, V1, None)], "appended"),
-        // A batch is rejected if its transaction was verified before the latest marker was appended, and accepted if verified afterwards.
+        // With transaction protocol version 1, a batch that begins a transaction must have been verified after the latest marker.
         (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(0))], "not verified"),
         (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(1))], "appended"),
         (&[begun, Marker(5, 0, V1, false), Data(5, 1, V1, None)], "not verified"),
@@ -147,7 +147,7 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
 }
 
 /// A reopened log does not know the offsets of its transaction markers. It must therefore reject a batch whose transaction was verified at
-/// an earlier log end offset, because a marker may have ended the transaction since.
+/// an earlier log end offset, because a marker may have ended the transaction in the meantime.
 #[test]
 fn a_transaction_verified_before_the_log_was_reopened_is_refused() {
     let (_disk, bench, mut log) = open(&small_config());
@@ -264,7 +264,7 @@ fn append_random_batch_or_marker(log: &mut PartitionLog, rng: &mut Rng) {
 }
 
 /// Runs one random sequence of operations and crashes, and returns the number of successful cleaning rounds. `has_cheap_rolls` lets a
-/// segment roll skip its producer snapshot. Compacted logs never skip a snapshot, so in that mode only the last run enables compaction.
+/// segment roll skip its producer snapshot. Compacted logs never skip one, so that mode enables compaction only after the last restart.
 fn run_random_history(seed: u64, has_cheap_rolls: bool) -> usize {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();
@@ -461,9 +461,9 @@ fn short_retention_config() -> Arc<LogConfig> {
     })
 }
 
-/// Invariant R7: a `read_committed` consumer never receives an aborted record. Regression: retention wrote a producer snapshot that a roll
-/// had skipped, which deleted the `has-aborted-transactions` file before the new log start offset was durable. After a power failure, the
-/// aborted record was back in the log and looked committed.
+/// Invariant R7: a `read_committed` consumer never receives an aborted record. Regression: while retention wrote a producer snapshot, it
+/// also deleted the `has-aborted-transactions` file, before the new log start offset was durable. After a power failure, the aborted
+/// record was back in the log and looked committed.
 #[test]
 fn r7_aborts_and_producer_state_survive_a_power_failure_during_retention() {
     const PRODUCERS: usize = 150;

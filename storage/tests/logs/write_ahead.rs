@@ -222,8 +222,8 @@ fn a_log_that_is_set_aside_keeps_its_flushed_records() {
     }
 }
 
-/// Invariant S7: a failed sync takes the data directory offline, and the write-ahead file is kept. The test fails the sync of a write-ahead
-/// file, and the sync of a segment that has entries in a write-ahead file.
+/// Invariant S7: a failed sync takes the data directory offline, and the write-ahead file is kept. In one case the sync of the write-ahead
+/// file fails. In the other, the sync of a segment with entries in that file fails.
 #[test]
 fn after_a_failed_sync_no_flush_succeeds_and_the_wal_is_kept() {
     for is_retiring in [false, true] {
@@ -397,7 +397,7 @@ fn a_replay_restores_wal_records_into_a_missing_segment() {
 }
 
 /// Invariant S10: the log end offset survives the loss of a segment. For that, the partition journal must be synced at a segment's first
-/// flush. If the journal still recorded the segment as empty, the replay would assume a truncation and ignore the segment's entries.
+/// flush. If the journal still recorded the segment as empty, the replay would assume a truncation and not recreate the lost segment.
 #[test]
 fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
     for seed in 0..10 {
@@ -450,8 +450,8 @@ fn wal_damage_that_loses_records_marks_the_log_as_possibly_incomplete() {
     }
 }
 
-/// Invariant S11: a damaged partition journal loses no records. The rebuilt journal uses the log start offset as the recovery point. The
-/// records below that offset were never synced in the segment, so the replay must not skip their entries.
+/// Invariant S11: a damaged partition journal loses no records. The rebuilt journal uses the log start offset as the recovery point. One
+/// record below that offset was never synced in the segment, so the replay must not skip its entry.
 #[test]
 fn entries_are_replayed_even_if_the_journal_is_damaged() {
     let mut site = WalFixture::with_logs(1);

@@ -1,5 +1,5 @@
 //! Tests of `cleaner-offset-checkpoint`, which records up to which offset each log is compacted. An entry must never apply to another log,
-//! or to records appended after a truncation. The cleaner would treat those records as compacted, and would keep values that they delete.
+//! or to records appended after a truncation. The cleaner would treat those records as compacted, and keep older values of their keys.
 
 use std::path::Path;
 use std::sync::Arc;

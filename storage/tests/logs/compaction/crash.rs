@@ -1,4 +1,4 @@
-//! Tests of crashes during compaction: at every disk operation of a cleaning round, and in random sequences of operations.
+//! Tests of crashes during compaction: at every change that a cleaning round makes to the disk, and in random sequences of operations.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::support::*;
 
 use super::support::*;
 
-/// Invariant S6: after a power failure or a process kill at any disk operation of the cleaner, the log still has the latest value of each
-/// key. Every record in the recovered log was also in the log before the crash.
+/// Invariant S6: after a power failure at any of the cleaner's changes to the disk, the log still has the latest value of each key. Every
+/// record in the recovered log was also in the log before the crash.
 #[test]
 fn a_crash_at_any_step_of_cleaning_keeps_each_keys_latest_value() {
     // A larger segment size makes the cleaner merge small segments, so that one compacted segment replaces several files.

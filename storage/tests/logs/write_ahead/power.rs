@@ -1,7 +1,7 @@
 //! Runs one workload many times, with a power failure at a different disk operation each time, and a second failure during recovery. No
 //! acknowledged record may be lost (invariant S6), and no removed record may reappear (invariant S12).
 //!
-//! The methods of `Workload` return `None` once the power has failed, which stops the workload.
+//! The steps of `Workload` return `None` when they notice that the power has failed, which stops the workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -252,7 +252,7 @@ impl Workload {
         Some(())
     }
 
-    /// Fills the disk during a flush, so that only the first write-ahead entry fits. Then frees the space again.
+    /// Leaves only 200 bytes of disk space during a flush, so that the disk becomes full. Then frees the space again.
     fn fill_disk(&mut self) -> Option<()> {
         self.append()?;
         self.disk.limit_space(Some(200));
