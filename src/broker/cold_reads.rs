@@ -69,12 +69,12 @@ impl ColdReads {
 
 /// Whether the connection's next read should go to the thread pool because a recent read needed the disk. Each call decrements the number
 /// of such reads that remain, so call this once per read.
-pub(crate) fn is_expected(cx: &Context) -> bool {
+pub(crate) fn take_cold_read_hint(cx: &Context) -> bool {
     let left = &cx.connection.learned.cold_fetches;
     left.replace(left.get().saturating_sub(1)) > 0
 }
 
-pub(crate) fn expect_more(cx: &Context) {
+pub(crate) fn set_cold_read_hint(cx: &Context) {
     cx.connection.learned.cold_fetches.set(ASSUMED_COLD_READS);
 }
 

@@ -177,7 +177,7 @@ impl Contact {
     }
 
     /// Whether the process has just resumed from a pause, and the broker's metadata are not yet known to have caught up.
-    pub(super) fn is_waking(&self, now: MonoMillis) -> bool {
+    pub(super) fn is_catching_up_after_pause(&self, now: MonoMillis) -> bool {
         let is_recent = |woke| now.since(woke) < AFTER_PAUSE_WAIT_MAX;
         self.was_paused_since_last_tick(now) || self.resumed_at.get().is_some_and(is_recent)
     }
@@ -187,7 +187,7 @@ impl Contact {
     pub(super) async fn wait_after_pause(&self) {
         let start = clock::mono();
         let mut now = start;
-        while self.is_waking(now) && now.since(start) < AFTER_PAUSE_WAIT_MAX {
+        while self.is_catching_up_after_pause(now) && now.since(start) < AFTER_PAUSE_WAIT_MAX {
             tokio::time::sleep(AFTER_PAUSE_POLL_INTERVAL).await;
             now = clock::mono();
         }
@@ -225,13 +225,22 @@ mod tests {
     #[test]
     fn only_a_long_gap_between_clock_readings_is_a_pause() {
         let contact = contact();
-        assert!(!contact.is_waking(at(5_000)), "the broker has not started");
+        assert!(
+            !contact.is_catching_up_after_pause(at(5_000)),
+            "the broker has not started"
+        );
         assert!(!contact.record_tick(at(5_000)));
         assert!(!contact.record_tick(at(6_999)));
-        assert!(!contact.is_waking(at(8_998)));
-        assert!(contact.is_waking(at(8_999)), "a core may wake up first");
+        assert!(!contact.is_catching_up_after_pause(at(8_998)));
+        assert!(
+            contact.is_catching_up_after_pause(at(8_999)),
+            "a core may wake up first"
+        );
         contact.stop_pause_detection();
-        assert!(!contact.is_waking(at(50_000)), "the broker has stopped");
+        assert!(
+            !contact.is_catching_up_after_pause(at(50_000)),
+            "the broker has stopped"
+        );
     }
 
     #[test]
@@ -240,9 +249,9 @@ mod tests {
         contact.record_tick(at(1_000));
         assert!(contact.record_tick(at(9_000)));
         contact.caught_up(at(1_000));
-        assert!(contact.is_waking(at(9_001)));
+        assert!(contact.is_catching_up_after_pause(at(9_001)));
         contact.caught_up(at(9_000));
-        assert!(!contact.is_waking(at(9_001)));
+        assert!(!contact.is_catching_up_after_pause(at(9_001)));
     }
 
     /// Regression: a broker that was paused and then found no controller never acknowledged a write again.
@@ -252,7 +261,7 @@ mod tests {
         for now in [1_000, 9_000, 10_000, 11_000] {
             contact.record_tick(at(now));
         }
-        assert!(contact.is_waking(at(11_999)));
-        assert!(!contact.is_waking(at(12_000)));
+        assert!(contact.is_catching_up_after_pause(at(11_999)));
+        assert!(!contact.is_catching_up_after_pause(at(12_000)));
     }
 }

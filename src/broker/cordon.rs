@@ -38,7 +38,7 @@ pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
 
 /// Waits until the metadata list the same directories as this broker's `cordoned.log.dirs`. Returns `false` on timeout. Returns `true` at
 /// once if the feature level is too low for the metadata to hold that list.
-pub(crate) async fn is_recorded(broker: &Broker) -> bool {
+pub(crate) async fn wait_until_recorded(broker: &Broker) -> bool {
     let mut versions = broker.metadata.versions();
     let is_pending = || {
         let image = broker.metadata.image();

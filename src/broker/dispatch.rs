@@ -380,7 +380,7 @@ pub(crate) fn is_on_quorum_listener(api: ApiKey) -> bool {
 fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
     match cx.api {
         ApiKey::IncrementalAlterConfigs => {
-            handler::incremental_alter_configs::is_about_loggers(cx, body)
+            handler::incremental_alter_configs::changes_only_loggers(cx, body)
         }
         ApiKey::UpdateFeatures => handler::update_features::is_refused_here(cx, body),
         // If the feature level is too low for one of the following APIs, this node rejects the request itself. The controller may run an

@@ -319,7 +319,7 @@ impl SessionCache {
     }
 
     /// Scales the memory limits with the broker's `replica_count`, to leave room for followers' sessions. The defaults are the minimum.
-    pub(crate) fn fit(&mut self, replica_count: usize) {
+    pub(crate) fn scale_memory_limits(&mut self, replica_count: usize) {
         let all = replica_count * PARTITION_BYTES;
         self.limits.session_bytes = SESSION_BYTES_MAX.max(all);
         self.limits.cache_bytes = CACHE_BYTES_MAX.max(all * FULL_SESSIONS_MIN);

@@ -9,7 +9,7 @@ use super::series::Series;
 const LIMIT_NAME: &str = "its fixed limit of 32 MiB for the metrics that clients push";
 
 impl Account for Hold {
-    fn admits(&self, growth: usize) -> bool {
+    fn allows_growth(&self, growth: usize) -> bool {
         let size = Size::one(growth as u64);
         self.holder().admit(Kind::MetricSeries, size).is_ok()
     }

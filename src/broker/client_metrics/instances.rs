@@ -58,7 +58,7 @@ pub(crate) struct Push<'a> {
 /// Counts the memory of a client instance's metric series against the client's memory limit, until the account is dropped.
 pub(super) trait Account: std::fmt::Debug + Send {
     /// Whether the client may have `growth` more bytes of series.
-    fn admits(&self, growth: usize) -> bool;
+    fn allows_growth(&self, growth: usize) -> bool;
 
     /// Reports that points were dropped because the series of all clients have reached [`SIZE_MAX`].
     fn report_full(&self);
@@ -84,7 +84,7 @@ struct Instance {
     terms: Arc<Terms>,
     /// The version of the subscriptions from which `terms` was computed.
     version: ImageVersion,
-    pace: RequestRateLimit,
+    rate_limit: RequestRateLimit,
     is_terminating: bool,
     series: Arc<Series>,
     pushed_at: WallMillis,
@@ -126,9 +126,11 @@ impl Instances {
         subscriptions: &Subscriptions,
         client: Client,
     ) -> Result<Arc<Terms>, Refusal> {
-        let Instance { terms, pace, .. } = self.touch_instance(now, subscriptions, client);
-        let may_resubscribe_at_once = std::mem::take(&mut pace.may_resubscribe_at_once);
-        if pace.try_start_interval(now, terms.interval(), false) || may_resubscribe_at_once {
+        let Instance {
+            terms, rate_limit, ..
+        } = self.touch_instance(now, subscriptions, client);
+        let may_resubscribe_at_once = std::mem::take(&mut rate_limit.may_resubscribe_at_once);
+        if rate_limit.try_start_interval(now, terms.interval(), false) || may_resubscribe_at_once {
             Ok(terms.clone())
         } else {
             Err(Refusal::TooEarly)
@@ -148,7 +150,9 @@ impl Instances {
         let interval = instance.terms.interval();
         let admitted = if std::mem::replace(&mut instance.is_terminating, push.is_terminating) {
             Err(Refusal::Terminated)
-        } else if !instance.pace.try_start_interval(now, interval, true) && !push.is_terminating {
+        } else if !instance.rate_limit.try_start_interval(now, interval, true)
+            && !push.is_terminating
+        {
             Err(Refusal::TooEarly)
         } else if push.subscription_id != instance.terms.id {
             Err(Refusal::UnknownSubscription)
@@ -159,7 +163,7 @@ impl Instances {
         } else {
             Ok(instance.terms.clone())
         };
-        instance.pace.may_resubscribe_at_once = matches!(
+        instance.rate_limit.may_resubscribe_at_once = matches!(
             admitted,
             Err(Refusal::UnknownSubscription | Refusal::UnknownCompression)
         );
@@ -179,11 +183,11 @@ impl Instances {
             return 0;
         };
         // Filter again, because the subscriptions may have changed while the payload was decoded.
-        points.retain(|point| instance.terms.wants(&point.id.name));
+        points.retain(|point| instance.terms.requests_metric(&point.id.name));
         let pushed_count = points.len();
         let new = points.iter().filter(|it| !instance.series.contains(&it.id));
         let growth: usize = new.map(|it| instance.client.size() + it.id.size()).sum();
-        if growth > 0 && !account.admits(growth.min(INSTANCE_SIZE_MAX)) {
+        if growth > 0 && !account.allows_growth(growth.min(INSTANCE_SIZE_MAX)) {
             points.retain(|point| instance.series.contains(&point.id));
         }
         let refused_count = (pushed_count - points.len()) as u64;
@@ -192,7 +196,7 @@ impl Instances {
         let (series, dropped_count) =
             instance
                 .series
-                .after_push(points, instance.client.size(), room);
+                .updated_with(points, instance.client.size(), room);
         if dropped_count > 0 && room < INSTANCE_SIZE_MAX {
             account.report_full();
         }
@@ -236,7 +240,7 @@ impl Instances {
             client: Arc::new(client),
             connection: connection.clone(),
             last_request_at: now,
-            pace: RequestRateLimit::default(),
+            rate_limit: RequestRateLimit::default(),
             is_terminating: false,
             series: Arc::default(),
             pushed_at: WallMillis::ZERO,
@@ -289,13 +293,16 @@ impl Instance {
         }
         let (terms, size) = (Terms::new(subscriptions, &self.client), self.series.size());
         if terms.metrics != self.terms.metrics {
-            self.series = Arc::new(self.series.filtered_by_name(|name| terms.wants(name)));
+            self.series = Arc::new(
+                self.series
+                    .filtered_by_name(|name| terms.requests_metric(name)),
+            );
             if let Some(account) = &mut self.account {
                 account.count(&self.series);
             }
         }
         (self.terms, self.version) = (Arc::new(terms), subscriptions.version);
-        self.pace = RequestRateLimit::default();
+        self.rate_limit = RequestRateLimit::default();
         size - self.series.size()
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn decode_points(
             Some(Data::Sum(sum)) => (sum.data_points, sum.aggregation_temporality == DELTA),
             None => continue,
         };
-        if !terms.wants(&metric.name) {
+        if !terms.requests_metric(&metric.name) {
             continue;
         }
         for data_point in data_points {

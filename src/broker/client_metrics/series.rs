@@ -70,7 +70,7 @@ impl Series {
     /// `room` bytes. Each series also counts `client_size` bytes for the strings that identify the client.
     ///
     /// A gauge that is missing from `points` is removed. A sum of deltas is kept if it fits, because a client may omit a delta of 0.
-    pub(super) fn after_push(
+    pub(super) fn updated_with(
         &self,
         points: Vec<Point>,
         client_size: usize,

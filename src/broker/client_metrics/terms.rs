@@ -101,7 +101,7 @@ impl Terms {
         Duration::from_millis(self.interval_ms.into())
     }
 
-    pub(super) fn wants(&self, name: &str) -> bool {
+    pub(super) fn requests_metric(&self, name: &str) -> bool {
         let mut prefixes = self.metrics.iter();
         prefixes.any(|prefix| prefix == ALL_METRICS_WILDCARD || name.starts_with(prefix.as_str()))
     }

@@ -314,7 +314,7 @@ fn a_client_that_fills_the_metrics_memory_is_named_in_the_reported_problem() {
 
 #[test]
 fn a_push_adds_to_delta_sums_and_replaces_all_gauges() {
-    let after = |series: &Series, points| series.after_push(points, 0, usize::MAX).0;
+    let after = |series: &Series, points| series.updated_with(points, 0, usize::MAX).0;
     let first = vec![
         delta("a", 1.0),
         delta("b", 2.0),
@@ -339,8 +339,8 @@ fn sums_missing_from_a_push_are_evicted_for_new_series() {
             .map(|number| delta(&format!("{prefix}{number}"), 1.0))
             .collect()
     };
-    let (old, _) = Series::default().after_push(points("old"), 0, usize::MAX);
-    let (new, dropped_count) = old.after_push(points("new"), 0, usize::MAX);
+    let (old, _) = Series::default().updated_with(points("old"), 0, usize::MAX);
+    let (new, dropped_count) = old.updated_with(points("new"), 0, usize::MAX);
     assert_eq!((new.metrics().len(), dropped_count), (series::COUNT_MAX, 0));
     assert!(
         format_series(&new)

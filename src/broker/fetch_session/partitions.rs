@@ -118,7 +118,7 @@ pub struct Partitions {
     /// The partitions that a fetch must read. Until `sort_awake` runs, it may also contain duplicates, and idle or removed partitions.
     awake: Vec<Place>,
     /// The partitions of the last full request, in its order.
-    named: Vec<Place>,
+    last_full_request: Vec<Place>,
     next_turn: u64,
     begun_count: u64,
     name_bytes: usize,
@@ -133,7 +133,7 @@ impl Default for Partitions {
             places: HashMap::new(),
             free: Vec::new(),
             awake: Vec::new(),
-            named: Vec::new(),
+            last_full_request: Vec::new(),
             next_turn: 0,
             begun_count: 0,
             name_bytes: 0,
@@ -192,7 +192,7 @@ impl Partitions {
     /// Replaces all partitions with those of a full request. An idle partition is still skipped if its parameters are unchanged.
     pub(super) fn replace(&mut self, asks: &[(PartitionKey, PartitionAsk)]) {
         let first_turn = self.next_turn;
-        self.named.clear();
+        self.last_full_request.clear();
         let mut previous = Place::default();
         for (key, ask) in asks {
             let guess = self.entry(previous).map(|entry| entry.successor);
@@ -214,13 +214,13 @@ impl Partitions {
             // As in Kafka, a partition that is listed twice keeps its first position and its last parameters.
             if is_new || entry.turn < first_turn {
                 entry.turn = turn;
-                self.named.push(place);
+                self.last_full_request.push(place);
             }
             if is_new || is_other {
                 self.mark_changed(place);
             }
         }
-        if self.named.len() < self.count() {
+        if self.last_full_request.len() < self.count() {
             let entries = self.entries.iter().flatten();
             let unnamed = entries.filter(|entry| entry.turn < first_turn);
             let unnamed: Vec<_> = unnamed.map(|entry| entry.key.clone()).collect();
@@ -369,7 +369,7 @@ impl Partitions {
     pub(crate) fn last_full_request_partitions(
         &self,
     ) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
-        self.named.iter().filter_map(|place| {
+        self.last_full_request.iter().filter_map(|place| {
             let entry = self.entries.get(place.0)?.as_ref()?;
             Some((*place, &entry.key, entry.last_sent))
         })

@@ -498,7 +498,7 @@ fn forgetting_partitions_does_not_lower_a_sessions_counted_memory() {
 #[test]
 fn a_broker_with_very_many_replicas_has_room_for_its_followers() {
     let mut cache = SessionCache::new(3);
-    cache.fit(1_000_000);
+    cache.scale_memory_limits(1_000_000);
     assert!(cache.limits.session_bytes >= 1_000_000 * PARTITION_BYTES);
     assert!(cache.limits.cache_bytes >= 2 * cache.limits.session_bytes);
 }

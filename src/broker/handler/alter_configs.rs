@@ -7,8 +7,8 @@ use ottla_wire::messages::alter_configs::{
 
 use crate::authorize::Operation;
 use crate::context::Context;
-use crate::handler::config_resource::{check_access, named};
-use crate::handler::incremental_alter_configs::{CodeAndText, alter_checked};
+use crate::handler::config_resource::{check_access, parse_resource};
+use crate::handler::incremental_alter_configs::{CodeAndText, submit_valid_changes};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -19,7 +19,7 @@ pub(crate) async fn handle<'r>(
         .iter()
         .map(|resource| authorize_and_parse(cx, resource))
         .collect();
-    let results = alter_checked(cx, checked, request.validate_only).await;
+    let results = submit_valid_changes(cx, checked, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(
         |(resource, (error_code, error_message))| AlterConfigsResourceResponse {
             error_code,
@@ -38,7 +38,7 @@ fn authorize_and_parse(
     cx: &Context,
     resource: &AlterConfigsResource<'_>,
 ) -> Result<AlterResource, CodeAndText> {
-    let target = named(resource.resource_type, &resource.resource_name);
+    let target = parse_resource(resource.resource_type, &resource.resource_name);
     check_access(cx, Operation::AlterConfigs, &target).map_err(|code| (code, None))?;
     let values = resource.configs.iter().map(|config| {
         (

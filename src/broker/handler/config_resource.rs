@@ -17,7 +17,7 @@ pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
 /// Converts the resource type and name in a request into a `NamedResource`.
-pub(crate) fn named(kind: i8, name: &str) -> NamedResource {
+pub(crate) fn parse_resource(kind: i8, name: &str) -> NamedResource {
     match kind {
         TOPIC => NamedResource::Topic(name.to_owned()),
         BROKER => NamedResource::Broker(name.to_owned()),

@@ -5,7 +5,7 @@ use ottla_metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
 use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
-use super::create_topics::{create_needed, with_defaults};
+use super::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::context::Context;
 
 /// Tries to create `__consumer_offsets` if it does not exist.
@@ -46,9 +46,9 @@ async fn create_if_missing(
         num_partitions: wanted.partitions,
         replication_factor: wanted.replication_factor.unwrap_or(-1),
         configs: configs.collect(),
-        ..with_defaults(name)
+        ..topic_with_defaults(name)
     };
-    for (topic, code) in create_needed(cx, vec![topic]).await {
+    for (topic, code) in request_auto_creation(cx, vec![topic]).await {
         tracing::warn!(topic, %code, "cannot create the internal topic, so clients find no coordinator; see `ottla cluster health`");
         let message = format!(
             "clients find no coordinator, because the internal topic {name} cannot be created ({code})"

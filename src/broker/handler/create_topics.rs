@@ -115,7 +115,7 @@ fn requested_partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
 }
 
 /// Builds the request to create a topic with the cluster's default partition count, replication factor and configs.
-pub(crate) fn with_defaults(name: &str) -> CreatableTopic<'_> {
+pub(crate) fn topic_with_defaults(name: &str) -> CreatableTopic<'_> {
     CreatableTopic {
         name: name.into(),
         num_partitions: -1,
@@ -126,7 +126,7 @@ pub(crate) fn with_defaults(name: &str) -> CreatableTopic<'_> {
 
 /// Creates topics automatically, as if the client had sent `CreateTopics`. Returns the errors of rejected topics. A timeout, throttling or
 /// a change of controller is only logged, so a topic without an error may still be missing.
-pub(crate) async fn create_needed(
+pub(crate) async fn request_auto_creation(
     cx: &Context,
     topics: Vec<CreatableTopic<'_>>,
 ) -> BTreeMap<String, ErrorCode> {

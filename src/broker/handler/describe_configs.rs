@@ -21,7 +21,7 @@ use ottla_wire::messages::describe_configs::{
 
 use crate::authorize::Operation;
 use crate::context::Context;
-use crate::handler::config_resource::{check_access, named};
+use crate::handler::config_resource::{check_access, parse_resource};
 use crate::handler::{access_status, activity, loggers, node_facts};
 
 pub(crate) async fn handle<'r>(
@@ -41,7 +41,10 @@ pub(crate) async fn handle<'r>(
             let found = node_facts::entries(cx, &resource.resource_name).await;
             found.map_err(|code| (code, None))
         } else if !is_activity {
-            resource_entries(cx, &named(resource.resource_type, &resource.resource_name))
+            resource_entries(
+                cx,
+                &parse_resource(resource.resource_type, &resource.resource_name),
+            )
         } else if std::mem::replace(&mut has_activity, true) {
             Err((
                 ErrorCode::InvalidRequest,

@@ -49,7 +49,7 @@ pub(crate) async fn handle<'r>(
             }
             cx.broker.wait_until_applied().await;
             ElectLeadersResponse {
-                replica_election_results: outcome.into_iter().map(result).collect(),
+                replica_election_results: outcome.into_iter().map(topic_response).collect(),
                 ..ElectLeadersResponse::default()
             }
         }
@@ -98,7 +98,7 @@ fn check_preferred_is_leader(
     }
 }
 
-fn result<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
+fn topic_response<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
     let partitions = elections.partitions.into_iter().map(|(index, result)| {
         let error = result.err();
         PartitionResult {

@@ -101,7 +101,7 @@ struct AdmittedFetch {
     /// The number of partitions that this fetch skips, usually because they are unchanged and the client has read them to the end.
     resting_count: usize,
     /// The version of the metadata from which `targets` was computed.
-    judged_by: ImageVersion,
+    metadata_version: ImageVersion,
     /// The session's count of begun fetches when `targets` was computed. `targets` is out of date once that count changes.
     begun_count: u64,
     /// Gives access to tiered records, if the cluster has an object store.
@@ -149,19 +149,19 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         visit,
         targets: Vec::new(),
         resting_count: 0,
-        judged_by: ImageVersion::default(),
+        metadata_version: ImageVersion::default(),
         begun_count: 0,
         remote: None,
     };
     let is_behind = admitted.begin(&cx);
-    if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
+    if !is_behind || *cx.broker.applied.borrow() >= admitted.metadata_version {
         return serve_in_session_order(cx, admitted);
     }
     // Record a follower's fetch offsets before waiting for this broker to apply the metadata. During the wait, the response to an earlier
     // fetch may mark the partitions as fully read. This fetch would then skip them and never record its offsets.
     read::report_follower_progress(&admitted);
     Reply::waiting(async move {
-        partitions::catch_up(&cx.broker, admitted.judged_by).await;
+        partitions::catch_up(&cx.broker, admitted.metadata_version).await;
         admitted.begin(&cx);
         serve_in_session_order(cx, admitted)
     })
@@ -169,7 +169,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
 
 fn lock_sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
     let mut sessions = cx.broker.sessions.lock();
-    sessions.fit(
+    sessions.scale_memory_limits(
         cx.broker
             .metadata
             .load()

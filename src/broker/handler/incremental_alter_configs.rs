@@ -16,7 +16,7 @@ use ottla_wire::messages::incremental_alter_configs::{
 use crate::ToErrorCode as _;
 use crate::authorize::Operation;
 use crate::context::{Body, Context, REQUEST_TIMEOUT_MS};
-use crate::handler::config_resource::{check_access, named};
+use crate::handler::config_resource::{check_access, parse_resource};
 use crate::handler::loggers;
 
 pub(crate) async fn handle<'r>(
@@ -28,7 +28,7 @@ pub(crate) async fn handle<'r>(
         .iter()
         .map(|resource| prepare_change(cx, resource, request.validate_only))
         .collect();
-    let results = alter_checked(cx, checked, request.validate_only).await;
+    let results = submit_valid_changes(cx, checked, request.validate_only).await;
     let responses = request.resources.into_iter().zip(results).map(
         |(resource, (error_code, error_message))| AlterConfigsResourceResponse {
             error_code,
@@ -48,7 +48,7 @@ pub(crate) async fn handle<'r>(
 pub(super) type CodeAndText = (ErrorCode, Option<Cow<'static, str>>);
 
 /// Sends the `Ok` entries of `checked` to the controller. Returns one result for each entry, in order. An `Err` entry is returned as it is.
-pub(super) async fn alter_checked(
+pub(super) async fn submit_valid_changes(
     cx: &Context,
     checked: Vec<Result<AlterResource, CodeAndText>>,
     validate_only: bool,
@@ -118,7 +118,7 @@ fn ignored_broker_keys(change: &AlterResource) -> Vec<&'static str> {
 }
 
 /// Whether the request changes only loggers. The receiving broker handles such a request without the controller.
-pub(crate) fn is_about_loggers(cx: &Context, body: &Body) -> bool {
+pub(crate) fn changes_only_loggers(cx: &Context, body: &Body) -> bool {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version);
     request.is_ok_and(|request| {
         let mut kinds = request.resources.iter().map(|one| one.resource_type);
@@ -133,7 +133,7 @@ fn prepare_change(
     resource: &AlterConfigsResource<'_>,
     validate_only: bool,
 ) -> Result<AlterResource, CodeAndText> {
-    let target = named(resource.resource_type, &resource.resource_name);
+    let target = parse_resource(resource.resource_type, &resource.resource_name);
     check_access(cx, Operation::AlterConfigs, &target).map_err(|code| (code, None))?;
     let ops = resource
         .configs

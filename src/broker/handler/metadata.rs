@@ -30,7 +30,7 @@ use crate::authorize::{
     find_allowed_topic, has_authorizer, permits,
 };
 use crate::context::{Body, Context};
-use crate::handler::create_topics::{create_needed, may_create, with_defaults};
+use crate::handler::create_topics::{may_create, request_auto_creation, topic_with_defaults};
 use crate::handler::topic_view::{is_alive, offline_replicas, wire_ids};
 use crate::partitions::{Named, is_advertised};
 use crate::registry;
@@ -295,11 +295,11 @@ async fn create_missing_topics(
         .into_iter()
         .filter(|name| check_name(name).is_ok() && !is_internal(name))
         .filter(|name| !registry::is_created_by_registry(&cx.broker, &image, name));
-    let topics: Vec<_> = possible.map(with_defaults).collect();
+    let topics: Vec<_> = possible.map(topic_with_defaults).collect();
     let mut refusals = if topics.is_empty() {
         BTreeMap::new()
     } else {
-        create_needed(cx, topics).await
+        request_auto_creation(cx, topics).await
     };
     let refused = refused.into_iter().map(str::to_owned);
     refusals.extend(refused.map(|name| (name, ErrorCode::TopicAuthorizationFailed)));

@@ -119,7 +119,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         Ok(plan) => plan,
         Err(error) => return cx.undecodable(error),
     };
-    if !plan.is_behind && !cx.broker.contact.is_waking(clock::mono()) {
+    if !plan.is_behind && !cx.broker.contact.is_catching_up_after_pause(clock::mono()) {
         return validate_and_append(cx, body.frame, plan);
     }
     Reply::held(async move {

@@ -421,7 +421,7 @@ async fn send_heartbeat(
     broker: Arc<Broker>,
 ) -> DriverInput {
     let sent = clock::mono();
-    let is_waking = broker.contact.is_waking(sent);
+    let is_waking = broker.contact.is_catching_up_after_pause(sent);
     let answered = match channel.ask(&request, CONTROLLER_CALL_TIMEOUT).await {
         Ok(answered) => answered,
         Err(error) => return handle_unanswered_call(error, "heartbeat"),

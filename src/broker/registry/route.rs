@@ -21,7 +21,7 @@ use super::{Origin, RestRequest, check_enabled};
 use crate::Broker;
 use crate::authorize::{Operation, Resource};
 use crate::context::Context;
-use crate::handler::create_topics::{create_needed, with_defaults};
+use crate::handler::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::peers::Connection;
 
 /// How long a call is retried. An attempt that has already started may finish later.
@@ -306,10 +306,13 @@ async fn create_topic(cx: &Context) -> Refusal {
                 value: Some(value.into()),
             })
             .collect(),
-        ..with_defaults(TOPIC)
+        ..topic_with_defaults(TOPIC)
     };
     let node = Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api);
-    match create_needed(&node, vec![topic]).await.remove(TOPIC) {
+    match request_auto_creation(&node, vec![topic])
+        .await
+        .remove(TOPIC)
+    {
         Some(code) => unavailable(&format!(
             "the topic _schemas, which uses offsets.topic.replication.factor, cannot be created ({code})"
         )),

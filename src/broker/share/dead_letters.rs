@@ -32,7 +32,7 @@ use super::{log, warnings};
 use crate::Broker;
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
-use crate::handler::create_topics::{create_needed, with_defaults};
+use crate::handler::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::partitions;
 use compose::{LetterBatch, LetterBatchDraft};
 
@@ -262,12 +262,12 @@ async fn find_or_create_topic(
     if let Some(topic) = configured_topic(&cx.broker.metadata.load(), config)? {
         return Ok(topic);
     }
-    let (name, mut topic) = (shortened(&config.topic), with_defaults(&config.topic));
+    let (name, mut topic) = (shortened(&config.topic), topic_with_defaults(&config.topic));
     topic.configs.push(CreatableTopicConfig {
         name: TAKES_DEAD_LETTERS.into(),
         value: Some("true".into()),
     });
-    if let Some((_, code)) = create_needed(cx, vec![topic]).await.pop_first() {
+    if let Some((_, code)) = request_auto_creation(cx, vec![topic]).await.pop_first() {
         return Err(format!("topic {name} cannot be created ({code})"));
     }
     configured_topic(&cx.broker.metadata.load(), config)?

@@ -218,7 +218,7 @@ fn read_if_cached(
     log: &LogView,
     wanted: ReadRequest,
 ) -> Result<Option<FoundBatches>, ReadError> {
-    if cold_reads::is_expected(cx) {
+    if cold_reads::take_cold_read_hint(cx) {
         return Ok(None);
     }
     let Some(range) = cold_reads::read_if_warm(log, wanted.start(), wanted.limits())? else {
@@ -227,7 +227,7 @@ fn read_if_cached(
     let found = scan_batch_headers(log, wanted, range)?;
     if cold_reads::has_core_read_from_disk() {
         found.range.distrust();
-        cold_reads::expect_more(cx);
+        cold_reads::set_cold_read_hint(cx);
         return Ok(None);
     }
     Ok(Some(found))

@@ -67,7 +67,7 @@ pub(super) async fn wait_for_records(
         }
     }
     drop(place);
-    if has_authorizer(&cx) && cx.broker.metadata.load().version() != admitted.judged_by {
+    if has_authorizer(&cx) && cx.broker.metadata.load().version() != admitted.metadata_version {
         admitted.find_targets(&cx);
         reading = steps::read(&cx, &mut admitted).await;
     }
@@ -86,7 +86,7 @@ async fn sleep_until_change(
     let fetch = &admitted.fetch;
     let mut until = start.saturating_add(fetch.max_wait);
     let mut missing = fetch.min_bytes.saturating_sub(reading.bytes);
-    if reading.waits_to_open(fetch) {
+    if reading.waits_for_log_to_open(fetch) {
         until = until.max(start.saturating_add(OPENING_WAIT_MIN));
         missing = 1;
     }

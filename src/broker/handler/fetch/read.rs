@@ -158,7 +158,7 @@ impl FetchResults {
     /// Whether the response should be sent now, instead of waiting for more records.
     pub(super) fn should_respond_now(&self, fetch: &Fetch) -> bool {
         let is_enough = self.bytes >= fetch.min_bytes || fetch.max_wait.is_zero();
-        let is_worth_more = self.waits_to_open(fetch);
+        let is_worth_more = self.waits_for_log_to_open(fetch);
         self.is_urgent || self.awaited_count == 0 || (is_enough && !is_worth_more)
     }
 
@@ -166,7 +166,7 @@ impl FetchResults {
     ///
     /// A follower's wait is never extended. The follower acknowledges the records of its other partitions with its next fetch, so a
     /// delay would hold up `acks=all` producers.
-    pub(super) fn waits_to_open(&self, fetch: &Fetch) -> bool {
+    pub(super) fn waits_for_log_to_open(&self, fetch: &Fetch) -> bool {
         self.is_opening && self.bytes == 0 && fetch.viewpoint.follower.is_none()
     }
 }
@@ -384,7 +384,7 @@ pub(super) fn report_follower_progress(admitted: &AdmittedFetch) {
         };
         let fetched = match &**replica.view() {
             View::Led(led) => {
-                let judgement = (target.is_eligible, admitted.judged_by);
+                let judgement = (target.is_eligible, admitted.metadata_version);
                 progress_of(led, &target.ask, follower, judgement)
             }
             _ => None,

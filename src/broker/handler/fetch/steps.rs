@@ -75,7 +75,7 @@ pub(super) fn read_on_core(
     if reading.is_complete(admitted) {
         return ReadStepOutcome::Done;
     }
-    let look: ReadFn = if cold_reads::is_expected(cx) {
+    let look: ReadFn = if cold_reads::take_cold_read_hint(cx) {
         read_if_at_end
     } else {
         cold_reads::read_if_warm
@@ -141,7 +141,7 @@ async fn read_on_cold_threads(
         reading = cx.broker.cold_reads.run(step).await;
     }
     if reading.has_needed_disk && reading.ranges().any(FileRange::has_more) {
-        cold_reads::expect_more(cx);
+        cold_reads::set_cold_read_hint(cx);
     }
     reading
 }

@@ -63,7 +63,7 @@ impl AdmittedFetch {
             return false;
         };
         let image = &**cx.broker.metadata.load();
-        self.judged_by = image.version();
+        self.metadata_version = image.version();
         if self.remote.is_none()
             && (cx.broker.config.remote.url.is_some() || image.remote().store().is_some())
         {

@@ -358,7 +358,11 @@ fn after_a_pause_the_broker_waits_for_a_conclusive_heartbeat_response() {
             let now = ottla_telemetry::clock::mono();
             contact.pretend_pause(now);
             clerk.wait_for_heartbeat_response().await;
-            assert_eq!(!contact.is_waking(now), is_proof, "{code:?}");
+            assert_eq!(
+                !contact.is_catching_up_after_pause(now),
+                is_proof,
+                "{code:?}"
+            );
         }
     });
 }
