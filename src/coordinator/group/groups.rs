@@ -24,7 +24,7 @@ use super::effects::{Cx, Effects};
 use super::error::GroupError;
 use super::kept::{self, Homes, Origin};
 use super::names::GroupId;
-use super::offsets::{Expiry, Offsets, Written};
+use super::offsets::{Expiry, InFlightRecord, Offsets};
 use super::record::{Fact, OffsetValue, Record};
 use super::request::{
     AskId, CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, FetchedOffsets,
@@ -154,7 +154,7 @@ impl Group {
         }
     }
 
-    fn surveyed(&self, homes: Homes<'_>) -> Surveyed {
+    fn to_survey_entry(&self, homes: Homes<'_>) -> Surveyed {
         let (member_count, epoch) = match &self.kind {
             Kind::Classic(group) => group.size_and_epoch(),
             Kind::Consumer(group) => group.size_and_epoch(),
@@ -308,7 +308,7 @@ impl Groups {
     }
 
     /// Stores the timestamp of a record about the group's members, when that record is written or replayed.
-    pub(super) fn members_changed(&mut self, id: &GroupId, at: WallMillis) {
+    pub(super) fn set_members_changed_at(&mut self, id: &GroupId, at: WallMillis) {
         if let Some(group) = self.all.get_mut(id) {
             group.members_changed_at = Some(at);
         }
@@ -434,18 +434,22 @@ impl Groups {
             }
             Request::ShareHeartbeat(heartbeat) => {
                 let id = heartbeat.group.clone();
-                let share = self.share(&id, heartbeat.epoch == 0);
+                let share = self.share_group_mut(&id, heartbeat.epoch == 0);
                 let answer = share.and_then(|share| share.heartbeat(cx, heartbeat, &mut fx));
                 fx.answer(ask, Response::ShareHeartbeat(answer));
                 id
             }
             Request::DescribeShare(DescribeShare(id)) => {
-                let answer = self.share(&id, false).map(|share| share.describe());
+                let answer = self
+                    .share_group_mut(&id, false)
+                    .map(|share| share.describe());
                 fx.answer(ask, Response::DescribeShare(answer));
                 id
             }
             Request::FetchShareOffsets(FetchShareOffsets(id)) => {
-                let offsets = self.share(&id, false).map(|share| share.offsets(cx.image));
+                let offsets = self
+                    .share_group_mut(&id, false)
+                    .map(|share| share.offsets(cx.image));
                 fx.answer(
                     ask,
                     Response::FetchShareOffsets(Ok(offsets.unwrap_or_default())),
@@ -454,16 +458,18 @@ impl Groups {
             }
             Request::AlterShareOffsets(alter) => {
                 let id = alter.group.clone();
-                let share = self.share(&id, true);
+                let share = self.share_group_mut(&id, true);
                 let answer = share.and_then(|share| share.alter(cx.image, alter, &mut fx));
                 fx.answer(ask, Response::AlterShareOffsets(answer));
                 id
             }
             Request::DeleteShareOffsets(delete) => {
-                let answer = self.share(&delete.group, false).and_then(|share| {
-                    share.check_empty()?;
-                    Ok(share.delete_progress(&|id| delete.topics.contains(&id), &mut fx))
-                });
+                let answer = self
+                    .share_group_mut(&delete.group, false)
+                    .and_then(|share| {
+                        share.check_empty()?;
+                        Ok(share.delete_progress(&|id| delete.topics.contains(&id), &mut fx))
+                    });
                 fx.answer(ask, Response::DeleteShareOffsets(answer));
                 delete.group
             }
@@ -486,13 +492,13 @@ impl Groups {
                 let all = self
                     .all
                     .values()
-                    .map(|group| group.surveyed(self.homes(cx.image)));
+                    .map(|group| group.to_survey_entry(self.homes(cx.image)));
                 fx.answer(ask, Response::Survey(Ok(all.collect())));
                 GroupId::from("")
             }
             Request::SurveyGroups(wanted) => {
                 let found = wanted.0.iter().filter_map(|id| self.all.get(id));
-                let surveyed = found.map(|group| group.surveyed(self.homes(cx.image)));
+                let surveyed = found.map(|group| group.to_survey_entry(self.homes(cx.image)));
                 fx.answer(ask, Response::SurveyGroups(Ok(surveyed.collect())));
                 GroupId::from("")
             }
@@ -595,9 +601,11 @@ impl Groups {
                 (&record.fact, self.all.get_mut(&record.group))
             {
                 let written = if is_in_transaction {
-                    Written::InTransaction(value.as_ref().map_or(Origin::Unknown, Origin::of))
+                    InFlightRecord::InTransaction(
+                        value.as_ref().map_or(Origin::Unknown, Origin::of),
+                    )
                 } else {
-                    Written::Plain(value.clone())
+                    InFlightRecord::Plain(value.clone())
                 };
                 group.offsets.add_in_flight(of, written);
             }
@@ -763,7 +771,11 @@ impl Groups {
     }
 
     /// Returns the share group with this id, and creates it if the id is unused and `may_create` is set. Fails for another kind of group.
-    fn share(&mut self, id: &GroupId, may_create: bool) -> Result<&mut ShareGroup, GroupError> {
+    fn share_group_mut(
+        &mut self,
+        id: &GroupId,
+        may_create: bool,
+    ) -> Result<&mut ShareGroup, GroupError> {
         if may_create && !self.all.contains_key(id) {
             let kind = Kind::Share(Box::new(ShareGroup::new(id.clone())));
             self.all.insert(
@@ -790,13 +802,13 @@ impl Groups {
         let StoreShare { group, of, state } = store;
         let is_save = state.progress.is_some();
         let answer = self
-            .share(&group, false)
+            .share_group_mut(&group, false)
             .and_then(|share| share.store(image, of, state, fx));
         // When a request to save progress is rejected, the partition leader that sent it drops its record locks. A deposed coordinator
         // must therefore not send a rejection. So write a record that changes nothing: the response waits for that record to be
         // committed, and only the current coordinator can commit records.
         if is_save && answer.is_err() {
-            if let Ok(share) = self.share(&group, false)
+            if let Ok(share) = self.share_group_mut(&group, false)
                 && let Some(stored) = share.last_written_state(of)
             {
                 share.write_state(image, of, &stored, fx);
@@ -967,13 +979,16 @@ impl Groups {
 
     /// Runs one step of deleting a large group: deletes `OFFSETS_PER_DELETION_STEP` offsets. Returns `None` if the group does not exist,
     /// has members, or is small enough to delete in one step. [`Self::delete`] handles those cases.
-    pub(super) fn delete_part(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
+    pub(super) fn run_deletion_step(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
         if group.kind.has_members() || group.offsets.count() <= OFFSETS_PER_DELETION_STEP {
             return None;
         }
         let mut fx = Effects::default();
-        let part = group.offsets.after(None).take(OFFSETS_PER_DELETION_STEP);
+        let part = group
+            .offsets
+            .committed_after(None)
+            .take(OFFSETS_PER_DELETION_STEP);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
         // Reject joins, commits and fetches during the deletion. If these tombstones are not committed in time, the deletion is
         // abandoned and the group reopens.

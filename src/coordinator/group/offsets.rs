@@ -34,7 +34,7 @@ pub enum Expiry {
 
 /// An offset record that is not committed in the log yet.
 #[derive(Clone, Debug)]
-pub(super) enum Written {
+pub(super) enum InFlightRecord {
     Plain(Option<OffsetValue>),
     InTransaction(Origin),
 }
@@ -71,7 +71,7 @@ impl Entry<'_> {
 pub(super) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
     /// Each partition's offset records that are written but not committed in the log yet, in log order.
-    in_flight: BTreeMap<TopicPartition, VecDeque<Written>>,
+    in_flight: BTreeMap<TopicPartition, VecDeque<InFlightRecord>>,
     /// The offsets of open transactions, in log order. A value is `None` if a later offset has already superseded it.
     pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
     /// The number of values in `committed`. `heap_bytes` is their estimated memory use.
@@ -113,7 +113,7 @@ impl Offsets {
     }
 
     /// Tracks a newly written record as in flight.
-    pub(super) fn add_in_flight(&mut self, of: &TopicPartition, written: Written) {
+    pub(super) fn add_in_flight(&mut self, of: &TopicPartition, written: InFlightRecord) {
         let records = self.in_flight.entry(of.clone()).or_default();
         records.push_back(written);
     }
@@ -121,7 +121,9 @@ impl Offsets {
     /// Stops tracking an in-flight record, because the log has committed or rejected it.
     pub(super) fn remove_in_flight(&mut self, of: &TopicPartition, is_in_transaction: bool) {
         if let Some(records) = self.in_flight.get_mut(of) {
-            let is_it = |it: &Written| matches!(it, Written::InTransaction(_)) == is_in_transaction;
+            let is_it = |it: &InFlightRecord| {
+                matches!(it, InFlightRecord::InTransaction(_)) == is_in_transaction
+            };
             records.remove(records.iter().position(is_it).unwrap_or(0));
             if records.is_empty() {
                 self.in_flight.remove(of);
@@ -146,8 +148,8 @@ impl Offsets {
         let mut origins: Vec<_> = pending.map(Origin::of).collect();
         for written in self.in_flight.get(of).into_iter().flatten() {
             match written {
-                Written::InTransaction(origin) => origins.push(*origin),
-                Written::Plain(_) => origins.clear(),
+                InFlightRecord::InTransaction(origin) => origins.push(*origin),
+                InFlightRecord::Plain(_) => origins.clear(),
             }
         }
         origins
@@ -157,8 +159,8 @@ impl Offsets {
     fn latest_written_value(&self, of: &TopicPartition) -> Option<&OffsetValue> {
         let records = self.in_flight.get(of).into_iter().flatten();
         let last = records.rev().find_map(|written| match written {
-            Written::Plain(value) => Some(value.as_ref()),
-            Written::InTransaction(_) => None,
+            InFlightRecord::Plain(value) => Some(value.as_ref()),
+            InFlightRecord::InTransaction(_) => None,
         });
         last.unwrap_or_else(|| self.find(of))
     }
@@ -168,7 +170,7 @@ impl Offsets {
     ///
     /// A tombstone for the old key would also drop an open transaction's offset under that key. If such an offset is still needed, the
     /// tombstone is left out, and a later call writes it.
-    pub(super) fn relocation(&self, homes: Homes<'_>, of: &TopicPartition) -> Vec<Fact> {
+    pub(super) fn relocation_facts(&self, homes: Homes<'_>, of: &TopicPartition) -> Vec<Fact> {
         let open = self.open_transaction_origins(of);
         let is_needed = open.iter().any(|it| homes.of(&of.topic, *it).is_some());
         let removal = (!is_needed).then(|| Fact::Offset(of.clone(), None));
@@ -324,7 +326,7 @@ impl Offsets {
     }
 
     /// The committed offset that clients see for the partition. For a restored topic, this also searches the topic's former names,
-    /// because [`Self::relocation`] may not have moved the offset yet.
+    /// because [`Self::relocation_facts`] may not have moved the offset yet.
     pub(super) fn visible_offset(
         &self,
         homes: Homes<'_>,
@@ -347,7 +349,7 @@ impl Offsets {
         &self,
         homes: Homes<'_>,
     ) -> std::vec::IntoIter<(TopicPartition, &OffsetValue)> {
-        let stored: Vec<_> = self.after(None).collect();
+        let stored: Vec<_> = self.committed_after(None).collect();
         let mut all = Vec::with_capacity(stored.len());
         for run in stored.chunk_by(Entry::has_same_origin) {
             let home = run.first().and_then(|it| homes.of(it.topic, it.origin()));
@@ -377,7 +379,10 @@ impl Offsets {
     }
 
     /// Iterates in key order over the committed offsets whose key is greater than `key`, or over all committed offsets if `key` is `None`.
-    pub(super) fn after(&self, key: Option<&TopicPartition>) -> impl Iterator<Item = Entry<'_>> {
+    pub(super) fn committed_after(
+        &self,
+        key: Option<&TopicPartition>,
+    ) -> impl Iterator<Item = Entry<'_>> {
         let first = key.map_or(Bound::Unbounded, |it| Bound::Included(&*it.topic));
         let topics = self.committed.range::<str, _>((first, Bound::Unbounded));
         topics.flat_map(move |(name, partitions)| {
@@ -410,7 +415,7 @@ impl Offsets {
 
     /// The keys of all committed, in-flight and pending offsets.
     pub(super) fn all(&self) -> BTreeSet<TopicPartition> {
-        let committed = self.after(None).map(|it| it.key());
+        let committed = self.committed_after(None).map(|it| it.key());
         committed
             .chain(self.in_flight_or_pending().cloned())
             .collect()

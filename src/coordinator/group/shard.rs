@@ -121,7 +121,7 @@ impl Shard {
         let changed = record.is_about_members().then(|| record.group.clone());
         self.groups.replay(record);
         if let Some(id) = changed {
-            self.groups.members_changed(&id, at);
+            self.groups.set_members_changed_at(&id, at);
         }
     }
 
@@ -264,7 +264,7 @@ impl Shard {
         actions: &mut Vec<Action>,
     ) {
         if let Request::DeleteGroup(id) = &request
-            && let Some(part) = self.groups.delete_part(cx, id)
+            && let Some(part) = self.groups.run_deletion_step(cx, id)
         {
             self.apply_outcomes(cx, part, actions);
             let last = self.last_batch();
@@ -374,7 +374,7 @@ impl Shard {
             }
             self.open_batch_bytes += bytes;
             if records.iter().any(Record::is_about_members) {
-                self.groups.members_changed(&group, cx.wall);
+                self.groups.set_members_changed_at(&group, cx.wall);
                 self.last_member_batch
                     .insert(group.clone(), self.uncommitted.next());
             }

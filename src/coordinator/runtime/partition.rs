@@ -434,7 +434,7 @@ impl<M: Machine> Partition<M> {
                 // Replace the liveness token now, so that results of the shard's appends and jobs are ignored. A large shard is dropped
                 // later, on another thread.
                 serving.life = Arc::default();
-                free_shard(is_large, move || serving.refuse_all(why));
+                free_shard(is_large, move || serving.answer_or_refuse_all(why));
             }
             State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) => {
                 free_shard(is_large, move || drop(shard));
@@ -549,7 +549,7 @@ impl<M: Machine> Serving<M> {
     }
 
     /// Sends the responses that are ready, and rejects all other waiting requests with `why`.
-    fn refuse_all(mut self, why: Unserved) {
+    fn answer_or_refuse_all(mut self, why: Unserved) {
         for (ask, response) in self.shard.end() {
             if let Some(to) = self.asked.remove(&ask) {
                 let _ = to.send(Ok(response));

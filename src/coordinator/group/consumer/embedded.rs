@@ -29,7 +29,7 @@ pub(super) struct Subscription {
 
 /// A classic consumer's decoded assignment.
 #[derive(Debug, Default)]
-pub(super) struct Assigned {
+pub(super) struct DecodedAssignment {
     pub(super) partitions: Partitions,
     /// Whether the assignment contains user data, which is taken as a sign of a custom assignor.
     pub(super) has_user_data: bool,
@@ -64,13 +64,13 @@ pub(super) fn decode_subscription(
 pub(super) fn decode_assignment(
     bytes: &[u8],
     image: &MetadataImage,
-) -> Result<Assigned, VersionedError> {
+) -> Result<DecodedAssignment, VersionedError> {
     if bytes.is_empty() {
-        return Ok(Assigned::default());
+        return Ok(DecodedAssignment::default());
     }
     let said: ConsumerProtocolAssignment<'_> = versioned::decode_known_part(bytes)?;
     let partitions = said.assigned_partitions.iter();
-    Ok(Assigned {
+    Ok(DecodedAssignment {
         partitions: partitions_by_topic_id(
             partitions.map(|of| (&*of.topic, of.partitions.as_slice())),
             image,

@@ -299,7 +299,7 @@ impl World {
     /// Simulates a failover by rebuilding the group from its compacted log.
     fn fail_over(&mut self) {
         let mut group = ConsumerGroup::new("g".into());
-        for record in compacted(&self.log) {
+        for record in compact_log(&self.log) {
             group.replay(record.fact);
         }
         assert_eq!(group.facts, self.group.facts, "loaded == live");
@@ -336,7 +336,7 @@ impl World {
 }
 
 /// The last record of each key, in order, without tombstones.
-fn compacted(log: &[Record]) -> Vec<Record> {
+fn compact_log(log: &[Record]) -> Vec<Record> {
     let mut last = BTreeMap::new();
     for (position, record) in log.iter().enumerate() {
         last.insert(compaction_key(&record.fact), position);

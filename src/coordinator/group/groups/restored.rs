@@ -90,7 +90,7 @@ impl Groups {
                     self.restore_offset(cx.image, &restore.group, topic, index, value, fx)?
                 }
                 Position::Shared(progress) => {
-                    let share = self.share(&restore.group, true)?;
+                    let share = self.share_group_mut(&restore.group, true)?;
                     share.restore(cx.image, (topic.id(), index), progress, fx)
                 }
             };

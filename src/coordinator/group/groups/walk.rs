@@ -19,7 +19,7 @@ use crate::group::effects::{Cx, Effects};
 use crate::group::expiry::{self, Reason, Report};
 use crate::group::kept::{self, Homes};
 use crate::group::names::GroupId;
-use crate::group::offsets::{Entry, Written};
+use crate::group::offsets::{Entry, InFlightRecord};
 use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
@@ -306,7 +306,7 @@ impl Slice<'_> {
             return true;
         }
         let after = visit.after.take();
-        let rest = group.offsets.after(after.as_ref());
+        let rest = group.offsets.committed_after(after.as_ref());
         let mut part: Vec<_> = rest.take(*self.budget + 1).collect();
         let is_done = part.len() <= *self.budget;
         part.truncate(*self.budget);
@@ -408,7 +408,7 @@ impl Group {
         of: &TopicPartition,
         outcomes: &mut Outcomes,
     ) {
-        let facts = self.offsets.relocation(homes, of);
+        let facts = self.offsets.relocation_facts(homes, of);
         self.is_kept_until_expiry_check |= !facts.is_empty();
         self.awaits_transaction |= self.offsets.awaits_transaction(homes, of);
         self.write_as_outcome(id, facts, outcomes);
@@ -423,7 +423,7 @@ impl Group {
         for fact in &facts {
             if let Fact::Offset(of, value) = fact {
                 self.offsets
-                    .add_in_flight(of, Written::Plain(value.clone()));
+                    .add_in_flight(of, InFlightRecord::Plain(value.clone()));
             }
         }
         let mut fx = Effects::default();

@@ -3,7 +3,7 @@
 use super::*;
 use GroupError::{FencedInstanceId, UnknownMemberId, UnreleasedInstanceId};
 
-fn with_two_static_members() -> World {
+fn world_with_two_static_members() -> World {
     let mut world = World::new(&[("t", 2)]);
     world.heartbeat_ok(&with_instance("i1", join("a", &["t"])));
     world.heartbeat_ok(&with_instance("i2", join("b", &["t"])));
@@ -19,7 +19,7 @@ fn with_two_static_members() -> World {
 
 #[test]
 fn a_returning_instance_keeps_its_partitions_without_a_rebalance() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     let had = world.current("a").assigned;
     let left = world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!((left.epoch, left.assignment), (-2, None));
@@ -46,7 +46,7 @@ fn a_returning_instance_keeps_its_partitions_without_a_rebalance() {
 
 #[test]
 fn an_instance_may_come_back_with_its_member_id() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!(
         world
@@ -59,7 +59,7 @@ fn an_instance_may_come_back_with_its_member_id() {
 
 #[test]
 fn an_active_static_member_cannot_be_replaced() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     assert_eq!(
         world.heartbeat_err(&with_instance("i1", join("x", &["t"]))),
         UnreleasedInstanceId
@@ -78,7 +78,7 @@ fn an_active_static_member_cannot_be_replaced() {
 
 #[test]
 fn an_absent_static_member_is_removed_after_its_session_timeout() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     world.advance_seconds(30);
     world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
@@ -89,7 +89,7 @@ fn an_absent_static_member_is_removed_after_its_session_timeout() {
 
 #[test]
 fn a_permanent_leave_frees_a_static_members_partitions_immediately() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     world.heartbeat_ok(&with_instance("i1", beat("a", -1)));
     let heard = world.heartbeat_ok(&with_instance("i2", beat("b", 2)));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
@@ -113,7 +113,7 @@ fn a_temporary_leave_frees_the_revoking_partitions() {
 /// Regression: after all instances had restarted with a different assignor, they kept the old assignor's assignment.
 #[test]
 fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     for (instance, old, new) in [("i1", "a", "a2"), ("i2", "b", "b2")] {
         world.heartbeat_ok(&with_instance(instance, beat(old, -2)));
         let assignor = Some("range".into());
@@ -131,7 +131,7 @@ fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
 
 #[test]
 fn an_existing_member_cannot_take_another_members_instance_id() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     let had = world.current("b").assigned;
     world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     let refused = world.heartbeat_err(&with_instance("i1", join("b", &["t"])));
@@ -141,7 +141,7 @@ fn an_existing_member_cannot_take_another_members_instance_id() {
 
 #[test]
 fn the_group_state_changes_as_static_members_leave_and_return() {
-    let mut world = with_two_static_members();
+    let mut world = world_with_two_static_members();
     world.heartbeat_ok(&with_instance("i1", beat("a", -2)));
     assert_eq!(world.state(), "Reconciling");
     world.heartbeat_ok(&with_instance("i1", join("a2", &["t"])));

@@ -12,7 +12,7 @@ const RETENTION: Duration = Duration::from_secs(20);
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Creates the group "g" with these members, and with an offset in "t" that is older than the retention period.
-fn with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
+fn world_with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
     let mut world = World::new();
     world.settings.offsets_retention = RETENTION;
     world.settings.offsets_retention_check_interval = EXPIRY_CHECK_INTERVAL;
@@ -55,7 +55,7 @@ fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
         ..join_heartbeat("m")
     };
     for member in [join_heartbeat("m"), by_pattern] {
-        let mut world = with_old_offset(vec![member]);
+        let mut world = world_with_old_offset(vec![member]);
         leave(&mut world, "m");
         let almost = RETENTION.saturating_sub(EXPIRY_CHECK_INTERVAL);
         assert_eq!(world.offset_after_waiting(almost), Some(7));
@@ -69,7 +69,7 @@ fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
 
 #[test]
 fn an_unfinished_classic_join_does_not_expire_a_consumer_groups_offsets_early() {
-    let mut world = with_old_offset(vec![join_heartbeat("m")]);
+    let mut world = world_with_old_offset(vec![join_heartbeat("m")]);
     leave(&mut world, "m");
     world.complete_request(Request::Join(classic_join("", None, &["t"])));
     assert_eq!(world.offset_after_waiting(EXPIRY_CHECK_INTERVAL), Some(7));
@@ -84,7 +84,7 @@ fn offsets_get_a_grace_period_after_their_topics_last_subscriber_leaves() {
         topics: Some(["u".into()].into()),
         ..join_heartbeat("n")
     };
-    let mut world = with_old_offset(vec![join_heartbeat("m"), other]);
+    let mut world = world_with_old_offset(vec![join_heartbeat("m"), other]);
     world.tick_after(EXPIRY_CHECK_INTERVAL / 2);
     leave(&mut world, "m");
     assert_eq!(
@@ -97,7 +97,7 @@ fn offsets_get_a_grace_period_after_their_topics_last_subscriber_leaves() {
 /// After a failover, the retention period still starts when the group became empty, not at the commit or at the failover.
 #[test]
 fn the_time_at_which_a_group_became_empty_is_read_from_the_log() {
-    let mut world = with_old_offset(vec![join_heartbeat("m")]);
+    let mut world = world_with_old_offset(vec![join_heartbeat("m")]);
     leave(&mut world, "m");
     let mut left_at = WallMillis::ZERO;
     world.with_shard(|_, cx, _| left_at = cx.wall);

@@ -16,7 +16,7 @@ use crate::group::request::ConsumerHeartbeat;
 /// The number of offsets in group "a". The background scan needs several steps for these offsets before it reaches group "g".
 const LARGE_GROUP_OFFSET_COUNT: i32 = 700;
 
-fn commit_many(group: &str, count: i32) -> Request {
+fn bulk_commit_request(group: &str, count: i32) -> Request {
     let Request::CommitOffsets(mut request) = commit_request(group, 7) else {
         unreachable!()
     };
@@ -53,7 +53,7 @@ impl World {
                 .apply_records(&[topic_creation_record(OLD_TOPIC_ID)])
                 .unwrap();
         }
-        world.complete_request(commit_many("a", LARGE_GROUP_OFFSET_COUNT));
+        world.complete_request(bulk_commit_request("a", LARGE_GROUP_OFFSET_COUNT));
         world.complete_request(commit_request("g", 7));
         if !has_ids {
             world
@@ -379,7 +379,7 @@ fn an_offset_committed_during_its_groups_expiry_is_kept() {
 #[test]
 fn a_large_group_is_deleted_in_steps_and_rejects_joins_meanwhile() {
     let mut world = World::new();
-    world.complete_request(commit_many("g", 9000));
+    world.complete_request(bulk_commit_request("g", 9000));
     let deletion = world.ask(Request::DeleteGroup("g".into()));
     let mut sizes = Vec::new();
     for _ in 0..2 {
