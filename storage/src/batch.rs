@@ -45,7 +45,7 @@ pub use record::{
     Header, HeaderIter, Headers, Record, RecordError, RecordSet, Records, RecordsError,
 };
 pub use view::{BatchError, BatchView, Batches};
-pub(crate) use walk::{Outline, WalkError, WalkLimits, walk};
+pub(crate) use walk::{RecordOutline, WalkError, WalkLimits, walk};
 
 #[cfg(test)]
 mod tests;

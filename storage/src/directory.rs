@@ -43,7 +43,7 @@ use events::{Clock, DirectoryEvent, LogEvents};
 pub use health::DirectoryFailure;
 use health::Health;
 use queue::{Queue, TimerAction};
-use watch::Watch;
+use watch::FsCallTracker;
 
 /// The delay before a job that failed with a temporary error is retried.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -131,7 +131,7 @@ pub(crate) struct Directory {
     pub(crate) journal: Journal,
     pub(crate) write_ahead: WriteAhead,
     pub(crate) queue: Queue,
-    pub(crate) watch: Arc<Watch>,
+    pub(crate) watch: Arc<FsCallTracker>,
     pub(crate) ballast_bytes: u64,
     pub(crate) cleaned: CleanedOffsets,
     pub(crate) holdups: Holdups,
@@ -152,7 +152,7 @@ pub(crate) struct Directory {
 
 /// The arguments for creating a [`Directory`].
 #[derive(Debug)]
-pub(crate) struct Parts {
+pub(crate) struct DirectoryParts {
     pub(crate) path: PathBuf,
     pub(crate) id: DirectoryId,
     pub(crate) fs: Arc<dyn Fs>,
@@ -160,7 +160,7 @@ pub(crate) struct Parts {
     pub(crate) events: Arc<dyn LogEvents>,
     pub(crate) journal: Journal,
     pub(crate) write_ahead: WriteAhead,
-    pub(crate) watch: Arc<Watch>,
+    pub(crate) watch: Arc<FsCallTracker>,
     pub(crate) health: Arc<Health>,
     pub(crate) queue_capacity: usize,
     pub(crate) open_files: usize,
@@ -169,7 +169,7 @@ pub(crate) struct Parts {
 }
 
 impl Directory {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub(crate) fn new(parts: DirectoryParts) -> Self {
         Self {
             doubts: Arc::new(doubts::Doubts::new(Arc::clone(&parts.fs), &parts.path)),
             strays: Mutex::default(),
@@ -203,7 +203,7 @@ impl Directory {
     /// Schedules `job` to run on the I/O thread after `delay`. The job never runs if the data directory is shut down first.
     pub(crate) fn after(&self, delay: Duration, job: impl FnOnce(&Arc<Self>) + Send + 'static) {
         let due = self.now().saturating_add(delay);
-        self.queue.at(due, TimerAction::Job(Box::new(job)));
+        self.queue.set_timer(due, TimerAction::Job(Box::new(job)));
     }
 
     /// Takes the directory offline. Only the first failure is recorded.
@@ -273,12 +273,12 @@ impl Directory {
     }
 
     /// Registers an open log with the cleaner.
-    pub(crate) fn add_compacted(&self, log: &Arc<LogShared>) {
+    pub(crate) fn register_with_cleaner(&self, log: &Arc<LogShared>) {
         self.compacted.lock().insert(log.key, Arc::downgrade(log));
     }
 
     /// Unregisters a log from the cleaner. Call it when the log is closed or compaction is disabled for the log.
-    pub(crate) fn remove_compacted(&self, key: LogKey) {
+    pub(crate) fn unregister_from_cleaner(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
         self.holdups.forget(key, &Kind::COMPACTION_KINDS);
     }

@@ -28,7 +28,7 @@ mod tests;
 
 pub use format::{DecodeError, Entry, Records, decode_header, header};
 use format::{FileFormat, WITH_WRITE_AHEAD, WITHOUT_WRITE_AHEAD};
-pub(crate) use replay::{Replayed, replay};
+pub(crate) use replay::{ReplayedJournal, replay};
 
 /// The name of the partition journal's file in a data directory.
 pub const FILE_NAME: &str = "partition-journal";
@@ -221,7 +221,7 @@ impl Journal {
                 });
             }
         };
-        let Replayed {
+        let ReplayedJournal {
             format,
             logs,
             end,
@@ -398,7 +398,7 @@ impl Journal {
     }
 
     /// The sequence number of the last appended record. If two calls return the same number, no recorded state has changed in between.
-    pub(crate) fn last_record(&self) -> u64 {
+    pub(crate) fn last_record_number(&self) -> u64 {
         self.lock().appended
     }
 

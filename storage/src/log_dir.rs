@@ -476,7 +476,7 @@ impl LogDir {
             // Also require the space that a full directory needs to accept writes again. On a small disk, deleting the reserve file
             // can already satisfy `percent`, although writes are still refused.
             let to_heal = if self.is_disk_full() {
-                crate::directory::ballast::room_needed(self.directory.ballast_bytes)
+                crate::directory::ballast::free_bytes_needed(self.directory.ballast_bytes)
             } else {
                 0
             };

@@ -170,7 +170,7 @@ fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(JournalStates, bool), Verif
         file => file.map_err(read_error(&path))?,
     };
     let stop = CleanStop::read(fs, data).map_err(read_error(data))?;
-    let journal::Replayed { logs, outdated, .. } = journal::replay(&*file, &path, stop)?;
+    let journal::ReplayedJournal { logs, outdated, .. } = journal::replay(&*file, &path, stop)?;
     let current = logs.into_iter().filter(|(key, _)| {
         outdated
             .as_ref()

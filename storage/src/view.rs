@@ -17,7 +17,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::batch::{
-    BatchHeader, BatchView, DecompressError, Outline, TimestampType, WalkError, WalkLimits, walk,
+    BatchHeader, BatchView, DecompressError, RecordOutline, TimestampType, WalkError, WalkLimits,
+    walk,
 };
 use crate::directory::Fault;
 use crate::epoch_cache::{EpochCache, EpochEnd, EpochEntry};
@@ -821,7 +822,7 @@ impl LogView {
             .compression()
             .map_err(|_| unreadable())?;
         let mut hit = None;
-        let look = |record: Outline| {
+        let look = |record: RecordOutline| {
             let offset = header
                 .base_offset()
                 .saturating_add(u64::from(record.offset_delta.unsigned_abs()));

@@ -23,7 +23,7 @@ const VARINT_SIZE_MAX: usize = 10;
 
 /// A record's metadata, without its key, value and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Outline {
+pub(crate) struct RecordOutline {
     pub(crate) index: u32,
     pub(crate) offset_delta: i32,
     pub(crate) timestamp: WallMillis,
@@ -69,7 +69,7 @@ pub(crate) fn walk(
     codec: Compression,
     limits: &WalkLimits,
     mut copy: Option<&mut dyn Write>,
-    visit: impl FnMut(Outline) -> ControlFlow<()>,
+    visit: impl FnMut(RecordOutline) -> ControlFlow<()>,
 ) -> Result<usize, WalkError> {
     let header = batch.header();
     if codec == Compression::None {
@@ -187,7 +187,7 @@ fn visit_records<S: SectionReader>(
     header: &BatchHeader,
     section: &mut S,
     record_size_max: usize,
-    mut visit: impl FnMut(Outline) -> ControlFlow<()>,
+    mut visit: impl FnMut(RecordOutline) -> ControlFlow<()>,
 ) -> Result<(), WalkError> {
     let count = header.record_count();
     let count = u32::try_from(count).map_err(|_| RecordError::Count { count })?;
@@ -348,7 +348,7 @@ impl OutlineFields {
     }
 
     #[inline]
-    fn to_outline(&self, header: &BatchHeader, index: u32) -> Result<Outline, RecordError> {
+    fn to_outline(&self, header: &BatchHeader, index: u32) -> Result<RecordOutline, RecordError> {
         let delta = self.offset_delta;
         let is_within = u64::try_from(delta)
             .is_ok_and(|delta| header.base_offset().checked_add(delta).is_some());
@@ -356,7 +356,7 @@ impl OutlineFields {
             return Err(RecordError::OffsetDelta { index, delta });
         }
         let base = header.base_timestamp().as_millis();
-        Ok(Outline {
+        Ok(RecordOutline {
             index,
             offset_delta: delta,
             timestamp: match header.attributes().timestamp_type() {

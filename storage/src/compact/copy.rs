@@ -7,7 +7,7 @@ use super::error::CleanError;
 use super::group::GroupMember;
 use super::round_control::RoundControl;
 
-use super::rules::{Kept, Rules};
+use super::rules::{KeptPart, Rules};
 use super::scan::batch_error;
 use super::swap::{CLEANED_SUFFIX, CleanedCopy};
 use super::transactions::TxnTracker;
@@ -122,14 +122,14 @@ pub(super) fn copy_group(
                 last_offset: header.last_offset(),
             });
             place.first_expiring = place.first_expiring.into_iter().chain(expiring).min();
-            if copy.file.is_none() && !matches!(judged.kept, Kept::Whole) {
+            if copy.file.is_none() && !matches!(judged.kept, KeptPart::Whole) {
                 copy.create_file(log, group, control)?;
                 copy.copy_unchanged_prefix(file, control)?;
             }
             match judged.kept {
-                Kept::Whole => copy.add_batch(batch.bytes(), &header)?,
-                Kept::Changed(bytes) => copy.add_batch(&bytes, &header)?,
-                Kept::Nothing => {}
+                KeptPart::Whole => copy.add_batch(batch.bytes(), &header)?,
+                KeptPart::Changed(bytes) => copy.add_batch(&bytes, &header)?,
+                KeptPart::Nothing => {}
             }
             if copy.pending.len() >= control.io_bytes {
                 copy.write_pending(control)?;

@@ -46,7 +46,7 @@ pub enum RuleError {
 
 /// Identifies an active producer's last batches. Compaction keeps their headers, which hold the producer's epoch and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LastOfProducer {
+pub(crate) struct LastProducerBatches {
     /// The last offset of the producer's data in the range being compacted. Later batches are ignored, because a truncation may
     /// remove them.
     pub(crate) data: Option<Offset>,
@@ -55,10 +55,10 @@ pub(crate) struct LastOfProducer {
 }
 
 /// The batches to keep for each active producer.
-pub(crate) type LastOfProducers = BTreeMap<ProducerId, LastOfProducer>;
+pub(crate) type LastBatchesByProducer = BTreeMap<ProducerId, LastProducerBatches>;
 
-pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastOfProducers {
-    let last = |entry: &ProducerEntry| LastOfProducer {
+pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastBatchesByProducer {
+    let last = |entry: &ProducerEntry| LastProducerBatches {
         // `prescan_log` sets this offset later, when it scans the batch headers.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
@@ -85,14 +85,14 @@ pub(crate) struct Rules<'a> {
     pub(crate) deletable_end: Offset,
     /// The last offset of the newest batch whose tombstones or transaction marker had expired when this compaction pass began.
     pub(crate) last_expired: Option<Offset>,
-    pub(crate) producers: &'a LastOfProducers,
+    pub(crate) producers: &'a LastBatchesByProducer,
     /// The maximum decompressed size of a batch, in bytes. A larger batch makes the compaction fail.
     pub(crate) records_bytes_max: usize,
 }
 
 /// The part of a batch that compaction keeps.
 #[derive(Debug)]
-pub(crate) enum Kept {
+pub(crate) enum KeptPart {
     /// The batch is kept unchanged.
     Whole,
     /// The batch is replaced by these bytes.
@@ -103,7 +103,7 @@ pub(crate) enum Kept {
 /// The result of compacting one batch.
 #[derive(Debug)]
 pub(crate) struct BatchOutcome {
-    pub(crate) kept: Kept,
+    pub(crate) kept: KeptPart,
     pub(crate) records_dropped: u64,
     /// The time from which the cleaner can remove a tombstone or transaction marker in this batch. For a dropped batch of transactional
     /// data, this is the time to check again whether the transaction's marker can be removed.
@@ -142,7 +142,7 @@ impl Rules<'_> {
             return self.compact_data_batch(batch, is_needed);
         }
         Ok(BatchOutcome {
-            kept: Kept::Whole,
+            kept: KeptPart::Whole,
             records_dropped: 0,
             expires: None,
         })
@@ -161,11 +161,11 @@ impl Rules<'_> {
         {
             return self.drop_all_records(header, is_needed);
         }
-        let mut kept = Kept::Whole;
+        let mut kept = KeptPart::Whole;
         if is_unneeded && horizon.is_none() {
             let records = batch.records(CONTROL_BATCH_BYTES_MAX)?;
             let records = records.iter_raw().collect::<Result<Vec<_>, _>>()?;
-            kept = Kept::Changed(rebuild_with_records(
+            kept = KeptPart::Changed(rebuild_with_records(
                 header,
                 &records,
                 Some(self.new_delete_horizon()),
@@ -208,9 +208,9 @@ impl Rules<'_> {
             return self.drop_all_records(header, is_needed);
         }
         let kept = if records_dropped == 0 && new_horizon.is_none() {
-            Kept::Whole
+            KeptPart::Whole
         } else {
-            Kept::Changed(rebuild_with_records(header, &kept, new_horizon)?)
+            KeptPart::Changed(rebuild_with_records(header, &kept, new_horizon)?)
         };
         Ok(BatchOutcome {
             kept,
@@ -267,9 +267,9 @@ impl Rules<'_> {
         is_needed: bool,
     ) -> Result<BatchOutcome, RuleError> {
         let kept = match (is_needed, header.record_count()) {
-            (false, _) => Kept::Nothing,
-            (true, 0) => Kept::Whole,
-            (true, _) => Kept::Changed(rebuild_without_records(header)?),
+            (false, _) => KeptPart::Nothing,
+            (true, 0) => KeptPart::Whole,
+            (true, _) => KeptPart::Changed(rebuild_without_records(header)?),
         };
         // Once a transaction has no batches left, its marker can be removed. Schedule a later pass to check for that.
         let attributes = header.attributes();

@@ -6,7 +6,7 @@ use super::offset_map::OffsetMap;
 use super::range::CleaningRange;
 use super::round_control::RoundControl;
 
-use super::rules::{LastOfProducers, RuleError, marker_of};
+use super::rules::{LastBatchesByProducer, RuleError, marker_of};
 use super::transactions::{AbortedTxn, TxnScan, TxnTracker};
 use crate::batch::{BatchHeader, BatchView};
 
@@ -35,7 +35,7 @@ pub(super) struct Prescan {
 pub(super) fn prescan_log(
     view: &LogView,
     range: &CleaningRange,
-    (stable_end, producers): (Offset, &mut LastOfProducers),
+    (stable_end, producers): (Offset, &mut LastBatchesByProducer),
     control: &mut RoundControl<'_>,
 ) -> Result<Prescan, CleanError> {
     let mut transactions = TxnScan::default();

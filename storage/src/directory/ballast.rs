@@ -42,12 +42,12 @@ pub(crate) fn create_at_start(
 }
 
 /// How many bytes must be free before a directory on a full disk accepts writes again. `bytes` is the size of the directory's reserve file.
-pub(crate) fn room_needed(bytes: u64) -> u64 {
+pub(crate) fn free_bytes_needed(bytes: u64) -> u64 {
     bytes.saturating_mul(2).max(FREE_BYTES_MIN)
 }
 
 fn has_room_to_accept_writes(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
-    let room = room_needed(bytes);
+    let room = free_bytes_needed(bytes);
     fs.space(dir).is_ok_and(|space| space.available >= room)
 }
 

@@ -77,7 +77,7 @@ impl Doubts {
     }
 
     /// Whether the caller should warn that the log may have lost synced records. Returns true once, until the log is marked again.
-    pub(crate) fn take_unreported(&self, key: LogKey) -> bool {
+    pub(crate) fn take_loss_warning(&self, key: LogKey) -> bool {
         self.unreported.lock().remove(&key)
     }
 

@@ -88,14 +88,14 @@ fn append_to_write_ahead_and_report(
 /// journal as needing no recovery, unless the log was written to during the flush or has pending file operations.
 pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads: Threads) {
     let (mut group, mut load, now) = (Vec::new(), GroupSize::default(), directory.now());
-    let due = std::iter::from_fn(|| directory.queue.take_settle(now));
+    let due = std::iter::from_fn(|| directory.queue.take_due_flush_timer(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
         if !load.try_add_log(log.unsynced_bytes()) {
             // The group is full. Requeue this log's timer as due immediately, so that the log is flushed with a later group.
             directory
                 .queue
-                .at(MonoMillis::ZERO, TimerAction::Settle(Arc::downgrade(&log)));
+                .set_timer(MonoMillis::ZERO, TimerAction::Settle(Arc::downgrade(&log)));
             break;
         }
         group.push(log);
@@ -156,7 +156,7 @@ fn flush_group(
                 let due = directory.now().saturating_add(RETRY_AFTER);
                 directory
                     .queue
-                    .at(due, TimerAction::Settle(Arc::downgrade(&log)));
+                    .set_timer(due, TimerAction::Settle(Arc::downgrade(&log)));
             }
             Err(SyncFailure::Temporary) => log.request_flush_later(),
             Err(SyncFailure::Permanent) => {

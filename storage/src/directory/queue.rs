@@ -152,7 +152,7 @@ impl Queue {
         self.wake_if_sleeping_past(state, MonoMillis::ZERO);
     }
 
-    pub(crate) fn at(&self, due: MonoMillis, later: TimerAction) {
+    pub(crate) fn set_timer(&self, due: MonoMillis, later: TimerAction) {
         let mut state = self.lock();
         state.timers_set += 1;
         let number = state.timers_set;
@@ -161,7 +161,7 @@ impl Queue {
     }
 
     /// If the earliest timer is a log's flush timer (`Settle`) and is due, removes the timer and returns the log.
-    pub(crate) fn take_settle(&self, now: MonoMillis) -> Option<Weak<LogShared>> {
+    pub(crate) fn take_due_flush_timer(&self, now: MonoMillis) -> Option<Weak<LogShared>> {
         let mut state = self.lock();
         let timer = state.timers.first_entry()?;
         let log = match timer.get() {
@@ -329,7 +329,7 @@ mod tests {
         let queue = Queue::new(8);
         let at = MonoMillis::from_millis;
         for due in [1, 2, 9] {
-            queue.at(at(due), TimerAction::Job(Box::new(|_| ())));
+            queue.set_timer(at(due), TimerAction::Job(Box::new(|_| ())));
         }
         let mut order = String::new();
         for _ in 0..6 {

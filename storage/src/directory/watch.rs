@@ -13,16 +13,16 @@ use crate::time::MonoMillis;
 
 /// The file system calls in progress. The lock is not held during a call, so it is rarely contended.
 #[derive(Debug, Default)]
-pub(crate) struct Watch(Mutex<Calls>);
+pub(crate) struct FsCallTracker(Mutex<CallsInProgress>);
 
 #[derive(Debug, Default)]
-struct Calls {
+struct CallsInProgress {
     started: u64,
     under_way: BTreeMap<u64, MonoMillis>,
 }
 
-impl Watch {
-    fn lock(&self) -> MutexGuard<'_, Calls> {
+impl FsCallTracker {
+    fn lock(&self) -> MutexGuard<'_, CallsInProgress> {
         self.0.lock()
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::events::Clock;
 use super::health::Health;
-use super::watch::Watch;
+use super::watch::FsCallTracker;
 use crate::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space};
 use crate::time::WallMillis;
 
@@ -46,7 +46,7 @@ pub(crate) struct WatchedFs {
 
 #[derive(Clone, Debug)]
 struct Watcher {
-    watch: Arc<Watch>,
+    watch: Arc<FsCallTracker>,
     health: Arc<Health>,
     clock: Arc<dyn Clock>,
 }
@@ -84,7 +84,7 @@ struct WatchedFile {
 impl WatchedFs {
     pub(crate) fn new(
         inner: Arc<dyn Fs>,
-        (watch, health): (Arc<Watch>, Arc<Health>),
+        (watch, health): (Arc<FsCallTracker>, Arc<Health>),
         clock: Arc<dyn Clock>,
     ) -> Self {
         let watcher = Watcher {

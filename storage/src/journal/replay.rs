@@ -15,7 +15,7 @@ const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// The result of reading a journal.
 #[derive(Debug)]
-pub(crate) struct Replayed {
+pub(crate) struct ReplayedJournal {
     pub(super) format: FileFormat,
     pub(crate) logs: BTreeMap<LogKey, LogState>,
     /// The byte position in the file at which the last intact record ends.
@@ -31,12 +31,12 @@ pub(crate) fn replay(
     file: &dyn File,
     path: &Path,
     stop: Option<CleanStop>,
-) -> Result<Replayed, JournalError> {
+) -> Result<ReplayedJournal, JournalError> {
     let io = |source| JournalError::Io {
         path: path.to_owned(),
         source,
     };
-    let mut replayed = Replayed {
+    let mut replayed = ReplayedJournal {
         format: WITHOUT_WRITE_AHEAD,
         logs: BTreeMap::new(),
         end: HEADER_BYTES as u64,
@@ -79,7 +79,7 @@ pub(crate) fn replay(
     Ok(replayed)
 }
 
-impl Replayed {
+impl ReplayedJournal {
     fn mark_known_logs_outdated(&mut self) {
         self.outdated = Some(self.logs.keys().copied().collect());
     }

@@ -213,7 +213,7 @@ impl LogShared {
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         // Remove the log from the directory's list of compacted logs now. Otherwise the entry would stay forever if no cleaner runs.
-        self.directory.remove_compacted(self.key);
+        self.directory.unregister_from_cleaner(self.key);
         self.directory.holdups.forget_log(self.key);
         // A queued job may keep `self` alive for a while. Clear these lists now, so that their file descriptors are closed.
         self.tails.lock().clear();
@@ -276,9 +276,9 @@ impl LogShared {
         self.lock().flush_delay = config.flush.flush_delay();
         self.config.store(Arc::clone(config));
         if config.compaction.is_enabled {
-            self.directory.add_compacted(self);
+            self.directory.register_with_cleaner(self);
         } else {
-            self.directory.remove_compacted(self.key);
+            self.directory.unregister_from_cleaner(self.key);
         }
     }
 
@@ -321,7 +321,7 @@ impl LogShared {
             let due = self.directory.now().saturating_add(durable.flush_delay);
             self.directory
                 .queue
-                .at(due, TimerAction::Settle(Arc::downgrade(self)));
+                .set_timer(due, TimerAction::Settle(Arc::downgrade(self)));
         }
     }
 

@@ -318,7 +318,7 @@ fn load(
             Ok(Some(found)) => {
                 // The files match the journal, so discard any pending warning about lost records. Otherwise a later recovery scan would
                 // issue the warning after further appends, and would name the wrong offset.
-                directory.doubts.take_unreported(key);
+                directory.doubts.take_loss_warning(key);
                 return Ok((site, state, found));
             }
             Ok(None) => OpenError::Io {

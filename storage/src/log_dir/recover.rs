@@ -156,7 +156,7 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
 /// Warns that the scanned log may have lost its last records, and records its end offset for `uncertain_ends`.
 /// Does nothing unless the log has a possible loss that has not been reported yet.
 fn report_possible_loss(directory: &Directory, catalog: &Catalog, key: LogKey, state: &LogState) {
-    if !directory.doubts.take_unreported(key) {
+    if !directory.doubts.take_loss_warning(key) {
         return;
     }
     tracing::warn!(

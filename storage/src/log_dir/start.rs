@@ -18,9 +18,9 @@ use crate::clean_shutdown::{self, CleanStop};
 use crate::directory::events::Clock;
 use crate::directory::group::Threads;
 use crate::directory::health::Health;
-use crate::directory::watch::Watch;
+use crate::directory::watch::FsCallTracker;
 use crate::directory::watched_fs::WatchedFs;
-use crate::directory::{Directory, Fault, Parts, ballast, is_full};
+use crate::directory::{Directory, DirectoryParts, Fault, ballast, is_full};
 use crate::fs::{DirEntry, File, Fs};
 use crate::journal::{Journal, JournalError};
 use crate::write_ahead::{WriteAhead, replay, upkeep};
@@ -128,7 +128,7 @@ impl LogDir {
         let at = |source| to_start_error(&path, tuning.ballast_bytes, source);
         plain.create_dir(&path).map_err(at)?;
         let lock = lock(&*plain, &path, tuning.ballast_bytes)?;
-        let watch = Arc::new(Watch::default());
+        let watch = Arc::new(FsCallTracker::default());
         let health = Arc::new(Health::new(&path, Arc::clone(&events)));
         let watchers = (Arc::clone(&watch), Arc::clone(&health));
         let fs: Arc<dyn Fs> = Arc::new(WatchedFs::new(plain, watchers, Arc::clone(&clock)));
@@ -143,7 +143,7 @@ impl LogDir {
             0 => Threads::Caller,
             _ => Threads::OnDemand,
         };
-        let directory = Arc::new(Directory::new(Parts {
+        let directory = Arc::new(Directory::new(DirectoryParts {
             path: path.clone(),
             id: identity.id,
             fs,

@@ -154,7 +154,7 @@ fn checkpoint_and_reschedule(
     if directory.is_offline() {
         return;
     }
-    let last = Some(directory.journal.last_record());
+    let last = Some(directory.journal.last_record_number());
     if written != last {
         match write_checkpoints(directory) {
             Ok(()) => written = last,

@@ -7,7 +7,7 @@ use super::error::{RejectReason, RejectedRecord, ValidateError};
 use super::{Check, Checked, Policy, TimestampType, check_size};
 use crate::batch::{
     BatchView, BuildError, CompressError, Compression, Compressor, DecompressError, HEADER_SIZE,
-    Outline, WalkError, WalkLimits, finish_batch, walk,
+    RecordOutline, WalkError, WalkLimits, finish_batch, walk,
 };
 use crate::time::WallMillis;
 
@@ -97,7 +97,7 @@ impl Default for RecordFindings {
 
 impl RecordFindings {
     #[inline]
-    fn add(&mut self, record: &Outline, policy: &Policy, now: WallMillis) {
+    fn add(&mut self, record: &RecordOutline, policy: &Policy, now: WallMillis) {
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
         if let Some(reason) = reject_reason(record, policy, now) {
             self.has_invalid_timestamp |= matches!(reason, RejectReason::Timestamp { .. });
@@ -121,7 +121,7 @@ impl RecordFindings {
 }
 
 #[inline]
-fn reject_reason(record: &Outline, policy: &Policy, now: WallMillis) -> Option<RejectReason> {
+fn reject_reason(record: &RecordOutline, policy: &Policy, now: WallMillis) -> Option<RejectReason> {
     let delta = record.offset_delta;
     if u32::try_from(delta) != Ok(record.index) {
         return Some(RejectReason::OffsetDelta { delta });
