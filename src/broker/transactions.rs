@@ -6,7 +6,7 @@ mod markers;
 mod sender;
 mod verify;
 
-pub(crate) use deferred::{change_of, write_deferred_markers};
+pub(crate) use deferred::{defer_marker_command, write_deferred_markers};
 pub use hold::HeldMarkers;
 pub(crate) use hold::Hold;
 pub(crate) use markers::write_markers;

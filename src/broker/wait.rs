@@ -98,7 +98,7 @@ impl Wait {
     }
 
     /// Waits, without a timeout, until every part that was passed to `ask` has a result.
-    pub(crate) async fn all_decided(&self) {
+    pub(crate) async fn await_all_results(&self) {
         std::future::poll_fn(|task| {
             self.waker.set(task.waker());
             if self.is_decided() {

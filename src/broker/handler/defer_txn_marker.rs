@@ -7,7 +7,7 @@ use ottla_wire::messages::defer_txn_marker::{DeferTxnMarkerRequest, DeferTxnMark
 use super::kept;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::transactions::change_of;
+use crate::transactions::defer_marker_command;
 
 pub(crate) async fn handle(
     cx: &Context,
@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     } else if request.producer_epoch < 0 {
         (ErrorCode::InvalidProducerEpoch, None)
     } else {
-        kept::alter(cx, request.timeout_ms, change_of(&request)).await
+        kept::alter(cx, request.timeout_ms, defer_marker_command(&request)).await
     };
     DeferTxnMarkerResponse {
         throttle_time_ms: 0,

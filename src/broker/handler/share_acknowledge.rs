@@ -92,7 +92,7 @@ async fn acknowledge_records(
             rack: rack.map(Into::into),
         });
     Ok(ShareAcknowledgeResponse {
-        acquisition_lock_timeout_ms: session.lock_millis(cx),
+        acquisition_lock_timeout_ms: session.lock_duration_millis(cx),
         responses,
         node_endpoints: endpoints.collect(),
         ..ShareAcknowledgeResponse::default()

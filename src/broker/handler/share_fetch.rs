@@ -221,7 +221,7 @@ async fn acquire_and_answer(cx: Context, begun: StartedFetch, limits: Limits) ->
             rack: rack.map(Into::into),
         });
     let response = ShareFetchResponse {
-        acquisition_lock_timeout_ms: session.lock_millis(&cx),
+        acquisition_lock_timeout_ms: session.lock_duration_millis(&cx),
         responses,
         node_endpoints: endpoints.collect(),
         ..ShareFetchResponse::default()

@@ -76,7 +76,7 @@ pub(super) async fn run_writer(cx: &Context, lender: &Lender, dying: &Notify) {
                 backoff.reset();
                 *lender.dead_letter_error.lock() = None;
                 if let Some(offset) = incomplete.first() {
-                    warnings::letter_incomplete(&cx.broker, lender, *offset);
+                    warnings::log_incomplete_letter(&cx.broker, lender, *offset);
                 }
                 lender.change_and_save(|window, _| {
                     window

@@ -198,10 +198,10 @@ impl Driver {
                 (window.next_save(), deadlines.into_iter().flatten().min())
             });
             if let Some((member, offset)) = overdue {
-                warnings::lock_expired(&self.cx.broker, &lender, &member, offset);
+                warnings::log_expired_lock(&self.cx.broker, &lender, &member, offset);
             }
             if let Some(first) = dropped.first() {
-                warnings::record_dropped(&self.cx.broker, &lender, first);
+                warnings::log_dropped_record(&self.cx.broker, &lender, first);
             }
             let (save, deadline) = due.unwrap_or_default();
             let is_idle = save.is_none();
@@ -235,7 +235,7 @@ impl Driver {
 
     async fn load_or_save(&self, state: Stored) -> Result<Stored, ErrorCode> {
         let (group, key) = (self.lender.group.clone(), self.lender.replica.key());
-        store::at_coordinator(
+        store::load_or_save_at_coordinator(
             &self.cx.broker,
             StoreShare {
                 group,

@@ -32,7 +32,7 @@ const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 /// How often a fetch polls a partition when no notification will come, for example while the partition's log is being opened.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// A fetch that is waiting for `min_bytes` checks its partitions at least this often.
-const MIN_BYTES_POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
+const RECHECK_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// If the feature level is too low for `TakeShareTurn`, each broker delays a record's last delivery attempt by a multiple of this time,
 /// based on the broker's rank. Otherwise two brokers could redeliver two failed records into the same client poll, where one bad record
 /// would make both fail again.
@@ -139,7 +139,7 @@ impl<'a> Gathering<'a> {
         let mut deliveries: Vec<_> = refusals.map(|(key, refusal)| (key, Err(refusal))).collect();
         let mut highest_count: Option<i8> = None;
         for (key, loan) in &mut self.loans {
-            let lent = self.session.while_open(|| {
+            let lent = self.session.run_if_open(|| {
                 let reservation = loan.reservation.take()?;
                 loan.lender.change_and_save_lazily(|window, rules| {
                     window.hand_over(reservation, &self.session.member, clock::mono(), rules)
@@ -197,8 +197,9 @@ impl<'a> Gathering<'a> {
             }
             let until = match again {
                 Recheck::Never => patience,
-                Recheck::Later => patience
-                    .min(waited + (max_wait / 4).clamp(RETRY_PAUSE, MIN_BYTES_POLL_INTERVAL_MAX)),
+                Recheck::Later => {
+                    patience.min(waited + (max_wait / 4).clamp(RETRY_PAUSE, RECHECK_INTERVAL_MAX))
+                }
                 Recheck::Soon => patience.min(waited + RETRY_PAUSE),
                 Recheck::NextTurn => {
                     self.must_drain = self.session.holding() != Holding::Nothing;

@@ -223,7 +223,7 @@ impl Session {
     }
 
     /// The group's lock duration in milliseconds, for responses.
-    pub(crate) fn lock_millis(&self, cx: &Context) -> i32 {
+    pub(crate) fn lock_duration_millis(&self, cx: &Context) -> i32 {
         i32::try_from(
             super::rules(&cx.broker, &self.group)
                 .lock_duration
@@ -301,7 +301,7 @@ impl Session {
     }
 
     /// Runs `act` unless the session has ended. The session cannot end while `act` runs.
-    pub(super) fn while_open<T>(&self, act: impl FnOnce() -> Option<T>) -> Option<T> {
+    pub(super) fn run_if_open<T>(&self, act: impl FnOnce() -> Option<T>) -> Option<T> {
         self.state.lock().epoch.and_then(|_| act())
     }
 }

@@ -12,7 +12,7 @@ use crate::transactions::lacks_replicas;
 use crate::{Broker, ToErrorCode as _};
 
 /// Loads or saves a share partition's progress at the group coordinator on this broker, and waits for the result.
-pub(crate) async fn at_local_coordinator(
+pub(crate) async fn load_or_save_locally(
     broker: &Broker,
     store: StoreShare,
 ) -> Result<Stored, ErrorCode> {
@@ -31,7 +31,7 @@ pub(crate) async fn at_local_coordinator(
         .map_err(|error| error.code())
 }
 
-pub(super) async fn at_coordinator(
+pub(super) async fn load_or_save_at_coordinator(
     broker: &Broker,
     store: StoreShare,
 ) -> Result<Stored, ErrorCode> {
@@ -41,7 +41,7 @@ pub(super) async fn at_coordinator(
     let (_, coordinator) = located.ok_or(ErrorCode::GroupIdNotFound)?;
     let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if coordinator == broker.id {
-        return at_local_coordinator(broker, store).await;
+        return load_or_save_locally(broker, store).await;
     }
     let request = StoreShareStateRequest {
         group_id: group.to_string().into(),

@@ -16,11 +16,11 @@ use ottla_storage::time::MonoMillis;
 
 /// After this many consecutive fetches without a slow acknowledgement or a redelivery, a broker normally delivers without asking others.
 const FAST_FETCHES_TO_SKIP_BIDS: u32 = 8;
-/// An acknowledgement counts as slow if it arrives more than `lock_duration / SLOW_DIVISOR` after the delivery: 300 ms for a 30 s lock.
-const SLOW_DIVISOR: u32 = 100;
-/// Each time in a row that this broker is refused its turn, it waits this much longer before asking again, for up to [`PAUSE_STEPS`] steps.
+/// An acknowledgement is slow if it arrives more than `lock_duration / SLOW_ACK_DIVISOR` after the delivery: 300 ms for a 30 s lock.
+const SLOW_ACK_DIVISOR: u32 = 100;
+/// Each consecutive refusal of this broker's turn adds this much to the pause before it asks again, up to [`REBID_STEPS_MAX`] times.
 const REBID_PAUSE_STEP: Duration = Duration::from_millis(10);
-const PAUSE_STEPS: u32 = 25;
+const REBID_STEPS_MAX: u32 = 25;
 
 /// Which records a member has locked on this broker. A *lone record* is one that had to be delivered alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,7 +136,7 @@ impl Turns {
                 true
             }
             _ => {
-                self.failed_bids = PAUSE_STEPS.min(self.failed_bids + 1);
+                self.failed_bids = REBID_STEPS_MAX.min(self.failed_bids + 1);
                 false
             }
         }
@@ -194,7 +194,7 @@ impl Turns {
 
     pub(super) fn note_acknowledgement(&mut self, now: MonoMillis, lock_duration: Duration) {
         self.awaits_acknowledgement = false;
-        if now.since(self.lent_at) > lock_duration / SLOW_DIVISOR {
+        if now.since(self.lent_at) > lock_duration / SLOW_ACK_DIVISOR {
             self.smooth_fetches = 0;
         }
     }

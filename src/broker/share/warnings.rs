@@ -53,7 +53,7 @@ fn names_unless_logged(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(
         .then(names)
 }
 
-pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, offset: i64) {
+pub(super) fn log_expired_lock(broker: &Broker, lender: &Lender, member: &MemberId, offset: i64) {
     if let Some((group, partition)) = names_unless_logged(broker, lender, Kind::LockExpired) {
         let name = (lender.group.clone(), member.clone());
         let session = broker.shares.sessions.lock().get(&name).cloned();
@@ -70,7 +70,7 @@ pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, 
     }
 }
 
-pub(super) fn record_dropped(broker: &Broker, lender: &Lender, first: &DeadLetters) {
+pub(super) fn log_dropped_record(broker: &Broker, lender: &Lender, first: &DeadLetters) {
     if let Some((group, partition)) = names_unless_logged(broker, lender, Kind::RecordDropped) {
         let reason = match first.cause {
             Cause::Rejected => "a member rejected the record",
@@ -87,7 +87,7 @@ pub(super) fn record_dropped(broker: &Broker, lender: &Lender, first: &DeadLette
     }
 }
 
-pub(super) fn letter_incomplete(broker: &Broker, lender: &Lender, offset: i64) {
+pub(super) fn log_incomplete_letter(broker: &Broker, lender: &Lender, offset: i64) {
     if let Some((group, partition)) = names_unless_logged(broker, lender, Kind::LetterIncomplete) {
         tracing::warn!(
             group,

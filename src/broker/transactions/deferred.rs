@@ -107,9 +107,13 @@ async fn record_outcome(
         let deletion = image.deletions().find(topic);
         deletion.is_some_and(|it| it.awaits_outcome(producer_id))
     };
-    let asked = ask_controller(broker, change_of(&request), request, is_awaited, |told| {
-        told.error_code
-    });
+    let asked = ask_controller(
+        broker,
+        defer_marker_command(&request),
+        request,
+        is_awaited,
+        |told| told.error_code,
+    );
     let answer = asked.await;
     if !is_awaited(&broker.metadata.load()) {
         return Ok(());
@@ -119,7 +123,7 @@ async fn record_outcome(
 }
 
 /// Converts the request into the controller's command.
-pub(crate) fn change_of(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
+pub(crate) fn defer_marker_command(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
     AlterKeptTopics::DeferMarker {
         id: TopicId::new(request.topic_id),
         producer_id: request.producer_id,

@@ -67,7 +67,7 @@ pub(crate) async fn write_markers(
         });
     }
     let patience = deadline.since(clock::mono());
-    let is_late = tokio::time::timeout(patience, wait.all_decided())
+    let is_late = tokio::time::timeout(patience, wait.await_all_results())
         .await
         .is_err();
     let mut codes = Vec::with_capacity(begun.len());

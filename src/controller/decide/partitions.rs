@@ -363,10 +363,10 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Derives the final ISR, ELR and leader, and completes a reassignment if possible.
     fn derive_isr_and_leader(&mut self, topic: TopicId) {
-        self.eject_damaged();
+        self.eject_damaged_replicas();
         self.complete_reassignment();
-        self.eject_full();
-        self.eject_sidelined(topic);
+        self.eject_replicas_on_full_disks();
+        self.eject_sidelined_replicas(topic);
         self.update_elr();
         if !self.coordinator_stays_on_full_disk(topic) {
             self.elect();
@@ -411,7 +411,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Removes damaged replicas from the ISR and the ELR. If no intact member can lead, one damaged replica stays, so that it can lead.
     /// If no member at all can lead, no replica is removed.
-    fn eject_damaged(&mut self) {
+    fn eject_damaged_replicas(&mut self) {
         let mut damaged = self.replicas.clone();
         damaged.retain(|id| self.is_damaged(*id));
         if damaged.is_empty() {
@@ -452,7 +452,7 @@ impl<'a> PartitionUpdate<'a> {
     ///
     /// This does not shrink the ISR below its minimum. A smaller ISR would not help producers, and a new leader's high watermark could get
     /// stuck below records that are already committed.
-    fn eject_full(&mut self) {
+    fn eject_replicas_on_full_disks(&mut self) {
         while self.isr.len() > self.min_isr() {
             let full = self.isr.iter().copied().filter(|id| self.is_full(*id));
             match full.min_by_key(|id| self.leader == Some(*id)) {
@@ -468,7 +468,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Removes the replicas of sidelined (unhealthy) brokers from the ISR, as long as enough members remain and a healthy member can lead.
     /// Replicas that a reassignment is adding stay.
-    fn eject_sidelined(&mut self, topic: TopicId) {
+    fn eject_sidelined_replicas(&mut self, topic: TopicId) {
         while let Some(&id) = self
             .isr
             .iter()
@@ -681,8 +681,8 @@ impl<'a> PartitionUpdate<'a> {
         self.is_eligible(broker) && self.is_active_and_online(broker)
     }
 
-    /// Like `is_electable`, but also accepts a damaged replica. After `eject_damaged`, such a replica is eligible only if no intact
-    /// replica can lead.
+    /// Like `is_electable`, but also accepts a damaged replica. After `eject_damaged_replicas`, such a replica is eligible only if
+    /// no intact replica can lead.
     fn can_lead(&self, broker: BrokerId) -> bool {
         self.is_eligible(broker) && self.is_available(broker)
     }

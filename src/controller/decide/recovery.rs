@@ -61,7 +61,7 @@ impl Policy {
     pub(crate) fn needs_reports(self, partition: &PartitionImage) -> bool {
         partition.elr.is_empty()
             || self.is_unclean_allowed
-            || (self.is_flushed && uncleanly_restarted(partition).next().is_some())
+            || (self.is_flushed && uncleanly_restarted_replicas(partition).next().is_some())
     }
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn available_replicas<'a>(
 }
 
 /// The members of the last known ELR that are not in the ELR, typically because they restarted uncleanly.
-fn uncleanly_restarted(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+fn uncleanly_restarted_replicas(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
     let known = partition.last_known_elr.iter().copied();
     known.filter(|id| !partition.elr.contains(id))
 }
@@ -132,7 +132,7 @@ fn has_synced_member(
     policy.is_flushed
         && logs.iter().any(|(broker, log)| {
             log.is_sound(partition.leader_epoch)
-                && uncleanly_restarted(partition).any(|id| id == *broker)
+                && uncleanly_restarted_replicas(partition).any(|id| id == *broker)
         })
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn replica_to_elect(
             && is_grace_over);
     let has_synced_member = has_synced_member(partition, policy, &logs);
     let may_be_unclean = policy.is_unclean_allowed
-        && (is_grace_over || uncleanly_restarted(partition).all(has_answered));
+        && (is_grace_over || uncleanly_restarted_replicas(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
     if !(is_complete || (can_do_without && is_patience_over)) {
         return None;

@@ -88,7 +88,7 @@ impl PartitionUpdate<'_> {
             let position = self.old.isr.iter().take_while(|id| **id != leader).count();
             self.isr.insert(position.min(self.isr.len()), leader);
         }
-        self.eject_damaged();
+        self.eject_damaged_replicas();
         let is_ejected = |id: &BrokerId| settled.replicas.contains(id) && !settled.isr.contains(id);
         self.isr.retain(|id| *id == leader || !is_ejected(id));
         self.update_elr();
