@@ -31,7 +31,7 @@ use crate::segment::Segment;
 use crate::segment::stored_index::StoredIndex;
 use crate::segment::trust::RecentWrites;
 use crate::time::WallMillis;
-use crate::view::{Active, LogReader, LogView};
+use crate::view::{ActiveSegmentView, LogReader, LogView};
 
 pub(crate) mod aborted_files;
 mod append;
@@ -154,8 +154,8 @@ impl ActiveSegmentState {
         }
     }
 
-    pub(crate) fn visible(&self) -> Active {
-        Active {
+    pub(crate) fn visible(&self) -> ActiveSegmentView {
+        ActiveSegmentView {
             size: self.size,
             index: Arc::new(StoredIndex::snapshot(&self.index)),
             max_timestamp: self.index.max_timestamp(),

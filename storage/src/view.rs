@@ -26,7 +26,7 @@ use crate::fs::{File, read_exact_at};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::index::{AbortedTransaction, IndexLimits, SegmentIndex};
 use crate::log::VisibleTransactions;
-use crate::segment::checked::{CheckedReader, Expected};
+use crate::segment::checked::{CheckedReader, ExpectedContents};
 use crate::segment::file::PathState;
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::stored_index::StoredIndex;
@@ -52,7 +52,7 @@ pub struct LogView {
     pub(crate) epochs: Arc<EpochCache>,
     /// The segments in ascending order, ending with the active segment. The list is empty if the log was never written.
     pub(crate) segments: Arc<[Arc<Segment>]>,
-    pub(crate) active: Active,
+    pub(crate) active: ActiveSegmentView,
     pub(crate) transactions: VisibleTransactions,
     /// A counter that increases with every truncation of the log. Background tasks compare it to detect a truncation while they ran. For
     /// example, a flush that began before a truncation does not cover the records appended after the truncation.
@@ -63,7 +63,7 @@ pub struct LogView {
 
 /// The state of the active segment when the view was published.
 #[derive(Clone, Debug)]
-pub(crate) struct Active {
+pub(crate) struct ActiveSegmentView {
     pub(crate) size: u64,
     pub(crate) index: Arc<StoredIndex>,
     pub(crate) max_timestamp: Option<MaxTimestamp>,
@@ -269,7 +269,7 @@ impl LogView {
             log_end: start,
             epochs: Arc::new(EpochCache::from_entries(epochs)),
             segments: Arc::default(),
-            active: Active {
+            active: ActiveSegmentView {
                 size: 0,
                 index: Arc::new(StoredIndex::snapshot(&index)),
                 max_timestamp: None,
@@ -591,8 +591,8 @@ impl LogView {
         &'a self,
         at: usize,
         segment: VisibleSegment<'a>,
-    ) -> Expected<'a> {
-        Expected {
+    ) -> ExpectedContents<'a> {
+        ExpectedContents {
             segment,
             end: self.segment_end_offset(at),
             epochs: &self.epochs,

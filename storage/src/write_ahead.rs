@@ -76,7 +76,7 @@ struct CurrentFile {
 }
 
 /// A log that is waiting for a flush, and the byte range of its segment that the flush must make durable.
-pub(crate) type Waiting = (Arc<LogShared>, Extension);
+pub(crate) type WaitingLog = (Arc<LogShared>, Extension);
 
 impl WriteAhead {
     pub(crate) fn new(file_bytes_max: u64, threads: Threads) -> Self {
@@ -152,7 +152,10 @@ pub(crate) fn allow(directory: &Directory, is_allowed: bool) {
 
 /// Copies the unflushed bytes of the `waiting` logs into the write-ahead log, and syncs it once. Returns two lists: the logs whose bytes
 /// are now durable, and the logs that must sync their own segment instead. Call this only on the data directory's I/O thread.
-pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiting>, Vec<Waiting>) {
+pub(crate) fn append(
+    directory: &Directory,
+    waiting: Vec<WaitingLog>,
+) -> (Vec<WaitingLog>, Vec<WaitingLog>) {
     if waiting.is_empty() || directory.is_offline() {
         return (Vec::new(), waiting);
     }

@@ -17,7 +17,7 @@ use crate::fs::{File, OpenMode, read_exact_at, write_all_at};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::index::SegmentIndex;
 use crate::log::{LogConfig, LogShared, add_batch_to_index, empty_index};
-use crate::segment::checked::{CheckedReader, Expected};
+use crate::segment::checked::{CheckedReader, ExpectedContents};
 use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::segment::{FileKind, Segment};
@@ -101,7 +101,7 @@ pub(super) fn copy_group(
             size: member.size,
             index: None,
         };
-        let expected = Expected {
+        let expected = ExpectedContents {
             segment,
             end: member.end,
             epochs: group.epochs,

@@ -23,7 +23,7 @@ use super::{Directory, Fault, RETRY_AFTER};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 use crate::view::LogView;
-use crate::write_ahead::{self, WRITE_BYTES_MAX, Waiting};
+use crate::write_ahead::{self, WRITE_BYTES_MAX, WaitingLog};
 
 /// A flush uses one thread for this many logs. Starting a thread costs about as much CPU time as four syncs.
 pub(crate) const LOGS_PER_THREAD: usize = 8;
@@ -74,7 +74,7 @@ fn flush_via_write_ahead(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Ve
 /// Flushes the logs with one sync of the write-ahead log. Returns the logs that must sync their own files instead.
 fn append_to_write_ahead_and_report(
     directory: &Directory,
-    group: Vec<Waiting>,
+    group: Vec<WaitingLog>,
 ) -> Vec<Arc<LogShared>> {
     let (taken, refused) = write_ahead::append(directory, group);
     sync_dirty_marks(directory, taken.iter().map(|(log, _)| &**log));

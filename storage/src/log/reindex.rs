@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{LogShared, PartitionLog, add_batch_to_index, empty_index};
 use crate::directory::{Directory, Fault};
 use crate::index::SegmentIndex;
-use crate::segment::checked::{CheckedReader, Expected};
+use crate::segment::checked::{CheckedReader, ExpectedContents};
 use crate::segment::scan::ScanError;
 use crate::segment::write_index_files;
 
@@ -59,7 +59,7 @@ fn rebuild_bad_indexes(directory: &Arc<Directory>, log: &Arc<LogShared>) {
 }
 
 fn index_segment(
-    expected: Expected<'_>,
+    expected: ExpectedContents<'_>,
     mut index: SegmentIndex,
 ) -> Result<SegmentIndex, ScanError> {
     let mut reader = CheckedReader::new(

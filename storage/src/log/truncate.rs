@@ -22,7 +22,7 @@ use crate::directory::{Directory, Fault, is_shortage};
 use crate::ids::Offset;
 use crate::index::{OffsetEntry, SegmentIndex};
 use crate::producer_state::ProducerStates;
-use crate::segment::checked::{CheckedReader, Expected};
+use crate::segment::checked::{CheckedReader, ExpectedContents};
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::{Segment, SegmentDir, write_index_files};
 use crate::time::WallMillis;
@@ -366,7 +366,7 @@ impl PartitionLog {
 /// The offset can be lower than the next batch's base offset, because compaction leaves gaps. The new segment must start exactly where the
 /// remaining batches end, because a gap between segments would look like lost records.
 fn find_truncation_point(
-    expected: Expected<'_>,
+    expected: ExpectedContents<'_>,
     target: Offset,
 ) -> Result<(u64, Offset), ScanError> {
     let segment = expected.segment;

@@ -212,11 +212,11 @@ impl LogDir {
 /// Replays the write-ahead log. If the disk is full, deletes the file that reserves emergency space and tries again.
 /// The replay needs free space, because a segment loses the disk blocks of its unsynced records in a power failure.
 fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
-    let mut replayed = replay::at_start(directory, entries);
+    let mut replayed = replay::replay_and_remove_files(directory, entries);
     if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_full(source)) {
         directory.mark_full();
         ballast::delete(directory);
-        replayed = replay::at_start(directory, entries);
+        replayed = replay::replay_and_remove_files(directory, entries);
     }
     replayed.map_err(|error| match error {
         JournalError::Io { path, source } => StartError::Replay { path, source },

@@ -16,7 +16,7 @@ use crate::index::{OffsetEntry, partition_point};
 
 /// A segment, with the end offset and the leader epochs that its batches must agree with.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Expected<'a> {
+pub(crate) struct ExpectedContents<'a> {
     pub(crate) segment: VisibleSegment<'a>,
     /// The offset after the segment's last batch.
     pub(crate) end: Offset,
@@ -90,7 +90,7 @@ pub(crate) struct CheckedReader<'a> {
 }
 
 struct OrderChecker<'a> {
-    expected: Expected<'a>,
+    expected: ExpectedContents<'a>,
     next: Anchor,
     /// The byte position and the last offset of the most recently read batch.
     previous: Option<(u64, Offset)>,
@@ -100,7 +100,7 @@ struct OrderChecker<'a> {
 impl<'a> CheckedReader<'a> {
     /// Creates a reader with a buffer of `capacity` bytes. `file` must be the segment's log file.
     pub(crate) fn new(
-        expected: Expected<'a>,
+        expected: ExpectedContents<'a>,
         file: &'a dyn File,
         from: Anchor,
         capacity: usize,

@@ -31,7 +31,7 @@ pub(crate) trait Entries {
     }
 
     /// The last entry of the time index whose timestamp is below `timestamp`.
-    fn last_before(&self, timestamp: WallMillis) -> Option<TimeEntry> {
+    fn last_time_entry_before(&self, timestamp: WallMillis) -> Option<TimeEntry> {
         index::last_before(self.time_count(), |at| self.time_at(at), timestamp)
     }
 

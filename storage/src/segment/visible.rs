@@ -158,7 +158,7 @@ impl<'a> VisibleSegment<'a> {
 
     /// Returns the batch boundary at which to start a search for `timestamp`. All records before the boundary have lower timestamps.
     pub(crate) fn anchor_before_timestamp(&self, timestamp: WallMillis) -> Anchor {
-        let early = self.search_index(|index| index.last_before(timestamp));
+        let early = self.search_index(|index| index.last_time_entry_before(timestamp));
         early.map_or_else(|| self.start(), |early| self.anchor(early.offset))
     }
 

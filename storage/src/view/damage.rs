@@ -11,7 +11,7 @@ use crate::fs::{OpenMode, bypass_cache};
 use crate::ids::Offset;
 use crate::index::INDEX_BYTES_MAX;
 use crate::log::files::is_small_log;
-use crate::segment::checked::{Anchor, CheckedReader, Expected};
+use crate::segment::checked::{Anchor, CheckedReader, ExpectedContents};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Segment};
 
@@ -128,7 +128,7 @@ impl LogView {
 /// Verifies a segment's batches, starting at `anchor`. Stops once the offset `through` has been passed and at least `bytes_max` bytes have
 /// been verified, or at the end of the segment. Returns the boundary after the last verified batch.
 fn verify_on_disk(
-    expected: Expected<'_>,
+    expected: ExpectedContents<'_>,
     anchor: Anchor,
     through: Offset,
     bytes_max: u64,

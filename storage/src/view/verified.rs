@@ -2,7 +2,7 @@
 
 use super::{FileRange, LogView};
 use crate::ids::Offset;
-use crate::segment::checked::{Anchor, CheckedReader, Expected};
+use crate::segment::checked::{Anchor, CheckedReader, ExpectedContents};
 use crate::segment::scan::ScanError;
 use crate::segment::trust::VerifiedRange;
 
@@ -36,7 +36,7 @@ impl LogView {
     /// intact. Other bytes are read and verified if `verifies` is true; if `verifies` is false, the result for them is false.
     pub(super) fn check_range(
         &self,
-        expected: Expected<'_>,
+        expected: ExpectedContents<'_>,
         (offset, start): (Offset, ReadStart),
         range: &FileRange,
         verifies: bool,
@@ -85,7 +85,7 @@ impl LogView {
 
 /// Verifies the batches between `from` and the byte position `end`. Also fails if no verified batch begins at the byte position `start`.
 fn verify_batches(
-    expected: Expected<'_>,
+    expected: ExpectedContents<'_>,
     from: Anchor,
     start: u64,
     end: u64,

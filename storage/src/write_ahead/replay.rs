@@ -22,7 +22,7 @@ use crate::log_dir::names::log_dir_name;
 use crate::segment::FileKind;
 
 /// The state of each log, as recorded in the data directory's partition journal.
-pub(crate) type States = BTreeMap<LogKey, LogState>;
+pub(crate) type LogStates = BTreeMap<LogKey, LogState>;
 
 /// The write-ahead files that were found in a data directory. Nothing may append to them while this value is in use.
 #[derive(Debug)]
@@ -55,13 +55,16 @@ pub(crate) struct Comparison {
 }
 
 /// Replays and removes the write-ahead log at startup. `listing` is the list of files in the data directory.
-pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<(), JournalError> {
+pub(crate) fn replay_and_remove_files(
+    directory: &Directory,
+    listing: &[DirEntry],
+) -> Result<(), JournalError> {
     let leftovers = WriteAheadFiles::from_listing(&*directory.fs, &directory.path, listing);
     if leftovers.names.is_empty() {
         return Ok(());
     }
-    let states: States = directory.journal.logs().into_iter().collect();
-    let mut changed = States::new();
+    let states: LogStates = directory.journal.logs().into_iter().collect();
+    let mut changed = LogStates::new();
     let damaged = leftovers.for_each_file(&states, &mut |patches| {
         for last in patches.iter().filter_map(|patch| patch.entries.last()) {
             let state = changed.get(&last.key).or_else(|| states.get(&last.key));
@@ -143,7 +146,7 @@ impl<'a> WriteAheadFiles<'a> {
     }
 
     /// Checks whether the segments already contain the bytes of the write-ahead entries. Modifies no file.
-    pub(crate) fn compare(&self, states: &States) -> Result<Comparison, JournalError> {
+    pub(crate) fn compare(&self, states: &LogStates) -> Result<Comparison, JournalError> {
         let mut needs_replay = false;
         let damaged = self.for_each_file(states, &mut |patches| {
             for patch in patches {
@@ -161,7 +164,7 @@ impl<'a> WriteAheadFiles<'a> {
 
     /// Writes the write-ahead entries into their segments. The partition journal and the write-ahead files stay unchanged until the data
     /// directory is next opened.
-    pub(crate) fn copy_to_segments(&self, states: &States) -> Result<(), JournalError> {
+    pub(crate) fn copy_to_segments(&self, states: &LogStates) -> Result<(), JournalError> {
         self.for_each_file(states, &mut |patches| {
             self.apply(patches, Threads::OnDemand)
         })?;
@@ -172,7 +175,7 @@ impl<'a> WriteAheadFiles<'a> {
     /// files that have a `.live` marker but are damaged or missing.
     fn for_each_file(
         &self,
-        states: &States,
+        states: &LogStates,
         each: &mut dyn FnMut(Vec<SegmentEntries<'_>>) -> Result<(), JournalError>,
     ) -> Result<Vec<PathBuf>, JournalError> {
         let mut damaged = Vec::new();
@@ -202,7 +205,7 @@ impl<'a> WriteAheadFiles<'a> {
 
     fn group_by_segment<'e>(
         &self,
-        states: &States,
+        states: &LogStates,
         entries: &'e mut [Entry<'_>],
     ) -> Vec<SegmentEntries<'e>> {
         entries.sort_unstable_by_key(|entry| (entry.key, entry.base, entry.position));

@@ -39,7 +39,7 @@ enum Step {
     CloseCurrent,
     RetireOld,
     ReplaceCurrent,
-    WithdrawAnnouncement,
+    LowerJournalVersion,
 }
 
 impl UpkeepState {
@@ -65,7 +65,7 @@ impl UpkeepState {
             return Some(Step::RetireOld);
         }
         if self.is_announced && !self.is_allowed {
-            return Some(Step::WithdrawAnnouncement);
+            return Some(Step::LowerJournalVersion);
         }
         (is_usable && self.is_new_file_due).then_some(Step::ReplaceCurrent)
     }
@@ -107,7 +107,7 @@ pub(super) fn run_next_step(directory: &Directory, files: &mut Files) {
         }
         Step::RetireOld => files.advance_old_file_removal(directory),
         Step::ReplaceCurrent => replace_current_file(directory, files),
-        Step::WithdrawAnnouncement => directory.journal.announce_write_ahead(false),
+        Step::LowerJournalVersion => directory.journal.announce_write_ahead(false),
     };
     let Err(fault) = result else {
         return wake(directory);
@@ -165,7 +165,7 @@ mod tests {
             ("allowed announced full due", None),
             ("announced current old", Some(Step::CloseCurrent)),
             ("announced old", Some(Step::RetireOld)),
-            ("announced due", Some(Step::WithdrawAnnouncement)),
+            ("announced due", Some(Step::LowerJournalVersion)),
             ("due", None),
         ] {
             let facts = UpkeepState {

@@ -41,7 +41,7 @@ fn appended_records_are_read_back_across_segments() {
 
 /// Invariant S5: later changes to the log do not affect the bytes of a `FileRange` that a reader holds.
 #[test]
-fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
+fn file_ranges_keep_their_bytes_after_truncation_and_retention() {
     let bench = start_on_new_disk();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);

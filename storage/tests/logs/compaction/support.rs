@@ -94,7 +94,7 @@ pub(super) type CleanerWaitHook<'a> = dyn FnMut(&mut PartitionLog, &Bench, u32) 
 
 /// Stands in for the broker's other threads. Whenever the cleaner waits, this answers the cleaner's requests to `log` and runs the data
 /// directory's pending I/O jobs.
-pub(super) struct Serving<'a> {
+pub(super) struct BrokerStandIn<'a> {
     pub(super) log: &'a mut PartitionLog,
     pub(super) bench: &'a Bench,
     /// A hook that runs each time the cleaner waits, before the log answers the cleaner. Its last argument counts the waits, from 1.
@@ -102,13 +102,13 @@ pub(super) struct Serving<'a> {
     pub(super) count: u32,
 }
 
-impl fmt::Debug for Serving<'_> {
+impl fmt::Debug for BrokerStandIn<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Serving")
+        f.write_str("BrokerStandIn")
     }
 }
 
-impl Waiting for Serving<'_> {
+impl Waiting for BrokerStandIn<'_> {
     fn pass(&mut self, time: Duration) -> bool {
         if time.is_zero() {
             return true;
@@ -133,7 +133,7 @@ pub fn clean_with<'a>(
     before: impl FnMut(&mut PartitionLog, &Bench, u32) + 'a,
 ) -> Result<CleanReport, CleanError> {
     let compacted = compacted_log(bench, log.key());
-    let mut serving = Serving {
+    let mut serving = BrokerStandIn {
         log,
         bench,
         before: Box::new(before),
