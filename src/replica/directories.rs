@@ -370,7 +370,7 @@ impl Directories {
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
                 Ok(log) => {
-                    replica.post_open_result(Ok(directories.on_opened(&home, &replica, log)))
+                    replica.post_open_result(Ok(directories.on_opened(&home, &replica, log)));
                 }
                 // The log's recovery scan finished after the open had failed. No further event would trigger a retry, so retry now.
                 Err(OpenError::Unrecovered)
