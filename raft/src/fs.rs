@@ -98,7 +98,7 @@ impl AsRef<[u8]> for Mapping {
     }
 }
 
-/// Whether `error` means that the disk is full or a disk quota is exceeded. Callers treat these two conditions as temporary.
+/// Whether `error` means that the disk is full or a disk quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

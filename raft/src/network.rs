@@ -44,8 +44,8 @@ const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
 /// The backoff after a failed snapshot transfer. It is long because each attempt sends a large piece, and a node whose committed entries
 /// contradict the leader's refuses every attempt until an operator acts.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
-/// How long a peer's answers to heartbeats are ignored after an append or a snapshot to that peer has failed. A successful retry ends
-/// this period early.
+/// After an append or a snapshot to a peer has failed, its answers to heartbeats do not count as contact for this long. A successful retry
+/// ends this period early.
 const REPLICATION_FAILURE_WINDOW: Duration = Duration::from_secs(3);
 /// How long a process waits before it asks again for a granted pre-vote, if no member has called the process yet. Such a process may be
 /// running on a copy of a live node's disk, so the delay lets another voter be elected first.

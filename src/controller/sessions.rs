@@ -144,8 +144,8 @@ impl Sessions {
         }
     }
 
-    /// Leaves at least half the session timeout to a broker whose heartbeat, ISR change or directory report is being processed. A broker
-    /// sends no heartbeat while it waits for the response, so a slow controller could otherwise cause the session to expire.
+    /// Extends the sender's session to at least half the timeout, if the command is a heartbeat, an ISR change or a directory report.
+    /// A broker sends no heartbeat while it waits for the response, so a slow controller could otherwise cause the session to expire.
     pub(crate) fn extend_for_delay(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),

@@ -213,8 +213,8 @@ impl Replica {
             .collect()
     }
 
-    /// Reads about `bytes_max` bytes of the records that another replica needs, and may block on the disk. Returns `None` if this log is
-    /// not known to agree with the leader's log in `need.leader_epoch`, or cannot be read.
+    /// Reads about `bytes_max` bytes to repair another replica. This may block on the disk. Returns `None` if the read fails, or if this
+    /// log is not known to match the leader's log in `need.leader_epoch`.
     pub fn lend(&self, need: &Need, bytes_max: u64) -> Option<Lent> {
         let (_, log) = self
             .aligned_log()

@@ -33,8 +33,8 @@ impl OldBrokers {
         }
     }
 
-    /// Waits until each stored registration that may point to the original cluster has been replaced or fenced. Gives up shortly after the
-    /// broker session timeout `session`: a registration that is still active then must be sending heartbeats to this cluster.
+    /// Waits for the brokers that may still be registered with their addresses in the original cluster, until each has registered again
+    /// or is fenced. Stops shortly after `session`, because a broker that outlasts the session timeout is sending its heartbeats here.
     pub(super) async fn wait_until_replaced(mut self, metadata: Publisher, session: Duration) {
         let nodes = self.left_behind.nodes().await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));

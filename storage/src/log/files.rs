@@ -285,7 +285,7 @@ fn read_snapshot(
 fn last_seen_bounds(home: &SegmentDir, modified: WallMillis, expiry: Duration) -> Received {
     Received {
         earliest: modified.saturating_sub(expiry.saturating_sub(PRODUCER_RETRY_WINDOW)),
-        // Take the later of the current time and the file's modification time, because either may come from a clock that was behind.
+        // Either time may come from a clock that was behind. Use the later one, so that producers do not expire early.
         latest: home.wall().map_or(WallMillis::MAX, |now| now.max(modified)),
     }
 }
