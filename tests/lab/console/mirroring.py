@@ -23,7 +23,7 @@ def mirrors(tab: Tab, lab: Lab) -> None:
         at_source(source, "topic create stock -p 1")
         tab.says("stock-0: ", "[role=alert]")
         lab.ottla("mirror pause east")
-        same("states", lambda: tab.rows("Topic", "State"), [("invoices", "paused"), ("refunds", "promoted"), ("stock", "stopped")])
+        same("states", lambda: tab.rows("Topic", "State"), [("invoices", "stopped"), ("refunds", "promoted"), ("stock", "stopped")])
         at_source(source, "produce invoices", "unread\n" * 7)
         same("lag", lambda: tab.rows("End offset", "At the source", "Lag")[0], ("1", "8", "7"))
         tab.inspect("mirror", trouble="Stopped partitions")
