@@ -13,7 +13,7 @@ const READING: &str = "acl check, acl list, backup list, backup status, backup v
     producer list, profile clear, profile create, profile current, profile delete, profile edit, profile list, profile print, \
     profile set, profile use, quorum status, quota list, reassign plan, reassign status, remote status, schema check, \
     schema diff, schema list, schema show, top, topic deleted, topic describe, topic list, topic offsets, txn describe, \
-    queue describe, queue list, txn list, user list";
+    queue describe, queue list, txn list, user list, cluster history, diff, export, topic config list";
 
 /// The commands that can change a cluster and that no step runs, with the reasons.
 const EXEMPT: &[(&str, &str)] = &[
@@ -52,6 +52,14 @@ const EXEMPT: &[(&str, &str)] = &[
     (
         "broker drain, reassign auto, reassign cancel, reassign throttle, reassign verify",
         "They only start, slow or end moves of leaders and replicas, which other steps cause. tests/whole/cluster covers them.",
+    ),
+    (
+        "apply, topic config set, topic config unset",
+        "They send the same requests as the commands for single resources, such as `topic alter`. tests/whole/cli covers them.",
+    ),
+    (
+        "schema import",
+        "The ledger has no model of schemas that return after a failover has lost them. tests/whole/cli/schema.rs covers it.",
     ),
     (
         "cluster downgrade",
