@@ -101,9 +101,7 @@ impl Output {
         loop {
             let step = match (self.items.front_mut(), stream.plaintext_socket()) {
                 (None, _) => return Ok(WriteOutcome::Done),
-                (Some(OutputItem::File(slice)), Some(socket))
-                    if sendfile::qualifies_for_sendfile(slice) =>
-                {
+                (Some(OutputItem::File(slice)), Some(socket)) if sendfile::is_suitable(slice) => {
                     let before = slice.len;
                     let sent = sendfile::try_send(socket, slice);
                     turn = turn.saturating_sub(u64::from(before - slice.len));
@@ -165,7 +163,7 @@ impl Output {
             }
             if let OutputItem::File(slice) = item {
                 let is_late = index > 1 && Instant::now() >= end;
-                if is_late || (is_plain && sendfile::qualifies_for_sendfile(slice)) {
+                if is_late || (is_plain && sendfile::is_suitable(slice)) {
                     break;
                 }
                 let bytes = sendfile::read(slice, piece)?;

@@ -22,7 +22,7 @@ const SENDFILE_MIN: u32 = 64 << 10;
 pub(crate) const CHUNK_MAX: u32 = 1 << 20;
 
 /// Whether `slice` qualifies for `sendfile`: it is long enough, and its file has a descriptor.
-pub(crate) fn qualifies_for_sendfile(slice: &FileSlice) -> bool {
+pub(crate) fn is_suitable(slice: &FileSlice) -> bool {
     let fd = slice.file.file().and_then(File::fd);
     slice.len >= SENDFILE_MIN && fd.is_some()
 }

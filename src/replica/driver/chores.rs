@@ -35,7 +35,7 @@ impl Driver {
                 // At the end of the turn, `schedule_chores` schedules another check if one is needed.
                 Some(NEVER)
             }
-            Chore::Retain => self.apply_retention(now),
+            Chore::Retain => self.enforce_retention(now),
             Chore::ExpireProducers => self.expire_producers(),
         };
         self.entries.set(chore, next.unwrap_or(NEXT_ROUND));
@@ -80,7 +80,7 @@ impl Driver {
     }
 
     /// Applies retention and returns when it is due again, or `None` if that is not known.
-    fn apply_retention(&mut self, now: MonoMillis) -> Option<WallMillis> {
+    fn enforce_retention(&mut self, now: MonoMillis) -> Option<WallMillis> {
         if matches!(self.log, Log::Closed | Log::Unavailable) {
             return self.apply_retention_to_closed_log(now);
         }

@@ -216,7 +216,11 @@ fn any_entry() -> impl Strategy<Value = Entry> {
 proptest! {
     /// Invariant S6: if the journal is truncated or a byte is corrupted, decoding returns a prefix of the original records.
     #[test]
-    fn a_damaged_journal_decodes_to_a_prefix_of_its_records(entries in prop::collection::vec(any_entry(), 1..12), at in any::<prop::sample::Index>(), flip in 0..=255_u8) {
+    fn a_damaged_journal_decodes_to_a_prefix_of_its_records(
+        entries in prop::collection::vec(any_entry(), 1..12),
+        at in any::<prop::sample::Index>(),
+        flip in 0..=255_u8,
+    ) {
         let bytes = encode_journal(&entries);
         let at = format::HEADER_BYTES + at.index(bytes.len() - format::HEADER_BYTES);
         let mut damaged = bytes.clone();
