@@ -1027,7 +1027,7 @@ fn a_removal_waits_for_a_running_recovery_scan() {
 /// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not the later segments. The log treated the
 /// missing records as deleted by retention, so an incomplete replica joined the ISR.
 #[test]
-fn a_log_without_its_first_segment_becomes_a_stray_unless_the_journal_is_lost_too() {
+fn a_log_without_its_first_segment_is_set_aside_or_gets_a_hole() {
     let config = small_config();
     for is_journal_lost in [false, true] {
         let disk = SimDisk::new();
@@ -1057,7 +1057,10 @@ fn a_log_without_its_first_segment_becomes_a_stray_unless_the_journal_is_lost_to
         bench.recover(&config);
         let log = bench.create(key(0), &config).unwrap();
         if is_journal_lost {
-            assert_eq!(log.log_start().get(), second, "as retention left it");
+            let holes: Vec<_> = log.view().holes().collect();
+            assert_eq!(holes.first().unwrap().start, offset(0));
+            assert_eq!(holes.last().unwrap().end.get(), second);
+            assert_eq!(log.log_end(), offset(60));
         } else {
             assert_eq!((log.log_start().get(), log.log_end().get()), (0, 0));
             let names = fs.list(Path::new(DATA)).unwrap();
