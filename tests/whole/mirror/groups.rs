@@ -111,13 +111,19 @@ fn finished_jobs_stay_finished_behind_a_delayed_one() {
     let target = mirror_of(&source);
     verified(&target);
     let before = commits(&target);
-    target.run("mirror promote m", "");
+    let counted_at = ottla::clock::wall().as_millis();
+    until_answer(
+        || status(&target)["synced_at_ms"].as_i64(),
+        |began| *began > Some(counted_at),
+    );
     assert_eq!(
         commits(&target),
         before,
         "an equal state is not written again"
     );
 
+    // From here on, the leader may save the state at any time, because it has a delayed job to look after.
+    target.run("mirror promote m", "");
     let mut successor = Member::join(&target, 1, "two");
     assert_eq!(successor.take(1), "d1");
     target.run("group config set g share.retry.delay.ms=0", "");
