@@ -29,6 +29,9 @@ use crate::reply::{CloseReason, Service};
 
 /// The maximum number of accepted sockets that can wait in one network thread's queue.
 const QUEUED_SOCKETS_MAX: usize = 128;
+/// After this many new sockets, a thread lets its connections run. Tokio would take 128 sockets for every 61 tasks that it polls, so a
+/// flood would pile up connections that are not yet counted as unauthenticated, or are evicted but still open.
+const NEW_SOCKETS_PER_TURN: usize = 8;
 
 /// The listener's handle to one of the threads that serve its connections.
 #[derive(Debug)]
@@ -173,7 +176,8 @@ async fn serve_assigned_sockets<F: CoreStart>(
         config.strangers_max,
     ));
     let service = start.start(config.index);
-    let connections = Rc::new(RefCell::new(tokio::task::JoinSet::new()));
+    let mut connections = tokio::task::JoinSet::new();
+    let mut sockets_in_turn = 0;
     while let Some(AssignedSocket {
         socket,
         peer,
@@ -193,7 +197,6 @@ async fn serve_assigned_sockets<F: CoreStart>(
                 let admission = admission.clone();
                 let shared = shared.clone();
                 let unauthenticated = config.unauthenticated.clone();
-                let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
                     let displaced = service.wait_until_evicted();
                     // Call `run_connection` inside `select!`. If its future were created earlier and moved in, the task would reserve
@@ -212,8 +215,12 @@ async fn serve_assigned_sockets<F: CoreStart>(
             }
             Err(error) => tracing::debug!(%peer, %error, "could not take over a connection"),
         }
+        sockets_in_turn += 1;
+        if sockets_in_turn == NEW_SOCKETS_PER_TURN {
+            sockets_in_turn = 0;
+            tokio::task::yield_now().await;
+        }
     }
-    let mut connections = connections.take();
     let drained = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(config.grace, drained).await.is_err() {
         tracing::warn!("closed connections whose requests did not finish in time for the shutdown");

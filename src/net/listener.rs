@@ -505,8 +505,10 @@ fn sleep_blocking(time: Duration) {
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
+    use std::rc::Rc;
+    use std::sync::Barrier;
     use std::sync::atomic::AtomicUsize;
-    use std::sync::mpsc::sync_channel;
+    use std::sync::mpsc::{SyncSender, sync_channel};
 
     use bytes::BytesMut;
     use ottla_telemetry::clock;
@@ -533,12 +535,12 @@ mod tests {
         }
     }
 
-    fn start_server(core_count: usize, grace: Duration, service: &UnresponsiveService) -> Server {
+    fn start_server(core_count: usize, grace: Duration, service: &impl CoreStart) -> Server {
         let any = "127.0.0.1:0".parse().unwrap();
         let listener = Listener::bind("TEST".to_owned(), any, SocketOptions::default()).unwrap();
         let config = ListenerConfig {
             core_count,
-            quota: Arc::new(ConnectionQuota::new(10, 10)),
+            quota: Arc::new(ConnectionQuota::new(100, 100)),
             policy: Arc::default(),
             in_flight_bytes: 1 << 20,
             connection: ConnectionLimits {
@@ -550,6 +552,47 @@ mod tests {
             grace,
         };
         Server::start(listener, &config, service).unwrap()
+    }
+
+    /// Holds the network thread at a barrier. For each new socket, it then reports how many earlier sockets' tasks have not run yet.
+    #[derive(Clone)]
+    struct BacklogProbe(Arc<Barrier>, SyncSender<usize>);
+
+    impl CoreStart for BacklogProbe {
+        type Service = UnresponsiveService;
+
+        fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> UnresponsiveService> {
+            self.0.wait();
+            let tasks = Rc::new(());
+            Box::new(move |_| {
+                self.1.send(Rc::strong_count(&tasks) - 1).unwrap();
+                let task = tasks.clone();
+                tokio::task::spawn_local(async move { drop(task) });
+                UnresponsiveService::default()
+            })
+        }
+    }
+
+    /// Regression: a thread took sockets faster than it ran their tasks, so a flood could exceed the limit on unauthenticated connections.
+    #[test]
+    fn a_thread_serves_its_connections_during_a_burst_of_new_ones() {
+        const BURST: usize = 64;
+        let (report, backlogs) = sync_channel(BURST);
+        let probe = BacklogProbe(Arc::new(Barrier::new(2)), report);
+        let server = start_server(1, Duration::ZERO, &probe);
+        let mut clients = Vec::new();
+        for _ in 0..BURST {
+            clients.push(TcpStream::connect(server.address).unwrap());
+            while server.counts.open() < clients.len() {
+                std::thread::yield_now();
+            }
+        }
+        probe.0.wait();
+        for _ in 0..BURST {
+            let backlog = backlogs.recv_timeout(Duration::from_secs(20)).unwrap();
+            assert!(backlog < BURST / 4, "{backlog}");
+        }
+        server.stop();
     }
 
     /// Regression: the network threads' grace periods ran one after the other, so a shutdown took ten seconds per thread.
