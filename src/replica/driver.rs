@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch};
+use ottla_platform::sync::Mutex;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producer_state::ProducerStates;
 use ottla_storage::time::MonoMillis;
@@ -184,7 +185,8 @@ pub(crate) struct Driver {
     /// those records, and then merges it into the log's own producer state.
     earlier_producers: Option<Box<ProducerStates>>,
     producer_holds: ProducerIdAccounting,
-    first_batches: FirstBatchCheck,
+    /// Shared with the other places where a batch can fail: the queue of waiting requests, and the request's handler.
+    pub(crate) first_batches: Arc<Mutex<FirstBatchCheck>>,
     entries: ReplicaDueTimes,
     last_fetches: Arc<LastFetches>,
 }
@@ -237,6 +239,7 @@ impl Driver {
         (entries, last_fetches): (ReplicaDueTimes, Arc<LastFetches>),
         outbound: &Outbound,
     ) -> Self {
+        let first_batches = Arc::default();
         Self {
             replica,
             directories,
@@ -252,7 +255,7 @@ impl Driver {
             opened_high_watermark: Offset::ZERO,
             asked: HashMap::new(),
             next_ticket: 0,
-            waiting: WaitingRequests::default(),
+            waiting: WaitingRequests::new(Arc::clone(&first_batches)),
             turn: EventGroupState::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
@@ -262,7 +265,7 @@ impl Driver {
             may_have_foreign_producers: true,
             earlier_producers: None,
             producer_holds: ProducerIdAccounting::default(),
-            first_batches: FirstBatchCheck::default(),
+            first_batches,
             entries,
             last_fetches,
         }
@@ -361,6 +364,7 @@ impl Driver {
             _ => false,
         };
         if is_unavailable {
+            self.first_batches.lock().on_failure(now);
             let offline = Refusal::Offline;
             return request.into_result_destination().tell(Err(offline.into()));
         }
@@ -466,6 +470,11 @@ impl Driver {
                 }
             }
             Effect::Answer { ticket, outcome } => {
+                let asked = self.asked.get(&ticket);
+                let has_unwritten_batch = asked.is_some_and(|asked| asked.batch.is_some());
+                if has_unwritten_batch {
+                    self.first_batches.lock().on_failure(now);
+                }
                 self.turn.answers.push((ticket, Ok(outcome)));
             }
             Effect::StartEpoch(leader_epoch) => {
@@ -527,7 +536,7 @@ impl Driver {
     }
 
     fn assign_role(&mut self, now: MonoMillis, part: AssignedRole) {
-        self.first_batches.on_partition_changed(now);
+        self.first_batches.lock().on_failure(now);
         match &self.log {
             Log::Open(_) | Log::Unwritten(_) | Log::Making => {
                 self.part = Some(part);

@@ -50,6 +50,7 @@ use ottla_telemetry::traffic::ReplicaTraffic;
 use agenda::{PeriodicTaskSchedule, ReplicaDueTimes};
 use combining::{Combining, Limits};
 use core::effect::FollowerFetch;
+use core::first_batch::FirstBatchCheck;
 use core::judge::WholeLogRemoval;
 use core::partition::Partition;
 use directories::Directories;
@@ -107,6 +108,7 @@ pub struct Replica {
     follower_ends: FollowerEndOffsets,
     published: Arc<PublishedView>,
     config: ArcSwap<PartitionConfig>,
+    first_batches: Arc<Mutex<FirstBatchCheck>>,
     lock: Combining<Event, Driver>,
     /// A reference to this replica, with which it adds itself to the worker thread's queue.
     me: Weak<Replica>,
@@ -161,6 +163,7 @@ impl Replica {
                 follower_ends: FollowerEndOffsets::default(),
                 published,
                 config: ArcSwap::new(config),
+                first_batches: driver.first_batches.clone(),
                 lock: Combining::new(Limits::default(), driver),
                 me: replica.clone(),
                 work: outbound.work.clone(),
@@ -224,6 +227,12 @@ impl Replica {
         self.ask_open();
         self.lock.run();
         submitted
+    }
+
+    /// Reports a batch that will not be submitted, and that its client will retry. Call this before the client's next request starts, so
+    /// that a later batch cannot overtake the retry.
+    pub fn report_unsubmitted_batch(&self) {
+        self.first_batches.lock().on_failure(self.clock.mono());
     }
 
     /// Starts opening the log if it is closed. If the attempt fails with a temporary error, the replica's watchers are not notified.

@@ -201,19 +201,6 @@ pub enum RequestError {
     UnconfirmedFirstSequence,
 }
 
-impl RequestError {
-    /// Whether the partition or its disk has caused the error, rather than the batch or its producer.
-    pub(crate) fn is_failure_of_partition(&self) -> bool {
-        match self {
-            Self::Prepare(PrepareError::Invalid(_) | PrepareError::Producer(_))
-            | Self::UsedSequence
-            | Self::TooManyProducers(_)
-            | Self::UnconfirmedFirstSequence => false,
-            Self::Refused(_) | Self::Prepare(_) | Self::Write(_) => true,
-        }
-    }
-}
-
 /// The reason why a group of batches could not be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteFailure {

@@ -32,6 +32,7 @@ mod damage;
 mod directories;
 mod directory_moves;
 mod duplicates;
+mod first_batches;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]

@@ -363,6 +363,9 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) 
 /// Submits each valid batch to its partition.
 fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestValidation) -> Reply {
     if cx.broker.contact.has_outdated_metadata() {
+        for replica in plan.parts.iter().flat_map(|part| &part.target) {
+            replica.report_unsubmitted_batch();
+        }
         plan = plan.reject_all(ErrorCode::NotLeaderOrFollower);
     }
     let wait = PendingResults::with_memory_account(plan.parts.len(), client_memory_account(&cx));
@@ -454,17 +457,20 @@ fn is_in_controlled_shutdown(cx: &Context, image: &MetadataImage) -> bool {
 /// still full at `deadline`, the remaining batches time out.
 async fn submit_remaining_batches(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
     let mut turn_end = Duration::ZERO;
+    let mut has_timed_out = false;
     for (replica, mut submission) in left {
         if clock::uptime() >= turn_end {
             tokio::task::yield_now().await;
             turn_end = clock::uptime() + APPEND_TIME_SLICE;
         }
-        let room = std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
-        if tokio::time::timeout(deadline.since(clock::mono()), room)
-            .await
-            .is_err()
-        {
-            return;
+        if !has_timed_out {
+            let room =
+                std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
+            let time_left = deadline.since(clock::mono());
+            has_timed_out = tokio::time::timeout(time_left, room).await.is_err();
+        }
+        if has_timed_out {
+            replica.report_unsubmitted_batch();
         }
     }
 }

@@ -38,15 +38,11 @@ struct RefusedBatch {
 }
 
 impl FirstBatchCheck {
-    /// Call this when the leader or the ISR changes. Earlier batches may have failed again, so a second attempt proves nothing any more.
-    pub(crate) fn on_partition_changed(&mut self, now: MonoMillis) {
-        self.last_failure = Some(now);
-        self.refused = Vec::new();
-    }
-
-    /// Call this when the partition or its disk could not serve a request.
+    /// Call this as soon as the broker fails to append a valid batch, and when the leader or the ISR changes. The batch that was overtaken
+    /// may have failed again, so the awaited retries prove nothing any more.
     pub(crate) fn on_failure(&mut self, now: MonoMillis) {
         self.last_failure = Some(now);
+        self.refused = Vec::new();
     }
 
     /// Whether this batch of an unknown producer may be appended. If not, the client must get a retriable error.
@@ -82,8 +78,8 @@ impl FirstBatchCheck {
         false
     }
 
-    /// Call this when the log has a batch of the producer, and so checks its sequence from now on.
-    pub(crate) fn on_producer_known(&mut self, id: ProducerId) {
+    /// Stops waiting for the producer's retry, for example because the log now checks its sequence.
+    pub(crate) fn forget_producer(&mut self, id: ProducerId) {
         self.refused.retain(|it| it.id != id);
     }
 }
@@ -102,7 +98,7 @@ mod tests {
 
     fn new_leader() -> FirstBatchCheck {
         let mut check = FirstBatchCheck::default();
-        check.on_partition_changed(START);
+        check.on_failure(START);
         check
     }
 
@@ -148,12 +144,12 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_stays_admitted_until_the_partition_changes() {
+    fn a_retry_stays_admitted_until_the_next_failure() {
         let mut check = new_leader();
         for is_admitted in [false, true, true] {
             assert_eq!(check.admit(START, &batch(1, 0, 5)), is_admitted);
         }
-        check.on_partition_changed(START);
+        check.on_failure(START);
         assert!(!check.admit(START, &batch(1, 0, 5)));
     }
 
@@ -179,7 +175,7 @@ mod tests {
                 let first = batch(*id, 0, 5);
                 let is_admitted = check.admit(START, &first);
                 if is_admitted {
-                    check.on_producer_known(first.id);
+                    check.forget_producer(first.id);
                 }
                 !is_admitted
             });

@@ -7,6 +7,7 @@
 
 use std::collections::HashMap;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::batch::{BatchView, TimestampType};
 use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
 use ottla_storage::producer_state::{
@@ -39,7 +40,7 @@ pub(super) struct PendingAppend {
 struct NewProducerIds<'a> {
     now: MonoMillis,
     asked: &'a HashMap<RequestTicket, PendingRequest>,
-    first_batches: &'a mut FirstBatchCheck,
+    first_batches: &'a Mutex<FirstBatchCheck>,
     /// The new producers that have a batch in this write.
     prepared: Vec<NewProducer<'a>>,
 }
@@ -79,8 +80,12 @@ impl<'a> NewProducerIds<'a> {
         }
         if needs_check_of_first_sequence(append.batch.writer)
             && let Some(first) = ProducerAppend::of(batch.header())
-            && !self.first_batches.admit(self.now, &first)
+            && !self.first_batches.lock().admit(self.now, &first)
         {
+            if append.deadline < self.now {
+                // The client has already received a timeout, so it may have sent its retry before this refusal.
+                self.first_batches.lock().forget_producer(id);
+            }
             return Err(RequestError::UnconfirmedFirstSequence);
         }
         Ok(Some(NewProducer { id, holder }))
@@ -96,6 +101,18 @@ fn needs_check_of_first_sequence(writer: Writer) -> bool {
     }
 }
 
+/// Whether the log or its disk has caused the error, rather than the batch or its producer.
+fn is_failure_of_log(error: &PrepareError) -> bool {
+    !matches!(
+        error,
+        PrepareError::Batch(_)
+            | PrepareError::LargerThanSegment { .. }
+            | PrepareError::Invalid(_)
+            | PrepareError::Check(_)
+            | PrepareError::Producer(_)
+    )
+}
+
 impl Driver {
     /// Appends the batches collected in `self.turn.appends`, in as few writes as their size allows.
     pub(super) fn append_pending_batches(&mut self, now: MonoMillis) {
@@ -108,7 +125,7 @@ impl Driver {
             let mut newcomers = NewProducerIds {
                 now,
                 asked: &self.asked,
-                first_batches: &mut self.first_batches,
+                first_batches: &self.first_batches,
                 prepared: Vec::new(),
             };
             let count = append_in_one_write(
@@ -128,7 +145,7 @@ impl Driver {
                 if log.producers().get(id).is_none() {
                     continue;
                 }
-                newcomers.first_batches.on_producer_known(id);
+                self.first_batches.lock().forget_producer(id);
                 if let Some(holder) = holder {
                     self.producer_holds.attribute_new_id_to_client(
                         holder,
@@ -146,6 +163,7 @@ impl Driver {
         }
         // Batches are left over only if the log is no longer open, for example because the replica has stopped. Fail them.
         for append in appends.iter().skip(start) {
+            self.first_batches.lock().on_failure(now);
             self.turn
                 .answers
                 .push((append.ticket, Err(Refusal::Offline.into())));
@@ -290,12 +308,16 @@ fn append_in_one_write(
         match log.prepare(&mut group, leader_append) {
             Err(PrepareError::GroupFull) if count > 0 => break,
             Err(PrepareError::Backlogged) => break,
-            result => append.result = Some(result.map_err(RequestError::from)),
-        }
-        if let Some(newcomer) = newcomer
-            && matches!(append.result, Some(Ok(_)))
-        {
-            newcomers.prepared.push(newcomer);
+            Err(error) => {
+                if is_failure_of_log(&error) {
+                    newcomers.first_batches.lock().on_failure(newcomers.now);
+                }
+                append.result = Some(Err(error.into()));
+            }
+            Ok(prepared) => {
+                newcomers.prepared.extend(newcomer);
+                append.result = Some(Ok(prepared));
+            }
         }
         count += 1;
     }
@@ -308,6 +330,7 @@ fn append_in_one_write(
         }
         Err(error) => {
             drop(group);
+            newcomers.first_batches.lock().on_failure(newcomers.now);
             for append in appends.iter_mut().take(count) {
                 // Also fail the batches that were recognized as duplicates, because their originals may be part of the failed write.
                 if matches!(append.result, Some(Ok(_))) {

@@ -3,7 +3,7 @@
 
 use super::super::core::effect::{Refusal, RequestOutcome};
 use super::super::core::partition::RoleState;
-use super::super::request::{Done, RequestError};
+use super::super::request::Done;
 use super::super::view::{Change, Followed, Led, View};
 use super::{AssignedRole, Driver, Log};
 
@@ -175,12 +175,6 @@ impl Driver {
                 (Ok(RequestOutcome::Refused(refusal)), _) => Err(refusal.into()),
                 (Err(error), _) => Err(error),
             };
-            if outcome
-                .as_ref()
-                .is_err_and(RequestError::is_failure_of_partition)
-            {
-                self.first_batches.on_failure(self.clock.mono());
-            }
             asked.by.tell(outcome);
         }
         self.turn.answers = answers;

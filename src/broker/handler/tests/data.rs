@@ -2,6 +2,7 @@
 
 mod cold;
 mod fetch;
+mod first_batches;
 mod groups;
 mod offsets;
 mod produce;

@@ -246,7 +246,7 @@ fn a_long_validation_runs_on_a_worker_thread() {
     });
 }
 
-fn producer_fields_with_sequence(sequence: i32) -> ProducerStamp {
+pub(super) fn producer_fields_with_sequence(sequence: i32) -> ProducerStamp {
     ProducerStamp {
         id: ProducerId::from_wire(7).unwrap(),
         epoch: ProducerEpoch::ZERO,
