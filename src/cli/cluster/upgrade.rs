@@ -1,18 +1,20 @@
 //! `ottla cluster upgrade`: has the cluster use what only its newer release knows, once every node has that release.
 //!
-//! - The level is the highest that the broker asked knows; the controller refuses it while any broker lacks it.
+//! - The level is the highest that the contacted broker knows, or that another broker knows if this would change nothing. The controller
+//!   refuses it while any broker lacks it.
 //! - Afterwards an older release can't open this cluster's metadata any more.
 //! - An authorizer that older releases ignored counts from then on, so the command says whom it would deny.
 
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::Client;
+use ottla_client::{Answer, Client, Topics};
 use ottla_metadata::feature::Feature;
-use ottla_metadata::record::FEATURE;
+use ottla_metadata::record::{FEATURE, FEATURE_MAX};
 use ottla_wire::messages::api_versions::ApiVersionsRequest;
 use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use serde::Serialize;
+use tokio::task::JoinSet;
 
 use super::enforcement::Enforcement;
 use crate::output::{Report, print};
@@ -66,12 +68,18 @@ pub(crate) async fn supports(client: &mut Client, feature: Feature) -> Result<bo
 }
 
 async fn reported_levels(client: &mut Client) -> Result<Option<(i16, i16)>> {
-    let request = ApiVersionsRequest {
+    levels_in(&client.call_any(&versions_request()).await?)
+}
+
+fn versions_request() -> ApiVersionsRequest<'static> {
+    ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
-    };
-    let answer = client.call_any(&request).await?;
+    }
+}
+
+fn levels_in(answer: &Answer<ApiVersionsRequest<'_>>) -> Result<Option<(i16, i16)>> {
     let versions = answer.decode()?;
     answer.check(versions.error_code)?;
     let mut supported = versions.supported_features.iter();
@@ -86,9 +94,37 @@ async fn reported_levels(client: &mut Client) -> Result<Option<(i16, i16)>> {
     )))
 }
 
+/// The highest level that a live broker supports, and at least `known`.
+async fn highest_supported_level(client: &mut Client, known: i16) -> Result<i16> {
+    let mut calls = JoinSet::new();
+    for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
+        let link = client.broker(id)?;
+        calls.spawn(async move { (id, link.call(&versions_request()).await) });
+    }
+    let mut highest = known;
+    for (id, answer) in calls.join_all().await {
+        match answer {
+            Ok(answer) => {
+                if let Some((_, supported)) = levels_in(&answer)? {
+                    highest = highest.max(supported);
+                }
+            }
+            Err(error) => say(&format!(
+                "warning: cannot tell whether broker {id} runs a newer release: {error}"
+            )),
+        }
+    }
+    Ok(highest)
+}
+
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let (from, to) = levels(&mut client).await?;
+    let (from, mut to) = levels(&mut client).await?;
+    let is_older_release = to < FEATURE_MAX.cast_signed();
+    if is_older_release && from >= to {
+        // This broker may be the one that the operator has forgotten to update.
+        to = highest_supported_level(&mut client, to).await?;
+    }
     let mut upgrade = Upgrade {
         from,
         to,
