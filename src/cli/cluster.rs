@@ -28,7 +28,7 @@ pub(super) enum Command {
     /// Check the cluster's health (exit code 0 if healthy, 10 if not)
     #[command(
         after_help = "A cluster is healthy if it has no problem of the severity `error`. All brokers must be live and answer at \
-        their advertised addresses within 3 s. The quorum must have a leader that a majority has answered within 3 \
+        their advertised addresses, by default within 3 s. The quorum must have a leader that a majority has answered within 3 \
         s, and separate controllers and new voters must have caught up. Every partition must have a leader and all \
         its replicas in sync, and no disk or replica may be full, offline or damaged."
     )]

@@ -34,7 +34,7 @@ pub(crate) struct Options {
     /// The resource: topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster
     #[arg(value_parser = target)]
     resource: Target,
-    /// The client's address [default: an address that appears in no ACL]
+    /// The client's address [default: 0.0.0.0]
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
     #[command(flatten)]

@@ -54,7 +54,8 @@ codes! {
             "list the brokers of one cluster only; nodes form one cluster only if they start with the same --peers";
         /// A registered broker is fenced. This is only a warning while as many brokers are live as `--brokers` asks for.
         BrokerDown "broker-down"
-            "start the nodes that are down, and read the logs of the others; `ottla broker decommission` removes one that is gone for good";
+            "start the nodes that are down, and read the logs of the others; if one is gone for good, start an empty node with its id \
+             and --join, or run `ottla broker decommission` if enough nodes remain for its replicas";
         /// The controller counts a broker as live, but it does not answer at its advertised address. Usually only the command line can see
         /// this problem, so it raises no alert. A node also reports it for up to two minutes while DNS still gives its old address.
         BrokerUnreachable "broker-unreachable"
@@ -62,7 +63,8 @@ codes! {
              says so; if you stop it, other replicas take over";
         /// The quorum has no leader, or the reporting node has no contact with it.
         QuorumNoLeader "quorum-no-leader"
-            "start a majority of the voters, and check that the nodes reach each other's quorum ports";
+            "start a majority of the voters, and check that the nodes reach each other's quorum ports; if a majority has lost its data \
+             for good, see `ottla quorum recover --help`";
         /// A running node is due to vote, but has not caught up yet.
         VoterAwaited "voter-awaited"
             "do not stop another voter until this node has caught up, which `ottla quorum status` shows";

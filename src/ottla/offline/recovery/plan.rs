@@ -335,8 +335,8 @@ pub(super) fn warnings(
     warnings.extend(name_warnings(plan));
     for deletion in old.deletions().iter().filter(|it| it.topic.is_some()) {
         warnings.push(format!(
-            "{} is a deleted topic in this metadata. If you had restored it, run `ottla topic restore` again.",
-            deletion.name
+            "{} with the id {} is a deleted topic in this metadata. If you had restored it, run `ottla topic restore` again.",
+            deletion.name, deletion.id
         ));
     }
     warnings
