@@ -1,7 +1,6 @@
 //! `ottla cluster upgrade`: has the cluster use what only its newer release knows, once every node has that release.
 //!
-//! - The level is the highest that the contacted broker knows, or that another broker knows if this would change nothing. The controller
-//!   refuses it while any broker lacks it.
+//! - The level is the highest that the contacted broker knows. The controller refuses it while any broker lacks it.
 //! - Afterwards an older release can't open this cluster's metadata any more.
 //! - An authorizer that older releases ignored counts from then on, so the command says whom it would deny.
 
@@ -94,36 +93,44 @@ fn levels_in(answer: &Answer<ApiVersionsRequest<'_>>) -> Result<Option<(i16, i16
     )))
 }
 
-/// The highest level that a live broker supports, and at least `known`.
-async fn highest_supported_level(client: &mut Client, known: i16) -> Result<i16> {
+/// Fails if the live brokers support different levels.
+async fn ensure_one_release(client: &mut Client) -> Result<()> {
     let mut calls = JoinSet::new();
     for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
         let link = client.broker(id)?;
         calls.spawn(async move { (id, link.call(&versions_request()).await) });
     }
-    let mut highest = known;
+    let mut supported = Vec::new();
     for (id, answer) in calls.join_all().await {
         match answer {
-            Ok(answer) => {
-                if let Some((_, supported)) = levels_in(&answer)? {
-                    highest = highest.max(supported);
-                }
-            }
+            Ok(answer) => supported.extend(levels_in(&answer)?.map(|(_, highest)| (highest, id))),
             Err(error) => say(&format!(
                 "warning: cannot tell whether broker {id} runs a newer release: {error}"
             )),
         }
     }
-    Ok(highest)
+    if let Some((lowest, id)) = supported.iter().min()
+        && supported.iter().any(|(level, _)| level > lowest)
+    {
+        bail!(
+            "broker {id} supports no level above {lowest}: install the newer release there first"
+        );
+    }
+    Ok(())
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let (from, mut to) = levels(&mut client).await?;
+    let (from, to) = levels(&mut client).await?;
     let is_older_release = to < FEATURE_MAX.cast_signed();
-    if is_older_release && from >= to {
-        // This broker may be the one that the operator has forgotten to update.
-        to = highest_supported_level(&mut client, to).await?;
+    if is_older_release {
+        say(&format!(
+            "note: this program supports level {FEATURE_MAX}, but the contacted broker runs an older release"
+        ));
+        if from >= to {
+            // No request reaches the controller in this case, so it cannot notice that this broker was left out of an update.
+            ensure_one_release(&mut client).await?;
+        }
     }
     let mut upgrade = Upgrade {
         from,
@@ -223,7 +230,7 @@ impl Report for Upgrade {
         match (from >= to, dry_run) {
             (true, _) => writeln!(
                 out,
-                "the cluster works at level {from} already: the release asked knows no higher one"
+                "the cluster works at level {from} already: the contacted broker supports no higher one"
             ),
             (false, true) => writeln!(
                 out,
