@@ -12,10 +12,10 @@ use ottla_config::{Layers, NodeConfig, Sources, TopicConfig};
 use ottla_metadata::{PartitionEpoch, PartitionImage, RecoveryState};
 use ottla_platform::sync::Mutex;
 use ottla_sim_disk::SimDisk;
-use ottla_storage::batch::{BatchBuilder, BatchView, NewRecord};
+use ottla_storage::batch::{BatchBuilder, BatchView, NewRecord, ProducerStamp};
 use ottla_storage::log_dir::{LogDir, LogDirOptions, Tuning};
 use ottla_storage::time::WallMillis;
-use ottla_storage::{LeaderEpoch, ReadLimits};
+use ottla_storage::{LeaderEpoch, ProducerEpoch, ReadLimits, Sequence};
 use ottla_telemetry::clock;
 
 use super::replicas::Outbound;
@@ -371,6 +371,21 @@ impl TestBroker {
 /// A timeout that tests exceed by advancing the clock. It is long enough not to expire by itself between two lines of a test.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 const LONG_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A batch with one record, always from the same producer.
+fn idempotent_batch(sequence: i32) -> Vec<u8> {
+    let mut builder = BatchBuilder::new().producer(ProducerStamp {
+        id: ProducerId::from_wire(7).unwrap(),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Sequence::from_wire(sequence),
+    });
+    let record = NewRecord {
+        timestamp: clock::wall(),
+        ..NewRecord::default()
+    };
+    builder.append(&record).unwrap();
+    builder.build().unwrap()
+}
 
 fn batch(count: usize, size: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();

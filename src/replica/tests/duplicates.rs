@@ -1,8 +1,5 @@
 //! Tests of the response to a batch that a producer sends twice.
 
-use ottla_storage::batch::ProducerStamp;
-use ottla_storage::{ProducerEpoch, Sequence};
-
 use super::*;
 
 #[derive(Debug, Default)]
@@ -17,17 +14,7 @@ impl Asker for RecordedLogAppendTimes {
 #[test]
 fn a_retried_batch_gets_the_append_time_of_the_original() {
     let world = TestBroker::with_open_log(&[("log.message.timestamp.type", "LogAppendTime")]);
-    let mut builder = BatchBuilder::new().producer(ProducerStamp {
-        id: ProducerId::from_wire(7).unwrap(),
-        epoch: ProducerEpoch::ZERO,
-        base_sequence: Some(Sequence::ZERO),
-    });
-    let record = NewRecord {
-        timestamp: clock::wall(),
-        ..NewRecord::default()
-    };
-    builder.append(&record).unwrap();
-    let bytes = builder.build().unwrap();
+    let bytes = idempotent_batch(0);
     let times = Arc::new(RecordedLogAppendTimes::default());
     for _ in 0..2 {
         let batch = Batch {

@@ -1,8 +1,5 @@
 //! Tests that a producer's second batch cannot overtake its first, however the first has failed in the replica.
 
-use ottla_storage::batch::ProducerStamp;
-use ottla_storage::{ProducerEpoch, Sequence};
-
 use super::*;
 
 /// After this time without a failure, a leader lets an unknown producer start at any sequence.
@@ -10,17 +7,7 @@ const CALM_AFTER: Duration = Duration::from_mins(10);
 const NO_TIMEOUT: Duration = Duration::from_hours(1);
 
 fn submit(world: &TestBroker, sequence: i32, acks: Acks, wait: Duration) -> usize {
-    let mut builder = BatchBuilder::new().producer(ProducerStamp {
-        id: ProducerId::from_wire(7).unwrap(),
-        epoch: ProducerEpoch::ZERO,
-        base_sequence: Sequence::from_wire(sequence),
-    });
-    let record = NewRecord {
-        timestamp: clock::wall(),
-        ..NewRecord::default()
-    };
-    builder.append(&record).unwrap();
-    world.produce_bytes(acks, wait, &builder.build().unwrap())
+    world.produce_bytes(acks, wait, &idempotent_batch(sequence))
 }
 
 fn send(world: &TestBroker, sequence: i32) -> String {
