@@ -78,6 +78,8 @@ impl ConnectionContext {
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
+    /// Whether the client's batches get an [`OrderGuard`](ottla_replica::request::OrderGuard).
+    pub(crate) needs_order_guard: Cell<bool>,
     /// `Some` during a dry run of a handler, which only checks the request's authorization (see the module `rehearsal`). The `AtomicBool`
     /// becomes true when an ACL check fails.
     pub(crate) rehearsal: Option<Arc<std::sync::atomic::AtomicBool>>,

@@ -142,8 +142,6 @@ impl AssignedRole {
 #[derive(Debug)]
 struct PendingRequest {
     by: AskedBy,
-    /// The request's batch. It is taken from here when the state machine allows the append.
-    batch: Option<Batch>,
     /// The result of the append, once the batch is in the log.
     done: Option<Done>,
 }
@@ -185,7 +183,7 @@ pub(crate) struct Driver {
     /// those records, and then merges it into the log's own producer state.
     earlier_producers: Option<Box<ProducerStates>>,
     producer_holds: ProducerIdAccounting,
-    /// Shared with the other places where a batch can fail: the queue of waiting requests, and the request's handler.
+    /// Shared with the guards of batches, which report failures from any thread.
     pub(crate) first_batches: Arc<Mutex<FirstBatchCheck>>,
     entries: ReplicaDueTimes,
     last_fetches: Arc<LastFetches>,
@@ -195,6 +193,8 @@ pub(crate) struct Driver {
 #[derive(Debug, Default)]
 struct EventGroupState {
     effects: Effects,
+    /// The batch about which the state machine is deciding. It is taken from here if it may be appended.
+    offered: Option<Batch>,
     appends: Vec<PendingAppend>,
     answers: Vec<(RequestTicket, Result<RequestOutcome, RequestError>)>,
     appended_bytes: u64,
@@ -239,7 +239,6 @@ impl Driver {
         (entries, last_fetches): (ReplicaDueTimes, Arc<LastFetches>),
         outbound: &Outbound,
     ) -> Self {
-        let first_batches = Arc::default();
         Self {
             replica,
             directories,
@@ -255,7 +254,7 @@ impl Driver {
             opened_high_watermark: Offset::ZERO,
             asked: HashMap::new(),
             next_ticket: 0,
-            waiting: WaitingRequests::new(Arc::clone(&first_batches)),
+            waiting: WaitingRequests::default(),
             turn: EventGroupState::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
@@ -265,7 +264,7 @@ impl Driver {
             may_have_foreign_producers: true,
             earlier_producers: None,
             producer_holds: ProducerIdAccounting::default(),
-            first_batches,
+            first_batches: Arc::default(),
             entries,
             last_fetches,
         }
@@ -364,7 +363,6 @@ impl Driver {
             _ => false,
         };
         if is_unavailable {
-            self.first_batches.lock().on_failure(now);
             let offline = Refusal::Offline;
             return request.into_result_destination().tell(Err(offline.into()));
         }
@@ -382,7 +380,8 @@ impl Driver {
                         WriteOrigin::InEpoch(epoch)
                     }
                 };
-                let ticket = self.register_request(by, Some(batch));
+                let ticket = self.register_request(by);
+                self.turn.offered = Some(batch);
                 self.run_state_machine(
                     now,
                     effect::Event::Produce {
@@ -392,13 +391,14 @@ impl Driver {
                         deadline,
                     },
                 );
+                self.turn.offered = None;
             }
             Request::DeleteRecords(DeleteRecords {
                 before,
                 deadline,
                 by,
             }) => {
-                let ticket = self.register_request(by, None);
+                let ticket = self.register_request(by);
                 self.run_state_machine(
                     now,
                     effect::Event::DeleteRecords {
@@ -423,17 +423,10 @@ impl Driver {
         }
     }
 
-    fn register_request(&mut self, by: AskedBy, batch: Option<Batch>) -> RequestTicket {
+    fn register_request(&mut self, by: AskedBy) -> RequestTicket {
         let ticket = RequestTicket(self.next_ticket);
         self.next_ticket += 1;
-        self.asked.insert(
-            ticket,
-            PendingRequest {
-                by,
-                batch,
-                done: None,
-            },
-        );
+        self.asked.insert(ticket, PendingRequest { by, done: None });
         ticket
     }
 
@@ -457,8 +450,7 @@ impl Driver {
                 deadline,
                 leader_epoch,
             } => {
-                let asked = self.asked.get_mut(&ticket);
-                if let Some(batch) = asked.and_then(|asked| asked.batch.take()) {
+                if let Some(batch) = self.turn.offered.take() {
                     self.turn.appends.push(PendingAppend {
                         ticket,
                         acks,
@@ -469,14 +461,7 @@ impl Driver {
                     });
                 }
             }
-            Effect::Answer { ticket, outcome } => {
-                let asked = self.asked.get(&ticket);
-                let has_unwritten_batch = asked.is_some_and(|asked| asked.batch.is_some());
-                if has_unwritten_batch {
-                    self.first_batches.lock().on_failure(now);
-                }
-                self.turn.answers.push((ticket, Ok(outcome)));
-            }
+            Effect::Answer { ticket, outcome } => self.turn.answers.push((ticket, Ok(outcome))),
             Effect::StartEpoch(leader_epoch) => {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;

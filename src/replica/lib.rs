@@ -18,6 +18,7 @@ pub mod isr_change;
 mod last_fetches;
 pub mod mirrored;
 pub mod news;
+mod order_guard;
 pub mod placement;
 mod producer_holds;
 mod recovery;
@@ -229,8 +230,7 @@ impl Replica {
         submitted
     }
 
-    /// Reports a batch that will not be submitted, and that its client will retry. Call this before the client's next request starts, so
-    /// that a later batch cannot overtake the retry.
+    /// Reports that a batch of any producer may have failed. A batch with an [`OrderGuard`](request::OrderGuard) needs no such report.
     pub fn report_unsubmitted_batch(&self) {
         self.first_batches.lock().on_failure(self.clock.mono());
     }

@@ -13,6 +13,7 @@ use ottla_telemetry::holdings::{self, Holder};
 
 pub use super::core::effect::{Acks, FollowerFetch, Refusal};
 use super::driver::Event;
+pub use super::order_guard::OrderGuard;
 
 /// Receives the result of each request exactly once. The methods can be called under the partition's lock, so they must not block or
 /// submit another request.
@@ -60,6 +61,8 @@ pub struct Batch {
     pub topic_deleted_at: Option<WallMillis>,
     /// Keeps the buffer charged to the memory budget, even after the request has been answered or its connection has closed.
     pub holding: Option<Holding>,
+    /// Without a guard, a producer that the log does not know may start at any sequence number, as in Kafka.
+    pub guard: Option<OrderGuard>,
 }
 
 /// The origin of a batch, which determines how it is validated.

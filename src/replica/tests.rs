@@ -305,6 +305,7 @@ impl TestBroker {
             checked: None,
             topic_deleted_at: None,
             holding,
+            guard: request::OrderGuard::new(&self.replica(), batch),
         };
         let deadline = clock::mono().saturating_add(wait);
         self.submit_request(|by| {

@@ -132,6 +132,7 @@ pub(super) fn produce(
             checked: None,
             topic_deleted_at: None,
             holding: None,
+            guard: None,
         },
         acks: if to_all { Acks::All } else { Acks::Leader },
         deadline,

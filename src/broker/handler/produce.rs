@@ -30,7 +30,7 @@ use ottla_config::registry::Strategy;
 use ottla_metadata::{MetadataImage, is_internal};
 use ottla_replica::Replica;
 use ottla_replica::request::{
-    Acks, Batch, Done, Produce, Refusal, Request, RequestError, Submission, Writer,
+    Acks, Batch, Done, OrderGuard, Produce, Refusal, Request, RequestError, Submission, Writer,
 };
 use ottla_replica::view::View;
 use ottla_storage::Sequence;
@@ -326,6 +326,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) 
             }
             checks.add(BatchValidation {
                 part,
+                guard: order_guard(&cx, replica, &bytes),
                 bytes,
                 policy: replica.policy(),
                 arrival,
@@ -360,12 +361,16 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) 
     })
 }
 
+fn order_guard(cx: &Context, replica: &Replica, batch: &[u8]) -> Option<OrderGuard> {
+    if !cx.connection.learned.needs_order_guard.get() {
+        return None;
+    }
+    OrderGuard::new(replica, batch)
+}
+
 /// Submits each valid batch to its partition.
 fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestValidation) -> Reply {
     if cx.broker.contact.has_outdated_metadata() {
-        for replica in plan.parts.iter().flat_map(|part| &part.target) {
-            replica.report_unsubmitted_batch();
-        }
         plan = plan.reject_all(ErrorCode::NotLeaderOrFollower);
     }
     let wait = PendingResults::with_memory_account(plan.parts.len(), client_memory_account(&cx));
@@ -402,6 +407,7 @@ fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestVal
                 checked,
                 topic_deleted_at: deletion.map(|it| it.deleted_at),
                 holding: cx.holding.clone(),
+                guard: batch.guard,
             },
             acks: match plan.acks {
                 0 => Acks::None,
@@ -457,20 +463,15 @@ fn is_in_controlled_shutdown(cx: &Context, image: &MetadataImage) -> bool {
 /// still full at `deadline`, the remaining batches time out.
 async fn submit_remaining_batches(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
     let mut turn_end = Duration::ZERO;
-    let mut has_timed_out = false;
     for (replica, mut submission) in left {
         if clock::uptime() >= turn_end {
             tokio::task::yield_now().await;
             turn_end = clock::uptime() + APPEND_TIME_SLICE;
         }
-        if !has_timed_out {
-            let room =
-                std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
-            let time_left = deadline.since(clock::mono());
-            has_timed_out = tokio::time::timeout(time_left, room).await.is_err();
-        }
-        if has_timed_out {
-            replica.report_unsubmitted_batch();
+        let room = std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
+        let time_left = deadline.since(clock::mono());
+        if tokio::time::timeout(time_left, room).await.is_err() {
+            return;
         }
     }
 }

@@ -114,6 +114,7 @@ async fn submit_marker(
             checked: None,
             topic_deleted_at: None,
             holding: None,
+            guard: None,
         },
         acks: Acks::All,
         deadline,

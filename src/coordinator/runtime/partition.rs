@@ -628,6 +628,7 @@ fn produce_request(
             checked: None,
             topic_deleted_at: None,
             holding: None,
+            guard: None,
         },
         // Do not wait for replication here. The shard watches the high watermark to learn when the batch is committed.
         acks: Acks::None,

@@ -5,7 +5,7 @@
 //! order, and librdkafka even reports it as delivered without a retry.
 //!
 //! Clients retry their oldest batch first. So the leader refuses such a batch once, and accepts its retry if no earlier batch has arrived.
-//! It does so only for a while after a failure, because not every client retries safely (decision 0058).
+//! It does so only for a while after a failure, and only for clients that retry safely (decision 0058).
 
 use std::time::Duration;
 
@@ -38,11 +38,19 @@ struct RefusedBatch {
 }
 
 impl FirstBatchCheck {
-    /// Call this as soon as the broker fails to append a valid batch, and when the leader or the ISR changes. The batch that was overtaken
-    /// may have failed again, so the awaited retries prove nothing any more.
+    /// Call this when any producer's batch may have failed, as after a change of the leader or the ISR. The batch that was overtaken may
+    /// have failed again, so the awaited retries prove nothing any more.
     pub(crate) fn on_failure(&mut self, now: MonoMillis) {
         self.last_failure = Some(now);
         self.refused = Vec::new();
+    }
+
+    /// Like [`Self::on_failure`], but keeps the retries that cannot overtake `failed`. A producer whose later batches fail because of
+    /// the refusal would otherwise be refused forever.
+    pub(crate) fn on_failed_batch(&mut self, now: MonoMillis, failed: &ProducerAppend) {
+        self.last_failure = Some(now);
+        self.refused
+            .retain(|it| it.id != failed.id || !precedes(failed.first_sequence, it.sequence));
     }
 
     /// Whether this batch of an unknown producer may be appended. If not, the client must get a retriable error.
@@ -84,7 +92,7 @@ impl FirstBatchCheck {
     }
 }
 
-/// Sequence numbers wrap from `i32::MAX` to 0, so the shorter distance decides.
+/// Sequence numbers wrap from `i32::MAX` to 0, so the shorter distance decides. A number precedes itself.
 fn precedes(first: Sequence, second: Sequence) -> bool {
     let distance = second.get().wrapping_sub(first.get()) & i32::MAX;
     distance < i32::MAX / 2
@@ -151,6 +159,22 @@ mod tests {
         }
         check.on_failure(START);
         assert!(!check.admit(START, &batch(1, 0, 5)));
+    }
+
+    #[test]
+    fn a_failed_batch_cancels_only_the_retries_that_could_overtake_it() {
+        for (id, sequence, is_admitted) in
+            [(1, 4, false), (1, 5, false), (1, 6, true), (2, 4, true)]
+        {
+            let mut check = new_leader();
+            assert!(!check.admit(START, &batch(1, 0, 5)));
+            check.on_failed_batch(START, &batch(id, 0, sequence));
+            assert_eq!(
+                check.admit(START, &batch(1, 0, 5)),
+                is_admitted,
+                "{id} {sequence}"
+            );
+        }
     }
 
     #[test]

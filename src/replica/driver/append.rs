@@ -10,9 +10,7 @@ use std::collections::HashMap;
 use ottla_platform::sync::Mutex;
 use ottla_storage::batch::{BatchView, TimestampType};
 use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
-use ottla_storage::producer_state::{
-    AppendOrigin, AppendedBatch, ProducerAppend, TxnContext, TxnVersion,
-};
+use ottla_storage::producer_state::{AppendOrigin, AppendedBatch, TxnContext, TxnVersion};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, Policy};
 use ottla_storage::{LeaderEpoch, Offset, ProducerId};
@@ -79,13 +77,9 @@ impl<'a> NewProducerIds<'a> {
                 .map_err(RequestError::TooManyProducers)?;
         }
         if needs_check_of_first_sequence(append.batch.writer)
-            && let Some(first) = ProducerAppend::of(batch.header())
-            && !self.first_batches.lock().admit(self.now, &first)
+            && let Some(guard) = &append.batch.guard
+            && !self.first_batches.lock().admit(self.now, guard.batch())
         {
-            if append.deadline < self.now {
-                // The client has already received a timeout, so it may have sent its retry before this refusal.
-                self.first_batches.lock().forget_producer(id);
-            }
             return Err(RequestError::UnconfirmedFirstSequence);
         }
         Ok(Some(NewProducer { id, holder }))
@@ -101,16 +95,16 @@ fn needs_check_of_first_sequence(writer: Writer) -> bool {
     }
 }
 
-/// Whether the log or its disk has caused the error, rather than the batch or its producer.
-fn is_failure_of_log(error: &PrepareError) -> bool {
-    !matches!(
-        error,
-        PrepareError::Batch(_)
-            | PrepareError::LargerThanSegment { .. }
-            | PrepareError::Invalid(_)
-            | PrepareError::Check(_)
-            | PrepareError::Producer(_)
-    )
+impl PendingAppend {
+    /// Whether the batch has failed, so that the producer's next batch could overtake its retry.
+    fn may_be_overtaken(&self, now: MonoMillis) -> bool {
+        match &self.result {
+            // After the deadline, the client has received a timeout, and may have sent its retry before this refusal.
+            Some(Err(RequestError::UnconfirmedFirstSequence)) => self.deadline < now,
+            Some(Err(_)) | None => true,
+            Some(Ok(_)) => false,
+        }
+    }
 }
 
 impl Driver {
@@ -163,7 +157,6 @@ impl Driver {
         }
         // Batches are left over only if the log is no longer open, for example because the replica has stopped. Fail them.
         for append in appends.iter().skip(start) {
-            self.first_batches.lock().on_failure(now);
             self.turn
                 .answers
                 .push((append.ticket, Err(Refusal::Offline.into())));
@@ -192,6 +185,11 @@ impl Driver {
         append: &mut PendingAppend,
         log_start: Offset,
     ) {
+        if let Some(guard) = append.batch.guard.take()
+            && !append.may_be_overtaken(now)
+        {
+            guard.disarm();
+        }
         let (ticket, acks, deadline) = (append.ticket, append.acks, append.deadline);
         let (at, log_append_time) = match append.result.take() {
             Some(Ok(Prepared::Append {
@@ -247,7 +245,8 @@ fn is_retry_of_earlier_batch(batch: &Batch, first: AppendedBatch, policy: &Polic
     }
 }
 
-/// Validates and appends as many batches from the front of `appends` as fit into one write.
+/// Validates and appends as many batches from the front of `appends` as fit into one write. A refused batch ends the group, so that
+/// its guard reports before the next batch is checked.
 ///
 /// Returns the number of batches handled, each of which now has a result. Returns 0 if the first batch has to wait for the disk.
 fn append_in_one_write(
@@ -274,7 +273,7 @@ fn append_in_one_write(
             Err(error) => {
                 append.result = Some(Err(error));
                 count += 1;
-                continue;
+                break;
             }
         };
         let (policy, origin, txn) = match append.batch.writer {
@@ -309,10 +308,9 @@ fn append_in_one_write(
             Err(PrepareError::GroupFull) if count > 0 => break,
             Err(PrepareError::Backlogged) => break,
             Err(error) => {
-                if is_failure_of_log(&error) {
-                    newcomers.first_batches.lock().on_failure(newcomers.now);
-                }
                 append.result = Some(Err(error.into()));
+                count += 1;
+                break;
             }
             Ok(prepared) => {
                 newcomers.prepared.extend(newcomer);
@@ -330,7 +328,6 @@ fn append_in_one_write(
         }
         Err(error) => {
             drop(group);
-            newcomers.first_batches.lock().on_failure(newcomers.now);
             for append in appends.iter_mut().take(count) {
                 // Also fail the batches that were recognized as duplicates, because their originals may be part of the failed write.
                 if matches!(append.result, Some(Ok(_))) {

@@ -3,14 +3,11 @@
 //! A request that times out in this queue is never carried out, because the client's retry would then duplicate it.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 use super::super::combining::Limits;
 use super::super::core::effect::Refusal;
-use super::super::core::first_batch::FirstBatchCheck;
 use super::super::request::Request;
 use super::{Driver, Log};
 
@@ -26,17 +23,9 @@ pub(super) struct WaitingRequests {
     is_resuming: bool,
     /// Whether the oldest request waits because the log cannot roll another segment until its disk has caught up.
     is_waiting_for_disk: bool,
-    first_batches: Arc<Mutex<FirstBatchCheck>>,
 }
 
 impl WaitingRequests {
-    pub(super) fn new(first_batches: Arc<Mutex<FirstBatchCheck>>) -> Self {
-        Self {
-            first_batches,
-            ..Self::default()
-        }
-    }
-
     /// Whether another request may be added.
     pub(super) fn has_room(&self) -> bool {
         self.requests.len() < self.limits.request_count && self.bytes < self.limits.request_bytes
@@ -61,7 +50,6 @@ impl WaitingRequests {
     fn push_or_time_out(&mut self, now: MonoMillis, request: Request) {
         let deadline = request.deadline();
         if deadline <= now {
-            self.first_batches.lock().on_failure(now);
             return time_out_request(request);
         }
         let next = self
@@ -159,6 +147,10 @@ fn time_out_request(request: Request) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use ottla_platform::sync::Mutex;
+
     use super::*;
     use crate::request::{AskedBy, Asker, DeleteRecords, Done, RequestError};
 

@@ -134,6 +134,7 @@ impl TwoDiskBroker {
                     checked: None,
                     topic_deleted_at: None,
                     holding: None,
+                    guard: None,
                 },
                 acks: Acks::Leader,
                 deadline: clock::mono().saturating_add(LONG_TIMEOUT),

@@ -144,6 +144,7 @@ fn produce(replica: &Arc<Replica>, size: usize) -> Receiver<Result<Offset, Strin
             checked: None,
             topic_deleted_at: None,
             holding: None,
+            guard: None,
         },
         acks: Acks::All,
         deadline: clock::mono().saturating_add(LONG_TIMEOUT),

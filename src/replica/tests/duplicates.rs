@@ -24,6 +24,7 @@ fn a_retried_batch_gets_the_append_time_of_the_original() {
             checked: None,
             topic_deleted_at: None,
             holding: None,
+            guard: None,
         };
         world.submit_request(|by| {
             Request::Produce(Produce {

@@ -98,7 +98,7 @@ fn a_copy_that_has_timed_out_does_not_count_as_the_first_attempt() {
 }
 
 #[test]
-fn the_mistakes_of_other_clients_cost_a_forgotten_producer_no_retry() {
+fn requests_without_a_guard_cost_a_forgotten_producer_no_retry() {
     let world = TestBroker::with_open_log(&[]);
     world.clock.advance_monotonic(CALM_AFTER);
     world.produce_bytes(Acks::All, NO_TIMEOUT, b"no batch");

@@ -15,7 +15,6 @@ Json = dict[str, Any]
 Ask = Callable[[int, int, Json], Json]
 
 COORDINATOR_LOAD_IN_PROGRESS, CONCURRENT_TRANSACTIONS = 14, 51
-NOT_ENOUGH_REPLICAS = 19
 #: The attribute of a batch.
 TRANSACTIONAL = 0x10
 #: The default of `transaction.max.timeout.ms`: no run takes as long.
@@ -62,9 +61,6 @@ def settled(ask: Ask, api: int, version: int, request: Json) -> Json:
     After an EndTxn, which is answered before its markers are written, this waits for them."""
     passing = {CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS}
     answer = until(lambda: ask(api, version, request), lambda answer: not errors(answer) & passing)
-    if api == 0 and NOT_ENOUGH_REPLICAS in errors(answer):
-        # ottla asks an unknown producer for one retry (decision 0058).
-        answer = ask(api, version, request)
     if api == 26 and not errors(answer):
         until(lambda: state(ask, request["transactionalId"]), lambda found: not found["transactionState"].startswith("Prepare"))
     return answer

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use ottla::clock::wall;
 use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::api_versions::ApiVersionsRequest;
 use ottla::wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla::wire::messages::delete_topics::DeleteTopicsRequest;
 use ottla::wire::messages::init_producer_id::InitProducerIdRequest;
@@ -166,12 +167,21 @@ fn metadata_survives_the_death_of_the_process() {
     assert_eq!(partitions["topic-3"], 7);
 }
 
+fn greeting(software: &str) -> ApiVersionsRequest<'_> {
+    ApiVersionsRequest {
+        client_software_name: software.into(),
+        client_software_version: "1".into(),
+        ..ApiVersionsRequest::default()
+    }
+}
+
 /// A producer's first batch failed at the old leader, and its second batch reached the new leader before the retry. The leader appended
 /// it, so librdkafka reported the first batch as delivered too.
 #[test]
 fn a_batch_cannot_overtake_the_first_batch_of_its_producer() {
     let lab = Lab::start();
     let mut client = lab.connect(1);
+    client.call(3, &greeting("librdkafka"), |_| ());
     create_topic(&mut client, "t");
     let mut send = |id, sequence, value: &str| {
         let records = idempotent(id, sequence, Some(value.as_bytes()), wall());
@@ -184,4 +194,28 @@ fn a_batch_cannot_overtake_the_first_batch_of_its_producer() {
     assert_eq!(send(8, 5, "forgotten"), ErrorCode::NotEnoughReplicas);
     assert_eq!(send(8, 5, "forgotten"), ErrorCode::None);
     assert_eq!(consume(&mut client, "t"), ["first", "second", "forgotten"]);
+}
+
+/// The leader refused a forgotten `KafkaJS` producer, which names no software. The client then reused the sequence numbers of its request's
+/// other partitions, and lost an acknowledged record.
+#[test]
+fn only_clients_that_need_it_must_retry_a_first_batch() {
+    let lab = Lab::start();
+    create_topic(&mut lab.connect(1), "t");
+    for (id, software, expected) in [
+        (1, None, ErrorCode::None),
+        (2, Some("unheard-of"), ErrorCode::None),
+        (3, Some("sarama"), ErrorCode::None),
+        (4, Some("confluent-kafka-go"), ErrorCode::NotEnoughReplicas),
+        (5, Some("apache-kafka-java"), ErrorCode::NotEnoughReplicas),
+        (6, Some("kgo"), ErrorCode::NotEnoughReplicas),
+    ] {
+        let mut client = lab.connect(1);
+        if let Some(software) = software {
+            client.call(3, &greeting(software), |_| ());
+        }
+        let records = idempotent(id, 5, Some(b"forgotten"), wall());
+        let code = produce(&mut client, "t", -1, &records).0;
+        assert_eq!(code, expected, "{software:?}");
+    }
 }

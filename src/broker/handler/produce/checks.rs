@@ -4,7 +4,7 @@
 //! Later requests on the connection wait for the validation to finish, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
-use ottla_replica::request::Holding;
+use ottla_replica::request::{Holding, OrderGuard};
 use ottla_storage::validate::{Arrival, Check, Checked, Policy, ValidateError, check};
 
 use crate::workers::{FIRST_ATTEMPT_BUDGET, WorkerPools};
@@ -24,6 +24,7 @@ pub(super) struct BatchValidation {
     /// The index of the batch in `ResolvedRequest::parts`.
     pub(super) part: usize,
     pub(super) bytes: BytesMut,
+    pub(super) guard: Option<OrderGuard>,
     pub(super) policy: Policy,
     pub(super) arrival: Arrival,
     pub(super) result: Option<Result<Checked, ValidateError>>,

@@ -111,9 +111,6 @@ pub(super) async fn verify_batches(cx: &Context, plan: &mut ResolvedRequest) {
         let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,
             Err(code) => {
-                if code.is_retriable() {
-                    replica.report_unsubmitted_batch();
-                }
                 // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not expect that code.
                 // Send `NOT_ENOUGH_REPLICAS` instead, which makes them retry.
                 let is_opening = code == ErrorCode::OffsetNotAvailable;

@@ -7,6 +7,7 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_replica::Replica;
 use ottla_replica::request::{self, AskedBy, Asker, DeleteRecords, Done, RequestError, Submission};
 use ottla_storage::Offset;
+use ottla_wire::messages::api_versions::ApiVersionsRequest;
 use ottla_wire::messages::produce::ProduceRequest;
 
 use super::produce::{producer_fields_with_sequence, request};
@@ -17,7 +18,14 @@ async fn send(world: &TestNode, sequence: i32, timeout_ms: i32) -> ErrorCode {
     let records = build_batch(builder, 1, 10);
     let mut ask = request("t", Uuid::nil(), -1, &records);
     ask.timeout_ms = timeout_ms;
-    let bytes = world.client().call(&ask, 9).await;
+    let hello = ApiVersionsRequest {
+        client_software_name: "librdkafka".into(),
+        client_software_version: "2".into(),
+        ..ApiVersionsRequest::default()
+    };
+    let client = world.client();
+    client.call(&hello, 3).await;
+    let bytes = client.call(&ask, 9).await;
     let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
     response.responses[0].partition_responses[0].error_code
 }
