@@ -42,6 +42,7 @@ use super::{OpenFailure, OpenedLog, Replica};
 
 mod append;
 mod chores;
+mod flush;
 mod follow;
 mod log;
 mod mirror;
@@ -175,7 +176,7 @@ pub(crate) struct Driver {
     /// The last stable offset, as this replica last published it to readers while it was the leader.
     published_last_stable: Offset,
     damage: repair::DamageTracker,
-    /// The time at which the state machine requested the pending flush. It is used to measure how long acknowledgements wait for it.
+    /// Since when acknowledgements have waited for a flush. It is used only to measure that wait.
     flush_requested_at: Option<MonoMillis>,
     /// Whether the log's producer state may include producers from a mirror's source cluster.
     may_have_foreign_producers: bool,
@@ -220,6 +221,7 @@ impl combining::Writer<Event> for Driver {
         self.append_pending_batches(now);
         self.apply_remote_producers_and_pending_role(now);
         self.start_due_repair_and_publish_damage(now);
+        self.flush_if_durable(now);
         self.report_producer_count();
         self.publish_view();
         self.send_pending_answers();
@@ -493,10 +495,6 @@ impl Driver {
                     partition_epoch,
                     isr,
                 });
-            }
-            Effect::Flush => {
-                self.flush_requested_at = Some(now);
-                self.with_log(PartitionLog::request_flush);
             }
         }
     }

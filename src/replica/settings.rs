@@ -149,7 +149,7 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
                 .filter(|_| !topic.flush_on_ack)
                 .unwrap_or(u64::MAX),
             age: topic.flush_interval.filter(|_| !topic.flush_on_ack),
-            // The log does not flush for acknowledgements by itself. The replica's state machine requests those flushes, one at a time.
+            // The log does not flush for acknowledgements by itself. The replica's driver requests those flushes.
             on_ack: false,
             dirty_bytes: storage.dirty_bytes_max,
             dirty_age: storage.dirty_max,

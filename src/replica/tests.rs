@@ -33,6 +33,7 @@ mod directories;
 mod directory_moves;
 mod duplicates;
 mod first_batches;
+mod flushes;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]

@@ -268,8 +268,6 @@ pub(crate) enum Effect {
         partition_epoch: PartitionEpoch,
         isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
     },
-    /// Flush the log up to its end. The driver sends a `Moved` event when the flush has finished.
-    Flush,
     /// Complete the ticket's request with this outcome.
     Answer {
         ticket: RequestTicket,

@@ -8,7 +8,7 @@
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
-use super::effect::{Effect, Effects, FollowerMetadata, LeaderState, LogBounds, Settings};
+use super::effect::{Effect, Effects, FollowerMetadata, LeaderState, LogBounds};
 use super::high_watermark::HighWatermark;
 use super::judge::Removal;
 
@@ -17,7 +17,6 @@ pub(crate) struct Follower {
     following: FollowerMetadata,
     bounds: LogBounds,
     high_watermark: Offset,
-    flush_in_flight: bool,
 }
 
 impl Follower {
@@ -30,17 +29,6 @@ impl Follower {
             following,
             bounds,
             high_watermark: HighWatermark::clamped_to_log(high_watermark, &bounds).offset(),
-            flush_in_flight: false,
-        }
-    }
-
-    /// Requests a flush if `flush.on.ack` is set and the log has unflushed records, unless a flush is already in progress.
-    /// With that setting, the follower acknowledges only flushed records.
-    pub(crate) fn request_flush_if_needed(&mut self, settings: Settings, effects: &mut Effects) {
-        let is_behind = self.bounds.flushed_end < self.bounds.end;
-        if settings.flush_on_ack && is_behind && !self.flush_in_flight {
-            self.flush_in_flight = true;
-            effects.push(Effect::Flush);
         }
     }
 
@@ -60,13 +48,8 @@ impl Follower {
     }
 
     pub(crate) fn on_bounds_changed(&mut self, bounds: LogBounds) {
-        self.record_new_bounds(bounds);
-        self.set_clamped_high_watermark(self.high_watermark);
-    }
-
-    fn record_new_bounds(&mut self, bounds: LogBounds) {
-        self.flush_in_flight &= bounds.flushed_end == self.bounds.flushed_end;
         self.bounds = bounds;
+        self.set_clamped_high_watermark(self.high_watermark);
     }
 
     fn set_clamped_high_watermark(&mut self, high_watermark: Offset) {
@@ -81,7 +64,7 @@ impl Follower {
         bounds: LogBounds,
         effects: &mut Effects,
     ) {
-        self.record_new_bounds(bounds);
+        self.bounds = bounds;
         if leader_epoch != self.following.leader_epoch {
             return;
         }
@@ -148,7 +131,7 @@ impl Follower {
 
     /// Resets the high watermark to the new log start after the whole log was discarded (KAFKA-9491).
     pub(crate) fn on_log_reset(&mut self, bounds: LogBounds) {
-        self.record_new_bounds(bounds);
+        self.bounds = bounds;
         self.high_watermark = bounds.start;
     }
 }

@@ -77,7 +77,6 @@ pub(crate) struct Leader {
     epoch_start: Offset,
     bounds: LogBounds,
     high_watermark: HighWatermark,
-    flush_in_flight: bool,
     /// Whether the controller, as of `partition_epoch`, asks this leader to hand its leadership over.
     is_handing_over: bool,
     /// The end offset of the last `acks=1` write, ignoring those that were treated as `acks=all` during a handover. The followers must
@@ -115,7 +114,6 @@ impl Leader {
             epoch_start: bounds.end,
             high_watermark: HighWatermark::clamped_to_log(high_watermark, &bounds),
             bounds,
-            flush_in_flight: false,
             is_handing_over: leadership.is_handing_over,
             acks_one_end: Offset::ZERO,
             awaiting_high_watermark: PendingRequests::default(),
@@ -124,8 +122,7 @@ impl Leader {
         }
     }
 
-    /// Returns the leader's state for a later leader epoch, when this broker remains the leader. The new state keeps track of any flush
-    /// that is still in flight.
+    /// Returns the leader's state for a later leader epoch, when this broker remains the leader.
     pub(crate) fn for_later_epoch(
         &self,
         now: MonoMillis,
@@ -134,7 +131,6 @@ impl Leader {
     ) -> Self {
         let high_watermark = self.high_watermark();
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
-        next.flush_in_flight = self.flush_in_flight;
         next.acks_one_end = self.acks_one_end.min(bounds.end);
         // Keep the followers' progress only if the new epoch directly follows the old epoch. During an epoch that this broker has
         // missed, a follower may have truncated its log.
@@ -457,7 +453,6 @@ impl Leader {
         settings: Settings,
         effects: &mut Effects,
     ) {
-        self.flush_in_flight &= bounds.flushed_end == self.bounds.flushed_end;
         self.bounds = bounds;
         self.advance_high_watermark_and_answer(now, settings, effects);
     }
@@ -467,7 +462,6 @@ impl Leader {
         self.high_watermark = HighWatermark::clamped_to_log(self.high_watermark(), &bounds);
         self.epoch_start = bounds.end;
         self.bounds = bounds;
-        self.flush_in_flight = false;
         self.acks_one_end = Offset::ZERO;
         for (id, progress) in &mut self.followers {
             **progress =
@@ -475,8 +469,8 @@ impl Leader {
         }
     }
 
-    /// Advances the high watermark as far as the replicas' progress allows, and answers the requests that are now complete. Also requests
-    /// a flush or grants a leadership handover, if either is due.
+    /// Advances the high watermark as far as the replicas' progress allows, and answers the requests that are now complete. Also grants
+    /// a leadership handover, if it is due.
     pub(crate) fn advance_high_watermark_and_answer(
         &mut self,
         now: MonoMillis,
@@ -499,11 +493,6 @@ impl Leader {
             let followers = self.followers.iter().filter(|(id, p)| counts(id, p));
             let ends = followers.map(|(_, progress)| progress.log_end().unwrap_or(Offset::ZERO));
             self.high_watermark.advance(own_end, ends);
-        }
-        if settings.flush_on_ack && !self.flush_in_flight && own_end < self.bounds.end {
-            // Group commit: all records that are appended during this flush share the next flush.
-            self.flush_in_flight = true;
-            effects.push(Effect::Flush);
         }
         self.complete_requests(effects);
         self.grant_handover_if_safe(effects);

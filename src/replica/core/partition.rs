@@ -209,7 +209,6 @@ impl Partition {
                 bounds,
             } => self.with_follower(|follower| {
                 follower.apply_offsets_from_fetch_response(leader_epoch, state, bounds, effects);
-                follower.request_flush_if_needed(settings, effects);
             }),
             Event::Diverged {
                 leader_epoch,
@@ -241,7 +240,6 @@ impl Partition {
                 self.with_leader(|leader| {
                     leader.advance_high_watermark_and_answer(now, settings, effects);
                 });
-                self.with_follower(|follower| follower.request_flush_if_needed(settings, effects));
             }
             Event::Tier(told) => {
                 let tier = self.tier.get_or_insert_default();
@@ -287,10 +285,7 @@ impl Partition {
             }
             Event::Moved(bounds) => match &mut self.role {
                 Role::Leader(leader) => leader.on_bounds_changed(now, bounds, settings, effects),
-                Role::Follower(follower) => {
-                    follower.on_bounds_changed(bounds);
-                    follower.request_flush_if_needed(settings, effects);
-                }
+                Role::Follower(follower) => follower.on_bounds_changed(bounds),
                 Role::Unassigned | Role::Ended(_) => {}
             },
             Event::Tick => self.with_leader(|leader| leader.time_out_requests(now, effects)),
@@ -368,8 +363,7 @@ impl Partition {
                 leader.high_watermark()
             }
         };
-        let mut follower = Follower::new(following, bounds, known);
-        follower.request_flush_if_needed(self.settings, effects);
+        let follower = Follower::new(following, bounds, known);
         self.role = Role::Follower(follower);
     }
 

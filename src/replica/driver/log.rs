@@ -264,15 +264,7 @@ impl Driver {
 
     pub(super) fn handle_log_event(&mut self, now: MonoMillis, event: LogEvent) {
         match event {
-            LogEvent::Flushed { .. } => {
-                if let Some(asked) = self.flush_requested_at.take() {
-                    self.counters
-                        .awaited_flush_millis
-                        .add(now.as_millis().saturating_sub(asked.as_millis()));
-                    self.counters.awaited_flushes.add(1);
-                }
-                self.on_bounds_changed(now);
-            }
+            LogEvent::Flushed { .. } => self.on_flushed(now),
             LogEvent::Damaged => {
                 self.damage.is_stale = true;
                 self.with_log(|log| log.rebuild_indexes());

@@ -123,6 +123,9 @@ impl SimulatedReplica {
         for effect in effects {
             self.execute_effect(effect);
         }
+        if self.partition.settings.flush_on_ack && self.bounds.flushed_end < self.bounds.end {
+            self.flushing_to.get_or_insert(self.bounds.end);
+        }
     }
 
     /// Checks that `CheckIsr` has no effect while `needs_isr_checks` is false. The driver relies on this to skip the ISR check.
@@ -177,9 +180,6 @@ impl SimulatedReplica {
                 self.started_epochs.push(leader_epoch);
             }
             Effect::Remove(removal) => self.apply_removal(&removal),
-            Effect::Flush => {
-                self.flushing_to = Some(self.bounds.end);
-            }
             Effect::ProposeIsr {
                 partition_epoch,
                 isr,
@@ -577,7 +577,6 @@ fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     );
     world.finish_flush();
     assert_eq!(world.answers[&second], Some(RequestOutcome::Done));
-    assert_eq!(world.flushing_to, None);
 }
 
 /// Invariant R3 (KIP-966): while the ISR is below its minimum size, writes with `acks=all` are refused and no records are committed.
@@ -960,25 +959,6 @@ fn a_replaced_leader_follows_and_refuses_its_pending_requests() {
     assert!(world.leader_state().is_err(), "nor the other way round");
     world.lead(leader_metadata(3, 9, &[]));
     assert!(world.leader_state().is_ok());
-}
-
-/// With `flush.on.ack`, a follower acknowledges only flushed records. It therefore flushes all new records, with one flush at a time.
-#[test]
-fn with_flush_on_ack_a_follower_flushes_fetched_records() {
-    let mut world = SimulatedReplica::new(settings(1, true));
-    world.bounds.end = offset(5);
-    world.follow(1);
-    assert_eq!(world.flushing_to, Some(offset(5)), "what a crash left");
-    world.receive_records(1, 10, 0);
-    assert_eq!(
-        world.flushing_to,
-        Some(offset(5)),
-        "the next one takes it along"
-    );
-    world.finish_flush();
-    assert_eq!(world.flushing_to, Some(offset(15)));
-    world.finish_flush();
-    assert_eq!(world.flushing_to, None);
 }
 
 /// The high watermark also waits for a follower that has caught up but is not yet in the ISR, so that the follower can join the ISR

@@ -1,0 +1,33 @@
+//! Flushes the log of a partition with `flush.on.ack`.
+//!
+//! Only the log knows whether a flush is pending. The driver asks for one after every turn that leaves something unflushed, and the log
+//! merges these requests. So no order of events can leave records waiting without a flush.
+
+use ottla_storage::time::MonoMillis;
+
+use super::{Driver, Log};
+
+impl Driver {
+    pub(super) fn flush_if_durable(&mut self, now: MonoMillis) {
+        let log = match &mut self.log {
+            Log::Open(log) if self.config.settings.flush_on_ack => log,
+            _ => {
+                self.flush_requested_at = None;
+                return;
+            }
+        };
+        if log.flushed_end() < log.log_end() {
+            self.flush_requested_at.get_or_insert(now);
+            log.request_flush();
+        }
+    }
+
+    pub(super) fn on_flushed(&mut self, now: MonoMillis) {
+        if let Some(asked) = self.flush_requested_at.take() {
+            let waited = now.as_millis().saturating_sub(asked.as_millis());
+            self.counters.awaited_flush_millis.add(waited);
+            self.counters.awaited_flushes.add(1);
+        }
+        self.on_bounds_changed(now);
+    }
+}
