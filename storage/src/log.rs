@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use self::snapshots::SnapshotTracker;
+use self::start_sync::StartSync;
 use crate::batch::BatchView;
 use crate::directory::DirectoryFailure;
 use crate::epoch_cache::EpochCache;
@@ -49,6 +50,7 @@ mod retention;
 mod roll;
 mod shared;
 mod snapshots;
+mod start_sync;
 mod transactions;
 mod truncate;
 
@@ -83,6 +85,7 @@ pub struct PartitionLog {
     reported_transaction_offset: Option<Offset>,
     phase: WriterPhase,
     unflushed: UnflushedCounts,
+    start_sync: StartSync,
 }
 
 /// The log's start and end offsets, and the number of truncations (`generation`) and writes since the log was opened.
@@ -214,6 +217,7 @@ impl PartitionLog {
             reported_transaction_offset: None,
             phase: WriterPhase::Ready,
             unflushed: UnflushedCounts::default(),
+            start_sync: StartSync::new(view.log_start),
         }
     }
 

@@ -116,7 +116,7 @@ pub(crate) struct Settings {
     pub(crate) policy: LogPolicy,
 }
 
-/// The start, end and flushed end of a partition's log. The driver reports changes of these offsets to the state machine.
+/// The start and end of a partition's log, and how far they are flushed. The driver reports their changes to the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogBounds {
     pub(crate) start: Offset,
@@ -124,6 +124,8 @@ pub(crate) struct LogBounds {
     pub(crate) end: Offset,
     /// All records below this offset are on stable storage.
     pub(crate) flushed_end: Offset,
+    /// No record below this offset returns after a power failure. It advances only with `flush.on.ack`.
+    pub(crate) flushed_start: Offset,
 }
 
 /// An input of a partition's state machine.

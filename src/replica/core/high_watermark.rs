@@ -67,7 +67,7 @@ mod tests {
         #[test]
         fn the_high_watermark_starts_inside_the_log(known in any_offset(), start in any_offset(), length in 0_u64..1000) {
             let end = start.saturating_add(length);
-            let bounds = LogBounds { start, end, flushed_end: start };
+            let bounds = LogBounds { start, end, flushed_start: start, flushed_end: start };
             let mark = HighWatermark::clamped_to_log(known, &bounds).offset();
             prop_assert!(start <= mark && mark <= end);
         }

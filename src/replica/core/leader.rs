@@ -424,12 +424,13 @@ impl Leader {
                 });
             }
         }
-        self.complete_requests(effects);
+        self.complete_requests(settings, effects);
     }
 
     pub(crate) fn delete_records(
         &mut self,
         (ticket, before, deadline): (RequestTicket, Option<Offset>, MonoMillis),
+        settings: Settings,
         effects: &mut Effects,
     ) {
         let to = before.unwrap_or_else(|| self.high_watermark());
@@ -442,7 +443,7 @@ impl Leader {
             effects.push(Effect::Remove(Removal::DeleteRecords(to)));
         }
         self.awaiting_log_start.add(to, ticket, deadline);
-        self.complete_requests(effects);
+        self.complete_requests(settings, effects);
     }
 
     /// Records the log's new bounds, advances the high watermark, and answers the requests that are now complete.
@@ -494,7 +495,7 @@ impl Leader {
             let ends = followers.map(|(_, progress)| progress.log_end().unwrap_or(Offset::ZERO));
             self.high_watermark.advance(own_end, ends);
         }
-        self.complete_requests(effects);
+        self.complete_requests(settings, effects);
         self.grant_handover_if_safe(effects);
     }
 
@@ -519,7 +520,7 @@ impl Leader {
         }
     }
 
-    fn complete_requests(&mut self, effects: &mut Effects) {
+    fn complete_requests(&mut self, settings: Settings, effects: &mut Effects) {
         self.awaiting_high_watermark.complete_requests(
             self.high_watermark.offset(),
             RequestOutcome::Done,
@@ -530,6 +531,11 @@ impl Leader {
             RequestOutcome::Done,
             effects,
         );
+        let own_start = if settings.flush_on_ack {
+            self.bounds.flushed_start
+        } else {
+            self.bounds.start
+        };
         // A `DeleteRecords` request completes once the followers have advanced their log start offsets too. It waits for the followers in
         // the committed or proposed ISR, and for any other follower that is eligible for the ISR and has fetched.
         let log_start = self
@@ -540,7 +546,7 @@ impl Leader {
                     || (progress.log_end().is_some() && progress.is_isr_eligible())
             })
             .map(|(_, progress)| progress.log_start())
-            .fold(self.bounds.start, Ord::min);
+            .fold(own_start, Ord::min);
         self.awaiting_log_start.complete_requests(
             log_start,
             RequestOutcome::Deleted { log_start },

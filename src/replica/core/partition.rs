@@ -275,7 +275,7 @@ impl Partition {
                 if let Some(leader) =
                     self.leader_or_refuse_write((ticket, WriteOrigin::Client), None, effects)
                 {
-                    leader.delete_records((ticket, before, deadline), effects);
+                    leader.delete_records((ticket, before, deadline), settings, effects);
                 }
             }
             Event::Retain => {

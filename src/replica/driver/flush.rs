@@ -20,6 +20,7 @@ impl Driver {
             self.flush_requested_at.get_or_insert(now);
             log.request_flush();
         }
+        log.request_flush_of_start();
     }
 
     pub(super) fn on_flushed(&mut self, now: MonoMillis) {

@@ -365,5 +365,6 @@ pub(super) fn log_bounds(log: &PartitionLog) -> LogBounds {
         start: log.log_start(),
         end: log.log_end(),
         flushed_end: log.flushed_end(),
+        flushed_start: log.flushed_start(),
     }
 }

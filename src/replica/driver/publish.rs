@@ -56,13 +56,19 @@ impl Driver {
                 log.note_high_watermark(high_watermark);
                 let is_flushed =
                     !self.config.settings.flush_on_ack || log.flushed_end() >= log.log_end();
+                // The reported start acknowledges a `DeleteRecords`.
+                let start = if self.config.settings.flush_on_ack {
+                    log.flushed_start()
+                } else {
+                    log.log_start()
+                };
                 View::Followed(Followed {
                     leader: following.leader,
                     leader_epoch: following.leader_epoch,
                     high_watermark,
                     is_fetchable: log.is_ready() && is_flushed,
                     flushing_from: (log.is_ready() && !is_flushed).then(|| log.flushed_end()),
-                    reported_start: self.damage.log_start_to_report(&log.view()),
+                    reported_start: self.damage.log_start_to_report(&log.view(), start),
                     log: log.view(),
                 })
             }
@@ -82,7 +88,7 @@ impl Driver {
                 high_watermark,
                 is_fetchable: false,
                 flushing_from: None,
-                reported_start: self.damage.log_start_to_report(log),
+                reported_start: self.damage.log_start_to_report(log, log.log_start()),
                 log: log.clone(),
             }),
             (RoleState::Refuses(Refusal::NotLeader), _) if pending_role_needs_log => View::Closed,

@@ -285,6 +285,7 @@ impl Driver {
             start: state.log_start,
             end: state.log_end,
             flushed_end: state.recovery_point,
+            flushed_start: state.log_start,
         };
         match self
             .build_replica_facts(bounds, state.last_epoch)

@@ -60,12 +60,12 @@ pub(super) struct DamageTracker {
 }
 
 impl DamageTracker {
-    pub(super) fn log_start_to_report(&self, log: &LogView) -> Offset {
+    pub(super) fn log_start_to_report(&self, log: &LogView, start: Offset) -> Offset {
         let is_refilling = log.log_start() < self.recopy_below && log.holes().next().is_some();
         if is_refilling {
             self.recopy_below
         } else {
-            log.log_start()
+            start
         }
     }
 }

@@ -91,3 +91,37 @@ fn a_follower_acknowledges_records_once_it_has_flushed_them() {
     world.run_io();
     assert!(follower_view(&world).is_fetchable);
 }
+
+/// The new log start was only in the page cache, so deleted records returned after a power failure.
+#[test]
+fn deleted_records_stay_deleted_after_a_power_failure() {
+    let world = TestBroker::with_open_log(&DURABLE);
+    for _ in 0..3 {
+        world.produce(Acks::All, LONG_TIMEOUT);
+        world.run_io();
+    }
+    let deletion = world.delete_records_before(Some(Offset::from(2_u32)));
+    assert_eq!(world.result_of(deletion), None);
+    world.run_io();
+    assert_eq!(world.result_of(deletion).as_deref(), Some("at 0 from 2"));
+    for seed in 0..8 {
+        let disk = world.disk.fork();
+        disk.crash(seed);
+        let after = TestBroker::start_on_disk(disk, world.flags.clone());
+        after.replica().ask_open();
+        after.run_io();
+        assert_eq!(after.leader_view().log.log_start().get(), 2, "{seed}");
+    }
+}
+
+#[test]
+fn a_follower_reports_a_new_log_start_once_it_is_durable() {
+    let world = follower_with_one_record();
+    world.run_io();
+    let start = Offset::from(1_u32);
+    answer_fetch(&world, start, Vec::new());
+    assert_eq!(follower_view(&world).log.log_start(), start);
+    assert_eq!(follower_view(&world).reported_start, Offset::ZERO);
+    world.run_io();
+    assert_eq!(follower_view(&world).reported_start, start);
+}

@@ -24,6 +24,7 @@ fn leader_facts(writers: AllowedWriters, is_tiered: bool) -> ReplicaFacts {
             start: 10.into(),
             end: 30.into(),
             flushed_end: 30.into(),
+            flushed_start: 10.into(),
         },
         last_epoch: Some(3.into()),
         knows_unclean_elections: true,

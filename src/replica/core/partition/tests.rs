@@ -220,6 +220,7 @@ impl SimulatedReplica {
                     start: at,
                     end: at,
                     flushed_end: at,
+                    flushed_start: at,
                 };
                 return self.handle(Event::Restarted(self.bounds));
             }
@@ -259,6 +260,7 @@ impl SimulatedReplica {
 
     fn finish_flush(&mut self) {
         if let Some(end) = self.flushing_to.take() {
+            self.bounds.flushed_start = self.bounds.start;
             self.bounds.flushed_end = end.min(self.bounds.end).max(self.bounds.flushed_end);
             self.handle(Event::Moved(self.bounds));
         }
