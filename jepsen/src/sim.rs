@@ -72,7 +72,7 @@ mod tests {
     /// R12. The follower joined the ISR between moving its start back and reporting the hole.
     #[test]
     fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
-        for seed in [1041, 1069] {
+        for seed in [1059, 1069] {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
             assert_eq!(outcome.violation, None);
             assert!(outcome.counts.of("deleted records copied again") > 0);

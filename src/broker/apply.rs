@@ -127,6 +127,7 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
             cordon::apply_cordoned_dirs_setting(broker, &image);
         }
         apply(broker.here(), &delta, &image);
+        housekeeping::watch_handovers(broker, &delta);
         if changes_broker_config(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
             match live.check() {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::{MetadataDelta, PartitionImage};
 use ottla_replica::Chore;
 use ottla_telemetry::clock;
 use ottla_telemetry::holdings::Kind;
@@ -20,6 +21,9 @@ const PARTITIONS_PER_YIELD: usize = 16;
 const FIRST_RETENTION_CHECK_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Long work on one partition is done in slices. This is the pause between two slices, during which producers can use the partition.
 const PAUSE_BETWEEN_WORK_SLICES: Duration = Duration::from_millis(1);
+
+/// How often a leader with a pending handover checks whether it has held writes for long enough.
+const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often idle fetch sessions and clients' metrics are checked for expiry.
 const CLIENT_STATE_EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -45,6 +49,41 @@ pub(super) async fn run(broker: &Arc<Broker>) {
         ),
         expire_sessions_and_client_metrics(broker),
     );
+}
+
+/// Wakes the leaders that `delta` asks for a handover, regularly until it ends. They hold writes for a limited time, and no other
+/// event may reach them when that time is over.
+pub(super) fn watch_handovers(broker: &Broker, delta: &MetadataDelta) {
+    let me = broker.id;
+    let is_asked = move |it: &PartitionImage| it.is_handing_over && it.leader == Some(me);
+    let newly_asked = delta.partitions.iter().filter(|(_, change)| {
+        is_asked(&change.new) && !change.old.as_deref().is_some_and(is_asked)
+    });
+    let mut leaders: Vec<_> = newly_asked
+        .filter_map(|((topic, index), _)| broker.replicas.find(*topic, *index))
+        .collect();
+    if leaders.is_empty() {
+        return;
+    }
+    let metadata = broker.metadata.clone();
+    tokio::spawn(async move {
+        while !leaders.is_empty() {
+            tokio::time::sleep(HANDOVER_CHECK_INTERVAL).await;
+            let image = metadata.image();
+            leaders.retain(|replica| {
+                let key = replica.key();
+                let topic = image.topics().by_id(key.topic);
+                let partition = topic.and_then(|it| it.partition(key.partition));
+                partition.is_some_and(|it| is_asked(it))
+            });
+            for some in leaders.chunks(PARTITIONS_PER_YIELD) {
+                for replica in some {
+                    replica.check_isr();
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+    });
 }
 
 async fn expire_sessions_and_client_metrics(broker: &Arc<Broker>) {

@@ -168,6 +168,8 @@ pub(crate) struct Driver {
     next_ticket: u64,
     /// The requests that wait for the log to open, or for the disk to catch up.
     waiting: WaitingRequests,
+    /// The writes that wait for a handover. They arrived before those in `waiting`.
+    held: Option<Box<WaitingRequests>>,
     turn: EventGroupState,
     /// The replica's role state in the view that was last published to readers.
     published_state: Option<RoleState>,
@@ -205,7 +207,8 @@ struct EventGroupState {
 
 impl combining::Writer<Event> for Driver {
     fn accepts_requests(&self) -> bool {
-        !self.new_request_must_wait() || self.waiting.has_room()
+        let can_hold = self.held.as_ref().is_none_or(|held| held.has_room());
+        can_hold && (!self.new_request_must_wait() || self.waiting.has_room())
     }
 
     fn turn(&mut self, events: &mut Vec<Event>) {
@@ -225,6 +228,7 @@ impl combining::Writer<Event> for Driver {
         self.report_producer_count();
         self.publish_view();
         self.send_pending_answers();
+        self.release_held_writes(now);
         self.queue_resume_if_unblocked();
         self.schedule_periodic_tasks();
     }
@@ -257,6 +261,7 @@ impl Driver {
             asked: HashMap::new(),
             next_ticket: 0,
             waiting: WaitingRequests::default(),
+            held: None,
             turn: EventGroupState::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
@@ -325,6 +330,9 @@ impl Driver {
             Event::Log(event) => self.handle_log_event(now, event),
             Event::Tick => {
                 self.waiting.expire(now);
+                if let Some(held) = &mut self.held {
+                    held.expire(now);
+                }
                 self.run_state_machine(now, effect::Event::Tick);
             }
             Event::Producers(to) => {
@@ -357,6 +365,9 @@ impl Driver {
     }
 
     fn start_request(&mut self, now: MonoMillis, request: Request) {
+        if self.must_hold(now, &request) {
+            return self.held.get_or_insert_default().add(now, request);
+        }
         // If the log cannot be opened or created, report a storage error rather than "not the leader". The latter would only make the
         // client refresh its metadata and come straight back to this broker.
         let is_unavailable = match &self.log {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use ottla_storage::batch::BatchView;
 use ottla_storage::log::{PrepareError, WriteError};
 use ottla_storage::producer_state::{TxnContext, TxnVersion};
 use ottla_storage::time::{MonoMillis, WallMillis};
@@ -124,6 +125,16 @@ impl Request {
     /// Whether the request appends records, and therefore needs the log's files to exist.
     pub(crate) fn is_produce(&self) -> bool {
         matches!(self, Self::Produce(_))
+    }
+
+    /// Whether this is a write that its client retries after an error, and whose retry a log cannot recognise.
+    pub(crate) fn is_repeated_by_retry(&self) -> bool {
+        let Self::Produce(Produce { batch, acks, .. }) = self else {
+            return false;
+        };
+        let has_producer =
+            BatchView::parse(&batch.bytes).is_ok_and(|it| it.header().producer_id().is_some());
+        *acks != Acks::None && !has_producer
     }
 
     /// The time at which the request times out.

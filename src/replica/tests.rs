@@ -34,6 +34,7 @@ mod directory_moves;
 mod duplicates;
 mod first_batches;
 mod flushes;
+mod handovers;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]
@@ -100,10 +101,12 @@ struct TestBroker {
     line: Mutex<mpsc::Receiver<Arc<Replica>>>,
     heard: Arc<RecordedResults>,
     leader_epoch: u16,
+    is_handing_over: bool,
     flags: Vec<(String, String)>,
 }
 
 const LOCAL_BROKER: BrokerId = BrokerId::from_wire(1).unwrap();
+const OTHER_BROKER: BrokerId = BrokerId::from_wire(2).unwrap();
 
 fn replica_key() -> ReplicaKey {
     ReplicaKey {
@@ -180,6 +183,7 @@ impl TestBroker {
             line: Mutex::new(line),
             heard: Arc::default(),
             leader_epoch: 0,
+            is_handing_over: false,
             flags,
         };
         world.become_leader();
@@ -203,6 +207,28 @@ impl TestBroker {
         self.apply_metadata_with_replicas(key, leader, (&[LOCAL_BROKER], &[LOCAL_BROKER]));
     }
 
+    /// Begins an epoch in which this broker and another one are in sync.
+    fn elect_one_of_two(&mut self, leader: BrokerId) {
+        let both = [LOCAL_BROKER, OTHER_BROKER];
+        self.leader_epoch += 1;
+        self.apply_metadata_with_replicas(replica_key(), Some(leader), (&both, &both));
+        self.run_io();
+    }
+
+    fn acknowledge_as_other_broker(&self, offset: u32) {
+        self.replica().follower_fetched(FollowerFetch {
+            follower: OTHER_BROKER,
+            broker_epoch: None,
+            is_eligible: true,
+            judged_by: ImageVersion(1),
+            leader_epoch: LeaderEpoch::from(self.leader_epoch),
+            offset: offset.into(),
+            log_start: Offset::ZERO,
+            leader_end: self.leader_view().log.log_end(),
+            sent_end: None,
+        });
+    }
+
     fn apply_metadata_with_replicas(
         &self,
         key: ReplicaKey,
@@ -222,7 +248,7 @@ impl TestBroker {
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
-            is_handing_over: false,
+            is_handing_over: self.is_handing_over,
         };
         self.replicas.apply(vec![PartitionChange {
             key,

@@ -28,6 +28,7 @@ use super::isr::Isr;
 use super::judge::Removal;
 use super::progress::FollowerProgress;
 use crate::isr_change::IsrAnswer;
+use handover::Handover;
 
 /// The deadlines of pending requests, ordered by the offset that each request waits for.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +37,10 @@ struct PendingRequests(BTreeMap<(Offset, RequestTicket), MonoMillis>);
 impl PendingRequests {
     fn add(&mut self, end: Offset, ticket: RequestTicket, deadline: MonoMillis) {
         self.0.insert((end, ticket), deadline);
+    }
+
+    fn has_request_up_to(&self, end: Offset) -> bool {
+        self.0.keys().next().is_some_and(|(first, _)| *first <= end)
     }
 
     fn complete_requests(
@@ -77,8 +82,8 @@ pub(crate) struct Leader {
     epoch_start: Offset,
     bounds: LogBounds,
     high_watermark: HighWatermark,
-    /// Whether the controller, as of `partition_epoch`, asks this leader to hand its leadership over.
-    is_handing_over: bool,
+    /// Set if the controller, as of `partition_epoch`, asks this leader to hand its leadership over.
+    handover: Option<Handover>,
     /// The end offset of the last `acks=1` write, ignoring those that were treated as `acks=all` during a handover. The followers must
     /// reach this offset before the leadership is handed over.
     acks_one_end: Offset,
@@ -105,7 +110,7 @@ impl Leader {
                 )
             })
             .collect();
-        Self {
+        let mut leader = Self {
             me,
             epoch: leadership.leader_epoch,
             partition_epoch: leadership.partition_epoch,
@@ -114,12 +119,14 @@ impl Leader {
             epoch_start: bounds.end,
             high_watermark: HighWatermark::clamped_to_log(high_watermark, &bounds),
             bounds,
-            is_handing_over: leadership.is_handing_over,
+            handover: None,
             acks_one_end: Offset::ZERO,
             awaiting_high_watermark: PendingRequests::default(),
             awaiting_flush: PendingRequests::default(),
             awaiting_log_start: PendingRequests::default(),
-        }
+        };
+        leader.set_handover(now, leadership.is_handing_over);
+        leader
     }
 
     /// Returns the leader's state for a later leader epoch, when this broker remains the leader.
@@ -166,7 +173,7 @@ impl Leader {
         if leadership.partition_epoch >= self.partition_epoch {
             // Take this flag even if the partition epoch is not new. The leader may have learned the epoch from the controller's
             // answer to an ISR proposal, and that answer does not include the flag.
-            self.is_handing_over = leadership.is_handing_over;
+            self.set_handover(now, leadership.is_handing_over);
         }
         if leadership.partition_epoch <= self.partition_epoch {
             return;
@@ -348,7 +355,8 @@ impl Leader {
                 if !is_ours {
                     return;
                 }
-                self.is_handing_over &= partition_epoch == self.partition_epoch;
+                self.handover
+                    .take_if(|_| partition_epoch != self.partition_epoch);
                 self.partition_epoch = partition_epoch;
                 self.isr.commit(isr.into_iter().collect());
                 self.advance_high_watermark_and_answer(now, settings, effects);
@@ -496,7 +504,7 @@ impl Leader {
             self.high_watermark.advance(own_end, ends);
         }
         self.complete_requests(settings, effects);
-        self.grant_handover_if_safe(effects);
+        self.grant_handover_if_safe(now, effects);
     }
 
     pub(crate) fn time_out_requests(&mut self, now: MonoMillis, effects: &mut Effects) {

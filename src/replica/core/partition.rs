@@ -136,6 +136,11 @@ impl Partition {
         matches!(&self.role, Role::Leader(leader) if leader.needs_isr_checks())
     }
 
+    /// Whether this replica leads, and holds writes for a handover.
+    pub(crate) fn is_draining(&self, now: MonoMillis) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.is_draining(now))
+    }
+
     /// Whether this replica leads, and `fetch` reports less progress than is already recorded for its follower.
     pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.would_lower_progress(fetch))

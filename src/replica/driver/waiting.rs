@@ -1,6 +1,7 @@
-//! The bounded queue of requests that wait for a partition's log to open, or for its disk to catch up. Requests keep their order.
+//! The bounded queues of requests that wait for a partition's log to open, for its disk to catch up, or for a handover to end. Requests
+//! keep their order.
 //!
-//! A request that times out in this queue is never carried out, because the client's retry would then duplicate it.
+//! A request that times out in a queue is never carried out, because the client's retry would then duplicate it.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,7 @@ use super::super::core::effect::Refusal;
 use super::super::request::Request;
 use super::{Driver, Log};
 
-/// Requests that wait for the log to open, or for its disk to catch up.
+/// Requests that cannot be carried out yet.
 #[derive(Debug, Default)]
 pub(super) struct WaitingRequests {
     requests: VecDeque<Request>,
@@ -40,6 +41,10 @@ impl WaitingRequests {
     /// Puts the requests in `earlier` back at the front of the queue, because they must wait for the disk to catch up.
     pub(super) fn requeue_at_front(&mut self, now: MonoMillis, earlier: Vec<Request>) {
         self.is_waiting_for_disk = true;
+        self.prepend(now, earlier);
+    }
+
+    fn prepend(&mut self, now: MonoMillis, earlier: Vec<Request>) {
         let later = std::mem::take(&mut self.requests);
         self.bytes = 0;
         for request in earlier.into_iter().chain(later) {
@@ -95,6 +100,18 @@ impl WaitingRequests {
 }
 
 impl Driver {
+    /// Whether a request has to wait for a handover. The leader could not answer it after the change, and its retry would repeat it.
+    pub(super) fn must_hold(&self, now: MonoMillis, request: &Request) -> bool {
+        (self.held.is_some() || self.core.is_draining(now)) && request.is_repeated_by_retry()
+    }
+
+    /// Lets the held writes proceed once the leader has changed, or has stopped waiting for that.
+    pub(super) fn release_held_writes(&mut self, now: MonoMillis) {
+        if let Some(held) = self.held.take_if(|_| !self.core.is_draining(now)) {
+            self.waiting.prepend(now, held.requests.into());
+        }
+    }
+
     /// Whether a new request has to wait, either for the log or behind earlier requests.
     pub(super) fn new_request_must_wait(&self) -> bool {
         self.log.blocks_requests() || !self.waiting.requests.is_empty()

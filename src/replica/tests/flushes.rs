@@ -3,7 +3,6 @@
 use super::*;
 
 const DURABLE: [(&str, &str); 1] = [("flush.on.ack", "true")];
-const OTHER_BROKER: BrokerId = BrokerId::from_wire(2).unwrap();
 
 /// Runs the directory's I/O while the replica's lock is held, so that the resulting events have to queue.
 #[derive(Debug)]

@@ -106,7 +106,9 @@ fn an_unreachable_leader_keeps_its_partition_until_its_followers_have_its_record
     let problem = lab.until_problem("broker-sidelined", "broker:3");
     let cure = problem["cure"].to_string();
     assert!(cure.contains("do not restart it"), "{cure}");
-    assert_eq!(write("sidelined"), ErrorCode::None);
+    until("the leader stops holding writes", || {
+        write("sidelined") == ErrorCode::None
+    });
 
     let behind = lab.address(3);
     let stopping = lab.take(3);

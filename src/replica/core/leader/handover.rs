@@ -1,11 +1,15 @@
 //! The leader's part of a handover, which is a planned transfer of a partition's leadership to another replica (decision 0051).
 //!
-//! When the controller requests a handover, the leader starts to treat `acks=1` like `acks=all`. This lets the followers catch up with the
-//! writes that it has already acknowledged. The leader then proposes an ISR without itself, and the controller elects the successor.
+//! When the controller requests a handover, the leader *drains*: it holds the new writes that a retry would repeat, and answers those that
+//! it has appended. It then proposes an ISR without itself, and the controller elects the successor.
+//!
+//! If the leader has not changed after [`DRAIN_MAX`], it appends writes again, but treats `acks=1` like `acks=all`. It then
+//! consents as soon as the followers have the writes that it has acknowledged alone.
 
 use std::time::Duration;
 
 use ottla_metadata::BrokerId;
+use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
 use super::Leader;
@@ -17,7 +21,38 @@ use crate::core::progress::FollowerProgress;
 /// the writes wait in any case.
 const RECENT_FETCH_WINDOW: Duration = Duration::from_secs(2);
 
+/// How long a leader may hold writes for a handover.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
+
+/// The controller's request for a handover.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Handover {
+    asked_at: MonoMillis,
+    /// The log end at that time.
+    end: Offset,
+}
+
+impl Handover {
+    fn is_draining(self, now: MonoMillis) -> bool {
+        now.since(self.asked_at) < DRAIN_MAX
+    }
+}
+
 impl Leader {
+    /// Notes whether the controller asks for a handover. A repeated request does not extend the time for draining.
+    pub(super) fn set_handover(&mut self, now: MonoMillis, is_asked: bool) {
+        let new = Handover {
+            asked_at: now,
+            end: self.bounds.end,
+        };
+        self.handover = is_asked.then(|| self.handover.unwrap_or(new));
+    }
+
+    /// Whether writes that a retry would repeat must wait without being appended.
+    pub(crate) fn is_draining(&self, now: MonoMillis) -> bool {
+        self.handover.is_some_and(|it| it.is_draining(now))
+    }
+
     fn isr_followers(&self) -> impl Iterator<Item = BrokerId> {
         let members = self.isr.committed().iter().copied();
         members.filter(|id| *id != self.me)
@@ -30,15 +65,21 @@ impl Leader {
 
     /// Whether an `acks=1` write must wait for the followers, because this leader is handing its leadership over to another replica.
     pub(super) fn must_delay_acks_1_for_handover(&self, now: MonoMillis) -> bool {
-        if !self.is_handing_over {
+        if self.handover.is_none() {
             return false;
         }
         self.isr.pending_proposal_excludes(self.me)
             || self.all_isr_followers_satisfy(|it| it.has_fetched_within(now, RECENT_FETCH_WINDOW))
     }
 
-    pub(super) fn grant_handover_if_safe(&mut self, effects: &mut Effects) {
-        if !self.is_handing_over || self.isr.has_pending_proposal() {
+    pub(super) fn grant_handover_if_safe(&mut self, now: MonoMillis, effects: &mut Effects) {
+        let Some(handover) = self.handover else {
+            return;
+        };
+        // Idempotent writes count too. A follower that has just frozen then leaves the ISR first, instead of becoming the successor.
+        let owes_answers = self.awaiting_high_watermark.has_request_up_to(handover.end)
+            || self.awaiting_flush.has_request_up_to(handover.end);
+        if self.isr.has_pending_proposal() || (owes_answers && handover.is_draining(now)) {
             return;
         }
         // The next leader must have all acknowledged `acks=1` writes. So wait until they are committed, or until every follower in the

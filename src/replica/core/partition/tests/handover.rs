@@ -43,12 +43,17 @@ fn a_handover_waits_until_the_isr_has_all_acks_1_writes() {
 }
 
 #[test]
-fn without_acks_1_writes_a_handover_is_granted_at_once_and_later_writes_wait() {
+fn after_two_seconds_a_handover_does_not_wait_for_unanswered_writes() {
     let mut world = SimulatedReplica::new(settings(1, false));
     world.lead(leader_metadata(1, 1, &[2]));
     world.produce(Acks::All, 10_000);
     world.now = 5_000;
     world.lead(handover_request(2, &[2]));
+    world.now = 6_999;
+    world.lead(handover_request(3, &[2]));
+    assert!(world.proposals.is_empty());
+    world.now = 7_000;
+    world.lead(handover_request(3, &[2]));
     assert_eq!(proposed_isrs(&world), [[2]]);
     let held = world.produce(Acks::Leader, 10_000);
     assert_eq!(world.answers[&held], None);
@@ -127,4 +132,31 @@ fn only_a_replica_that_has_not_led_hands_over_before_its_log_is_ready() {
             .on_elected_before_log_is_ready(&handover_request(2, &[2]), &mut effects);
         assert_eq!(effects.len(), count);
     }
+}
+
+/// The leader consented at once, and the controller elected a follower that had just frozen.
+#[test]
+fn a_handover_waits_until_a_frozen_follower_has_left_the_isr() {
+    let mut world = SimulatedReplica::new(settings(2, false));
+    world.lead(leader_metadata(1, 1, &[2, 3]));
+    let appended = world.produce(Acks::All, 10_000);
+    world.lead(handover_request(2, &[2, 3]));
+    world.fetch(3, offset(10), true);
+    assert!(world.proposals.is_empty());
+    world.now = 1_000;
+    world.lead(handover_request(3, &[3]));
+    assert_eq!(world.answers[&appended], Some(RequestOutcome::Done));
+    assert_eq!(proposed_isrs(&world), [[3]]);
+}
+
+#[test]
+fn a_handover_waits_for_the_flush_of_an_acks_1_write() {
+    let mut world = SimulatedReplica::new(settings(1, true));
+    world.lead(leader_metadata(1, 1, &[2]));
+    world.produce(Acks::Leader, 10_000);
+    world.lead(handover_request(2, &[2]));
+    world.fetch(2, offset(10), true);
+    assert!(world.proposals.is_empty());
+    world.finish_flush();
+    assert_eq!(proposed_isrs(&world), [[2]]);
 }
