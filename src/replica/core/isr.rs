@@ -34,6 +34,10 @@ impl Isr {
         &self.committed
     }
 
+    pub(crate) fn settled_count(&self) -> usize {
+        self.settled_count
+    }
+
     pub(crate) fn has_pending_proposal(&self) -> bool {
         self.pending.is_some()
     }

@@ -3,8 +3,8 @@
 //! The leader tracks its followers' progress, advances the high watermark, and proposes changes to the ISR. It holds each pending request
 //! until the high watermark, the flushed end or the log start reaches that request's offset.
 //!
-//! - Each request is answered exactly once: when its offset is reached, at its deadline, or when the epoch ends. No request outlives the
-//!   epoch, because its offset may refer to other records in a later epoch.
+//! - Each request is answered exactly once: when its offset is reached, at its deadline, or when the epoch ends. Its offset may refer to
+//!   other records in a later epoch, so it outlives the epoch only if a move has ended and the leader stays.
 //! - Invariant R3: the high watermark does not advance while the ISR is below its minimum size.
 //! - Invariant R4: the high watermark never passes a replica that is, or may be, in the ISR. See [`Isr`].
 //! - To join the ISR, a follower must have all committed records, and all records from before this epoch. Otherwise it could be elected
@@ -129,9 +129,10 @@ impl Leader {
         leader
     }
 
-    /// Returns the leader's state for a later leader epoch, when this broker remains the leader.
+    /// Returns the leader's state for a later leader epoch, when this broker remains the leader. The caller must refuse the requests
+    /// that are left in `self`.
     pub(crate) fn for_later_epoch(
-        &self,
+        &mut self,
         now: MonoMillis,
         leadership: LeaderMetadata,
         bounds: LogBounds,
@@ -147,6 +148,13 @@ impl Leader {
                 let is_in_sync = next.isr.committed().contains(id);
                 **progress = known.for_next_epoch(now, is_in_sync, bounds.end);
             }
+        }
+        // The end of a move changes no record. Refusing the appended writes would make producers without idempotence repeat them.
+        let has_moved = self.isr.settled_count() != next.isr.settled_count()
+            || self.followers.keys().ne(next.followers.keys());
+        if is_next && has_moved {
+            next.awaiting_high_watermark = std::mem::take(&mut self.awaiting_high_watermark);
+            next.awaiting_flush = std::mem::take(&mut self.awaiting_flush);
         }
         next
     }

@@ -237,7 +237,10 @@ impl Partition {
             }),
             Event::Restarted(bounds) => {
                 self.with_follower(|follower| follower.on_log_reset(bounds));
-                self.with_leader(|leader| leader.on_log_reset(now, bounds));
+                self.with_leader(|leader| {
+                    leader.refuse_pending_requests(Refusal::NotLeader, effects);
+                    leader.on_log_reset(now, bounds);
+                });
             }
             Event::Configure(settings) => {
                 self.settings = settings;
@@ -327,8 +330,9 @@ impl Partition {
                     return;
                 }
                 Ordering::Greater => {
+                    let next = leader.for_later_epoch(now, leadership, bounds);
                     leader.refuse_pending_requests(Refusal::NotLeader, effects);
-                    leader.for_later_epoch(now, leadership, bounds)
+                    next
                 }
             },
         };

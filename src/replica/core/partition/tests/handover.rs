@@ -160,3 +160,22 @@ fn a_handover_waits_for_the_flush_of_an_acks_1_write() {
     world.finish_flush();
     assert_eq!(proposed_isrs(&world), [[2]]);
 }
+
+/// A move that kept the leader refused the appended writes, so their retries stored them twice. In an epoch that the leader has missed,
+/// another broker may have led.
+#[test]
+fn a_write_outlives_the_end_of_a_move_unless_an_epoch_was_missed() {
+    let refused = RequestOutcome::Refused(Refusal::NotLeader);
+    for (leader_epoch, expected) in [(2, RequestOutcome::Done), (3, refused)] {
+        let mut world = SimulatedReplica::new(settings(1, false));
+        world.lead(leader_metadata(1, 1, &[2, 3]));
+        let appended = world.produce(Acks::All, 10_000);
+        world.lead(LeaderMetadata {
+            replicas: broker_ids(&[1, 2]).into_iter().collect(),
+            settled_count: 2,
+            ..leader_metadata(leader_epoch, 2, &[2])
+        });
+        world.fetch(2, offset(10), true);
+        assert_eq!(world.answers[&appended], Some(expected));
+    }
+}
