@@ -14,6 +14,7 @@
 mod handover;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch};
 use ottla_storage::ids::{LeaderEpoch, Offset};
@@ -494,11 +495,7 @@ impl Leader {
         settings: Settings,
         effects: &mut Effects,
     ) {
-        let own_end = if settings.flush_on_ack {
-            self.bounds.flushed_end
-        } else {
-            self.bounds.end
-        };
+        let own_end = self.acknowledgeable(settings).end;
         if self.isr.meets_min_isr(settings.min_insync_replicas) {
             let (isr, end) = (&self.isr, self.bounds.end);
             // The high watermark also waits for an eligible, caught-up follower outside the ISR, because that follower is about to join.
@@ -536,22 +533,24 @@ impl Leader {
         }
     }
 
+    /// The start and end of the leader's own log, as far as answers may rely on them.
+    fn acknowledgeable(&self, settings: Settings) -> Range<Offset> {
+        if settings.flush_on_ack {
+            self.bounds.flushed_start..self.bounds.flushed_end
+        } else {
+            self.bounds.start..self.bounds.end
+        }
+    }
+
     fn complete_requests(&mut self, settings: Settings, effects: &mut Effects) {
+        let own = self.acknowledgeable(settings);
         self.awaiting_high_watermark.complete_requests(
             self.high_watermark.offset(),
             RequestOutcome::Done,
             effects,
         );
-        self.awaiting_flush.complete_requests(
-            self.bounds.flushed_end,
-            RequestOutcome::Done,
-            effects,
-        );
-        let own_start = if settings.flush_on_ack {
-            self.bounds.flushed_start
-        } else {
-            self.bounds.start
-        };
+        self.awaiting_flush
+            .complete_requests(own.end, RequestOutcome::Done, effects);
         // A `DeleteRecords` request completes once the followers have advanced their log start offsets too. It waits for the followers in
         // the committed or proposed ISR, and for any other follower that is eligible for the ISR and has fetched.
         let log_start = self
@@ -562,7 +561,7 @@ impl Leader {
                     || (progress.log_end().is_some() && progress.is_isr_eligible())
             })
             .map(|(_, progress)| progress.log_start())
-            .fold(own_start, Ord::min);
+            .fold(own.start, Ord::min);
         self.awaiting_log_start.complete_requests(
             log_start,
             RequestOutcome::Deleted { log_start },

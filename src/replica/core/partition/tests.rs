@@ -581,6 +581,15 @@ fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     assert_eq!(world.answers[&second], Some(RequestOutcome::Done));
 }
 
+#[test]
+fn no_write_waits_for_a_flush_after_flush_on_ack_is_turned_off() {
+    let mut world = SimulatedReplica::new(settings(1, true));
+    world.lead(leader_metadata(1, 1, &[]));
+    let write = world.produce(Acks::Leader, 10);
+    world.handle(Event::Configure(settings(1, false)));
+    assert_eq!(world.answers[&write], Some(RequestOutcome::Done));
+}
+
 /// Invariant R3 (KIP-966): while the ISR is below its minimum size, writes with `acks=all` are refused and no records are committed.
 #[test]
 fn the_high_watermark_does_not_advance_below_min_isr() {
