@@ -45,6 +45,7 @@ pub(crate) fn check(
                     check_replicas(
                         old,
                         new,
+                        minimum(&image, *topic),
                         |id| is_active(&image, id),
                         |id| before.ailment(id).is_some() || after.ailment(id).is_some(),
                     )
@@ -122,24 +123,28 @@ fn check_epochs(
     }
 }
 
-/// Only active brokers join the ISR, and a move takes a replica away only when all that stay are in sync or sidelined.
+/// Only active brokers join the ISR, and a move takes a replica away only when its new ones are in sync or sidelined. It may leave
+/// another replica behind only with an ISR of the `minimum` size.
 fn check_replicas(
     old: &PartitionImage,
     new: &PartitionImage,
+    minimum: usize,
     is_active: impl Fn(BrokerId) -> bool,
     is_sidelined: impl Fn(BrokerId) -> bool,
 ) -> Result<(), &'static str> {
     let mut joined = new.isr.iter().filter(|id| !old.isr.contains(id));
     let is_removed = |id: &BrokerId| old.is_settled(*id) && !new.has_replica(*id);
+    let has_minimum = new.isr.len() >= minimum.min(new.settled_count());
+    let is_excused = |id: BrokerId| is_sidelined(id) || (has_minimum && old.is_settled(id));
     if joined.any(|id| !is_active(*id)) {
         Err("a broker that is fenced or stops joins the ISR")
     } else if old.replicas.iter().any(is_removed)
         && new
             .replicas
             .iter()
-            .any(|id| !new.isr.contains(id) && !is_sidelined(*id))
+            .any(|id| !new.isr.contains(id) && !is_excused(*id))
     {
-        Err("a replica is removed before all others are in sync")
+        Err("a replica is removed before enough others are in sync")
     } else {
         Ok(())
     }
@@ -269,20 +274,32 @@ mod tests {
     fn replicas_come_and_go_only_when_it_is_safe() {
         let old = partition(&[1, 2, 3], &[1, 2], (0, 0));
         let grown = partition(&[1, 2, 3], &[1, 2, 3], (0, 1));
-        assert!(check_replicas(&old, &grown, |_| true, |_| false).is_ok());
-        assert!(check_replicas(&old, &grown, |id| id.get() != 3, |_| false).is_err());
+        assert!(check_replicas(&old, &grown, 2, |_| true, |_| false).is_ok());
+        assert!(check_replicas(&old, &grown, 2, |id| id.get() != 3, |_| false).is_err());
         assert!(
             check_replicas(
                 &old,
                 &partition(&[1, 2], &[1, 2], (1, 1)),
+                2,
                 |_| true,
                 |_| false
             )
             .is_ok()
         );
         assert!(
-            check_replicas(&old, &partition(&[1, 3], &[1], (1, 1)), |_| true, |_| false).is_err()
+            check_replicas(
+                &old,
+                &partition(&[1, 3], &[1], (1, 1)),
+                2,
+                |_| true,
+                |_| false
+            )
+            .is_err()
         );
+        let moved = partition(&[1, 4, 3], &[1, 4], (1, 1));
+        assert!(check_replicas(&old, &moved, 2, |_| true, |_| false).is_ok());
+        let moved_early = partition(&[1, 2, 4], &[1, 2], (1, 1));
+        assert!(check_replicas(&old, &moved_early, 2, |_| true, |_| false).is_err());
     }
 
     #[test]

@@ -94,6 +94,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
 }
 
+impl Move {
+    /// Whether the move may have to wait for the broker. A replica that stays matters only if no copying is left to wait for.
+    fn needs(&self, broker: i32) -> bool {
+        let is_copied = self.copied_bytes >= self.total_bytes;
+        self.adding.contains(&broker) || (is_copied && self.replicas.contains(&broker))
+    }
+}
+
 impl Status {
     /// The moves that are going on, or those of some partitions.
     pub(super) async fn ask(client: &mut Client, of: Option<&BTreeSet<Name>>) -> Result<Self> {
@@ -207,7 +215,7 @@ impl Status {
         for id in self
             .silent_brokers
             .iter()
-            .filter(|id| self.moves.iter().any(|one| one.replicas.contains(id)))
+            .filter(|id| self.moves.iter().any(|one| one.needs(**id)))
         {
             parts.push(format!(
                 "moves to broker {id} cannot finish until it is back"

@@ -523,7 +523,7 @@ impl<'a> PartitionUpdate<'a> {
             && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
     }
 
-    /// Completes a reassignment once the target replicas are in sync, both the new ones and the existing ones (KAFKA-15665).
+    /// Completes a reassignment once its new replicas are in sync, unless the others would leave too small an ISR (KAFKA-15665).
     ///
     /// No target replica may be damaged, because a replica that is being removed may hold the only good copy of the data.
     fn complete_reassignment_if_ready(&mut self) {
@@ -538,18 +538,14 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        // The reassignment need not wait for an existing replica that cannot catch up, because its disk is full or its broker is
-        // unhealthy. Otherwise two reassignments could deadlock, each waiting for disk space that the other would free.
+        // The reassignment need not wait for an existing replica that is out of sync, for example because its broker is down or its disk is
+        // full. Two reassignments could otherwise deadlock, each waiting for disk space that the other would free.
         //
         // This applies only if the new ISR is at least as large as the old ISR, and meets `min.insync.replicas`.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
         let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
-        let is_excused = |id: &BrokerId| {
-            has_enough
-                && (self.is_on_full_disk(*id) || self.is_unhealthy(*id))
-                && !self.adding.contains(id)
-        };
+        let is_excused = |id: &BrokerId| has_enough && !self.adding.contains(id);
         let is_ready =
             |id: &BrokerId| (target_isr.contains(id) || is_excused(id)) && !self.is_damaged(*id);
         let is_complete = !target_isr.is_empty() && target.iter().all(is_ready);

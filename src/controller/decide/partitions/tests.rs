@@ -217,7 +217,7 @@ fn a_reassignment_completes_when_all_targets_are_in_sync() {
         removing: vec![1],
         ..partition_state(&[3, 2, 1], isr, 1)
     };
-    let waiting = image_with_partition(going(&[1, 3]), &[1, 2, 3]);
+    let waiting = image_with_partition(going(&[1, 2]), &[1, 2, 3]);
     assert_eq!(apply_update(&waiting, &CLEAN_ELECTION_RULES, |_| ()), None);
     let ready = image_with_partition(going(&[1, 2, 3]), &[1, 2, 3]);
     let after = apply_update(&ready, &CLEAN_ELECTION_RULES, |_| ()).unwrap();
@@ -226,6 +226,22 @@ fn a_reassignment_completes_when_all_targets_are_in_sync() {
     assert!(!after.is_reassigning());
     assert_eq!(after.leader, Some(broker(3)));
     assert_eq!(after.leader_epoch.get(), 6);
+}
+
+/// A decommission waited for a broker that was down, although the move neither added nor removed its replica.
+#[test]
+fn a_reassignment_waits_for_a_replica_that_stays_only_if_the_isr_would_shrink() {
+    for (adding, is_complete) in [(vec![4], true), (vec![], false)] {
+        let moving = PartitionState {
+            adding,
+            removing: vec![2],
+            ..partition_state(&[1, 4, 3, 2], &[1, 2, 4], 1)
+        };
+        let image = image_with_partition(moving, &[1, 2, 4]);
+        let after = apply_update(&image, &CLEAN_ELECTION_RULES, |_| ());
+        let expected = is_complete.then(|| vec![broker(1), broker(4), broker(3)]);
+        assert_eq!(after.map(|it| it.replicas), expected);
+    }
 }
 
 proptest! {
