@@ -55,6 +55,8 @@ pub struct Movable {
     pub bytes: u64,
     /// How many replicas it should have.
     pub factor: usize,
+    /// The replicas that are down or behind. A lower factor drops them first.
+    pub out_of_sync: Vec<BrokerId>,
 }
 
 /// Other replicas for one partition.

@@ -127,18 +127,33 @@ impl<'a> Loads<'a> {
                 };
                 self.add(position, next);
             } else {
-                // The preferred leader stays, whatever it carries.
-                let last = replicas.iter().skip(1).copied();
-                let last = last.max_by_key(|id| {
-                    let neighbours = self.neighbours(position, *id, None);
-                    (neighbours, self.count(*id), self.bytes(*id), *id)
-                });
-                let Some(last) = last else {
+                let Some(last) = self.most_dispensable(position) else {
                     return;
                 };
                 self.remove(position, last);
             }
         }
+    }
+
+    /// The replica that a lower factor drops. The preferred leader stays, whatever it carries, unless it is out of sync.
+    fn most_dispensable(&self, position: usize) -> Option<BrokerId> {
+        let replicas = self.replicas.get(position)?;
+        let out_of_sync = &self.partitions.get(position)?.out_of_sync;
+        replicas.iter().copied().max_by_key(|id| {
+            let is_behind = out_of_sync.contains(id);
+            let cannot_catch_up = is_behind && !self.is_open(*id);
+            let is_follower = replicas.first() != Some(id);
+            let neighbours = self.neighbours(position, *id, None);
+            let load = (self.count(*id), self.bytes(*id));
+            (
+                cannot_catch_up,
+                is_behind,
+                is_follower,
+                neighbours,
+                load,
+                *id,
+            )
+        })
     }
 
     /// The broker for another replica: in a rack that has none of the partition, with the fewest replicas and bytes.

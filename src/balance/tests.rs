@@ -29,6 +29,7 @@ fn partition(replicas: &[i32], bytes: u64) -> Movable {
         replicas: ids(replicas),
         bytes,
         factor: replicas.len(),
+        out_of_sync: Vec::new(),
     }
 }
 
@@ -47,6 +48,28 @@ fn spread(places: &BTreeMap<BrokerId, Place>, replicas: &[Vec<BrokerId>]) -> (us
     let counts = open.map(|(id, _)| replicas.iter().filter(|all| all.contains(id)).count());
     let counts: Vec<_> = counts.collect();
     (*counts.iter().max().unwrap(), *counts.iter().min().unwrap())
+}
+
+/// The plan dropped a live replica, and the move then waited for the dead one.
+#[test]
+fn a_lower_factor_drops_dead_replicas_and_then_lagging_ones() {
+    let mut places = places(4, &[]);
+    places.get_mut(&ids(&[1])[0]).unwrap().room = Room::Closed;
+    let cases: [(&[i32], &[i32], &[i32]); 4] = [
+        (&[2, 1, 3], &[1], &[2, 3]),
+        (&[1, 2, 3], &[1], &[2, 3]),
+        (&[2, 1, 3], &[1, 3], &[2, 3]),
+        (&[2, 3, 4], &[3], &[2, 4]),
+    ];
+    for (replicas, out_of_sync, kept) in cases {
+        let partitions = [Movable {
+            factor: 2,
+            out_of_sync: ids(out_of_sync),
+            ..partition(replicas, 10)
+        }];
+        let moves = plan(&places, &partitions, Extent::Needed).unwrap();
+        assert_eq!(after(&partitions, &moves), [ids(kept)]);
+    }
 }
 
 #[test]
@@ -277,6 +300,7 @@ fn a_large_log_is_not_copied_for_a_small_gain() {
     let places = [1, 2].map(|one| (id(one), Place::default())).into();
     let partitions =
         [(1, 100 << 30), (1, 11 << 20), (2, 12 << 20), (2, 10 << 20)].map(|(on, bytes)| Movable {
+            out_of_sync: Vec::new(),
             topic: 0,
             replicas: vec![id(on)],
             bytes,

@@ -225,6 +225,7 @@ mod tests {
         };
         let located = Located {
             replicas: vec![1, 2],
+            isr: vec![1, 2],
             ongoing: None,
             bytes: 60,
         };

@@ -34,6 +34,7 @@ pub(super) struct Broker {
 pub(super) struct Located {
     /// Where it is, or will be after the move that is going on.
     pub(super) replicas: Vec<i32>,
+    pub(super) isr: Vec<i32>,
     pub(super) ongoing: Option<Ongoing>,
     /// The size of its largest replica.
     pub(super) bytes: u64,
@@ -83,6 +84,7 @@ impl Layout {
                 let largest = sizes.get(&name).and_then(|sizes| sizes.values().max());
                 let located = Located {
                     replicas: ongoing.as_ref().map_or(partition.replicas, Ongoing::target),
+                    isr: partition.isr,
                     bytes: largest.copied().unwrap_or(0),
                     ongoing,
                 };

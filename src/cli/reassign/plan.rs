@@ -198,6 +198,12 @@ pub(super) fn targets(
             .iter()
             .filter_map(|id| BrokerId::from_wire(*id))
             .collect(),
+        out_of_sync: now
+            .replicas
+            .iter()
+            .filter(|id| !now.isr.contains(id))
+            .filter_map(|id| BrokerId::from_wire(*id))
+            .collect(),
         bytes: now.bytes,
     });
     let movable: Vec<_> = movable.collect();
@@ -369,6 +375,7 @@ mod tests {
                 (topic.to_owned(), 0),
                 Located {
                     replicas: replicas.into(),
+                    isr: replicas.into(),
                     ongoing: None,
                     bytes: 2048,
                 },

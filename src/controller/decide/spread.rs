@@ -127,6 +127,8 @@ fn plan_moves<'a>(
         .map(|((topic, index, _, target), number)| Movable {
             topic: number,
             factor: target.len(),
+            // The factor stays, so no replica is dropped.
+            out_of_sync: Vec::new(),
             replicas: target.clone(),
             bytes: sizes
                 .and_then(|sizes| sizes.get(&(topic.id(), *index)))
