@@ -66,6 +66,7 @@ impl Broker {
         found.extend(node::log_recovery_problem(self));
         found.extend(node::possible_data_loss_problem(self, &image));
         found.extend(node::replica_problems(self));
+        found.extend(node::stalled_writes_problem(self));
         found.extend(cleanup::blocked_cleanup_problems(self, &image));
         found.extend(node::certificate_and_descriptor_problems(self));
         found.extend(self.replicas.counters().holdings.problems());

@@ -61,6 +61,11 @@ impl PeriodicTaskSchedule {
         due.values().filter_map(Weak::upgrade).collect()
     }
 
+    pub(crate) fn scheduled_replicas(&self, chore: Chore) -> Vec<Arc<Replica>> {
+        let list = self.lock_schedule_of_task(chore);
+        list.values().filter_map(Weak::upgrade).collect()
+    }
+
     fn lock_schedule_of_task(&self, chore: Chore) -> MutexGuard<'_, ReplicasByDueTime> {
         self.lists[chore as usize].lock()
     }

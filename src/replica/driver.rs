@@ -230,6 +230,7 @@ impl combining::Writer<Event> for Driver {
         self.send_pending_answers();
         self.release_held_writes(now);
         self.queue_resume_if_unblocked();
+        self.publish_write_progress(now);
         self.schedule_periodic_tasks();
     }
 }

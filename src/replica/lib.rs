@@ -26,6 +26,7 @@ pub mod repair;
 pub mod replicas;
 pub mod request;
 mod settings;
+mod stalls;
 pub mod stats;
 pub mod throttle;
 pub mod tiered;

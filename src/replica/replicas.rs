@@ -118,7 +118,7 @@ pub struct Replicas {
     unassigned: Arc<View>,
     /// The settings that were last given to a replica. The next replica usually has equal settings, and then shares this allocation.
     last_config: Mutex<Weak<PartitionConfig>>,
-    agenda: Arc<PeriodicTaskSchedule>,
+    pub(crate) agenda: Arc<PeriodicTaskSchedule>,
     last_fetches: Arc<LastFetches>,
 }
 

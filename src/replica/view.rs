@@ -18,6 +18,7 @@ use ottla_storage::{LeaderEpoch, LogView, Offset};
 use super::core::effect::Refusal;
 pub use super::core::partition::EpochState;
 use super::news::News;
+use super::stalls::WriteProgress;
 use ottla_metadata::BrokerId;
 
 /// A snapshot of a partition's state on this broker.
@@ -184,6 +185,7 @@ impl<K: Copy + Ord + fmt::Debug + Send + Sync> Watch for Subscriber<K> {
 /// The latest view of a partition, and the partition's watchers.
 #[derive(Debug)]
 pub(crate) struct PublishedView {
+    pub(crate) progress: WriteProgress,
     view: ArcSwap<View>,
     watchers: Mutex<Watchers>,
 }
@@ -198,6 +200,7 @@ impl PublishedView {
     /// Starts with an initial view, which many partitions may share.
     pub(crate) fn new(view: Arc<View>) -> Self {
         Self {
+            progress: WriteProgress::default(),
             view: ArcSwap::new(view),
             watchers: Mutex::default(),
         }

@@ -1,5 +1,7 @@
 //! The problems of this node's disks, replicas and process.
 
+use std::time::Duration;
+
 use ottla_metadata::MetadataImage;
 use ottla_metadata::ids::Location;
 use ottla_telemetry::clock;
@@ -15,6 +17,8 @@ use crate::repair::Troubled;
 /// The maximum number of replicas that are reported individually for a broken invariant. Further replicas are only reported as offline.
 /// The limit is needed because restoring the metadata from a backup can make every replica break an invariant.
 const REPORTED_INVARIANT_VIOLATIONS_MAX: usize = 20;
+/// This is longer than a broker's default session, for which writes may wait in an ordinary failover.
+const WRITES_STALLED_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
     let found = broker.replicas.directories().iter().filter_map(|dir| {
@@ -127,6 +131,18 @@ pub(super) fn replica_problems(broker: &Broker) -> Vec<Problem> {
         found.push(Problem::new(Code::CompactionStuck, message));
     }
     found
+}
+
+pub(super) fn stalled_writes_problem(broker: &Broker) -> Option<Problem> {
+    let stalled = broker.replicas.stalled_for(WRITES_STALLED_AFTER);
+    if stalled.is_empty() {
+        return None;
+    }
+    let names = stalled
+        .iter()
+        .map(|it| format!("{}-{}", it.topic(), it.key().partition));
+    let message = format!("writes wait without progress in {}", listed(names.clone()));
+    Some(Problem::new(Code::WritesStalled, message).affecting("partition", names))
 }
 
 fn damage_problem_code(replica: &Troubled) -> Code {

@@ -268,6 +268,12 @@ impl Leader {
             || self.isr.committed().iter().any(lags)
     }
 
+    /// Whether appended records wait for a disk or a follower. Below the minimum ISR, no commit is expected.
+    pub(crate) fn has_waiting_writes(&self, settings: Settings) -> bool {
+        let can_commit = self.isr.meets_min_isr(settings.min_insync_replicas);
+        can_commit && self.high_watermark() < self.bounds.end
+    }
+
     /// Marks a follower as ineligible for the ISR, for example because it was fenced. The high watermark stops waiting for the follower,
     /// unless the follower is in the committed or the proposed ISR.
     pub(crate) fn mark_follower_ineligible(

@@ -136,6 +136,10 @@ impl Partition {
         matches!(&self.role, Role::Leader(leader) if leader.needs_isr_checks())
     }
 
+    pub(crate) fn has_waiting_writes(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.has_waiting_writes(self.settings))
+    }
+
     /// Whether this replica leads, and holds writes for a handover.
     pub(crate) fn is_draining(&self, now: MonoMillis) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.is_draining(now))

@@ -97,6 +97,7 @@ impl Driver {
     pub(super) fn schedule_periodic_tasks(&mut self) {
         if !self.entries.is_due_in_next_round(Chore::CheckIsr)
             && (self.core.needs_isr_checks()
+                || self.has_waiting_writes()
                 || self.leadership_awaits_remote_log_check()
                 || self.damage.trouble.has_damage())
         {

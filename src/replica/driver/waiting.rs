@@ -112,6 +112,21 @@ impl Driver {
         }
     }
 
+    /// Whether writes wait, before or after their append. A log that is being recovered is reported as such instead.
+    pub(super) fn has_waiting_writes(&self) -> bool {
+        let is_queued = !self.waiting.requests.is_empty() && !matches!(self.log, Log::Recovering);
+        is_queued || self.core.has_waiting_writes()
+    }
+
+    pub(super) fn publish_write_progress(&self, now: MonoMillis) {
+        let waiting_at = self.has_waiting_writes().then(|| {
+            self.core
+                .high_watermark()
+                .unwrap_or(self.opened_high_watermark)
+        });
+        self.published.progress.note(now, waiting_at);
+    }
+
     /// Whether a new request has to wait, either for the log or behind earlier requests.
     pub(super) fn new_request_must_wait(&self) -> bool {
         self.log.blocks_requests() || !self.waiting.requests.is_empty()

@@ -354,3 +354,21 @@ fn a_leader_adopts_a_followers_log_start_only_if_the_records_below_have_expired(
         );
     }
 }
+
+#[test]
+fn writes_count_as_stalled_only_while_none_is_committed() {
+    let mut world = TestBroker::with_open_log(&[]);
+    world.elect_one_of_two(LOCAL_BROKER);
+    let is_stalled = || !world.replicas.stalled_for(SHORT_TIMEOUT).is_empty();
+    world.clock.advance_monotonic(SHORT_TIMEOUT);
+    world.produce(Acks::All, LONG_TIMEOUT);
+    assert!(!is_stalled(), "the idle time does not count");
+    world.clock.advance_monotonic(SHORT_TIMEOUT);
+    world.produce(Acks::All, LONG_TIMEOUT);
+    assert!(is_stalled());
+    world.acknowledge_as_other_broker(1);
+    assert!(!is_stalled(), "one write was committed");
+    world.acknowledge_as_other_broker(2);
+    world.clock.advance_monotonic(SHORT_TIMEOUT);
+    assert!(!is_stalled(), "no write waits");
+}

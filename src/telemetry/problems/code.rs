@@ -292,6 +292,12 @@ codes! {
         RecordsInDoubt "records-in-doubt"
             "have the producers check their last records from before the crash; see \"Records may be lost\" in docs/disks.md";
     }
+    Error {
+        /// Writes to some partitions have waited for ten seconds, and none of them was committed.
+        WritesStalled "writes-stalled"
+            "check the disks and links of the partitions' in-sync replicas, which `ottla topic describe` lists; if they work, \
+             save the output of `ottla debug bundle` and restart the leader";
+    }
 }
 
 impl Code {
