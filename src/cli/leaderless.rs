@@ -3,7 +3,7 @@
 //! The advice never suggests deleting a topic. The metadata cannot show that no copy of a partition is left: a broker that is
 //! down, or a disk that is not mounted, may hold one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Client, ClientError, Metadata, Partition};
 use ottla_telemetry::listing::listed;
@@ -66,8 +66,7 @@ pub(crate) async fn ask(
 pub(crate) fn advice(partitions: &[Leaderless]) -> Vec<String> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for one in partitions {
-        let name = format!("{}-{}", one.topic, one.partition);
-        groups.entry(&one.wait).or_default().push(name);
+        groups.entry(&one.wait).or_default().push(one.name());
     }
     let lines = groups.iter().take(LINE_COUNT_MAX).map(|(wait, names)| {
         format!(
@@ -77,6 +76,31 @@ pub(crate) fn advice(partitions: &[Leaderless]) -> Vec<String> {
         )
     });
     lines.collect()
+}
+
+/// Says how to end the wait of the partitions that are named in `in_doubt`, and at what risk.
+pub(crate) fn advice_on_doubt(
+    partitions: &[Leaderless],
+    in_doubt: &BTreeSet<String>,
+) -> Option<String> {
+    let waiting = partitions.iter().filter(|one| !one.wait.down.is_empty());
+    let names: Vec<_> = waiting
+        .map(Leaderless::name)
+        .filter(|name| in_doubt.contains(name))
+        .collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "a running replica of {} is in doubt, usually only because of an unfinished write: if the brokers that are \
+             down cannot return, run `ottla partition elect --unclean`, which loses any acknowledged records that only they have",
+            listed(&names)
+        )
+    })
+}
+
+impl Leaderless {
+    fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
 }
 
 impl Wait {

@@ -79,7 +79,8 @@ pub(super) fn possible_data_loss_problem(
         .clone()
         .map(|(name, offset)| format!("{name} from offset {offset}"));
     let message = format!(
-        "the last records before a crash may be lost, and there is no other replica: {}",
+        "the last records before a crash may be lost, and there is no other replica: {}; the usual cause is an \
+         unfinished write, which costs no synced record, but damage looks the same",
         listed(places)
     );
     Some(

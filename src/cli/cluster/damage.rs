@@ -1,8 +1,10 @@
 //! Damaged replicas, repairs and scrubs, as a part of the cluster's status.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use ottla_client::{Client, Metadata};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use serde::Serialize;
@@ -19,6 +21,9 @@ pub(super) struct Damage {
     /// Replicas that are offline although their brokers run, and that no broker has described as damaged.
     #[serde(skip)]
     offline: Vec<String>,
+    /// The names of the partitions with a replica that may lack its last records.
+    #[serde(skip)]
+    pub(super) in_doubt: BTreeSet<String>,
 }
 
 /// What a broker has done since it started.
@@ -47,11 +52,17 @@ impl Damage {
             })
         });
         let repairs = repairs.collect();
+        let logs = answers.values().flatten().flat_map(|it| &it.logs);
+        let in_doubt = logs
+            .filter(|log| log.state == State::InDoubt)
+            .map(ReplicaLog::name)
+            .collect_tree();
         let damaged_replicas = replica_logs::damaged(answers);
         Self {
             offline: offline(metadata, &damaged_replicas),
             damaged_replicas,
             repairs,
+            in_doubt,
         }
     }
 

@@ -200,7 +200,11 @@ impl View {
             if problem.known_code() == Some(Code::PartitionLeaderless)
                 && !self.leaderless.is_empty()
             {
-                let advice = leaderless::advice(&self.leaderless);
+                let mut advice = leaderless::advice(&self.leaderless);
+                advice.extend(leaderless::advice_on_doubt(
+                    &self.leaderless,
+                    &self.damage.in_doubt,
+                ));
                 problem.cure = advice.join("; ");
                 missing.extend(advice);
             }

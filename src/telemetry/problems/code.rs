@@ -288,7 +288,8 @@ codes! {
             "wait for the broker, for example with `ottla cluster health --wait`";
     }
     Warning {
-        /// A partition's only replica may have lost its last records in a crash.
+        /// A partition's only replica may have lost its last records in a crash. The usual cause is a write that a power failure left
+        /// unfinished, which costs no synced record. The node cannot tell that from damage.
         RecordsInDoubt "records-in-doubt"
             "have the producers check their last records from before the crash; see \"Records may be lost\" in docs/disks.md";
     }
