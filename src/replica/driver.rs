@@ -164,6 +164,8 @@ pub(crate) struct Driver {
     part: Option<AssignedRole>,
     /// The high watermark that was stored on disk when the log was opened.
     opened_high_watermark: Offset,
+    /// The end of the records that the log still has from before a clean stop. It is 0 after a crash.
+    end_at_clean_stop: Offset,
     asked: HashMap<RequestTicket, PendingRequest>,
     next_ticket: u64,
     /// The requests that wait for the log to open, or for the disk to catch up.
@@ -259,6 +261,7 @@ impl Driver {
             traffic,
             part: None,
             opened_high_watermark: Offset::ZERO,
+            end_at_clean_stop: Offset::ZERO,
             asked: HashMap::new(),
             next_ticket: 0,
             waiting: WaitingRequests::default(),

@@ -240,6 +240,9 @@ impl Driver {
                 high_watermark,
             }) => {
                 self.turn.is_changed = true;
+                if self.was_stopped_cleanly() {
+                    self.end_at_clean_stop = log.log_end();
+                }
                 self.install_log(log);
                 self.opened_high_watermark = high_watermark;
                 self.apply_pending_role(now);
@@ -260,6 +263,12 @@ impl Driver {
                 self.stop_replica(now, effect::Event::Offline, LogActionOnStop::Keep);
             }
         }
+    }
+
+    fn was_stopped_cleanly(&self) -> bool {
+        let id = self.replica.upgrade().and_then(|it| it.directory());
+        let directory = id.and_then(|id| self.directories.find_by_id(id));
+        directory.is_some_and(|it| it.clean_broker_epoch().is_some())
     }
 
     pub(super) fn handle_log_event(&mut self, now: MonoMillis, event: LogEvent) {

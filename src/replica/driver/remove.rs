@@ -171,6 +171,7 @@ impl Driver {
         }
         let after = log_bounds(log);
         self.report_removal(removal, step, before, after);
+        self.end_at_clean_stop = self.end_at_clean_stop.min(after.end);
         if matches!(
             (step, leads),
             (RemovalAction::Restart(..), _) | (RemovalAction::Truncate(..), true)
@@ -223,10 +224,15 @@ impl Driver {
             counter.add(1);
             counters.offsets.add(removed);
         }
+        let is_lacked_by_leader = matches!(removal, Removal::Diverged(_) | Removal::LeaderEnds(_));
         // A truncation is routine. Warn if the records were saved to separate files (`set_aside`), because such records may have been
         // acknowledged, and may have no other copy.
         if set_aside {
             tracing::warn!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");
+        } else if is_lacked_by_leader && to < self.end_at_clean_stop {
+            // The log does not store which records were acknowledged, but after a handover it has hardly any that the leader lacks.
+            tracing::warn!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log, and lost records from before \
+                this broker's clean stop: if it led the partition then, it may have acknowledged them with acks=1");
         } else {
             tracing::info!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");
         }
