@@ -95,6 +95,7 @@ fn resolve_topic_config(
     let may_compact = policies.any(|it| it.contains("compact"));
     TopicConfig {
         origin,
+        flush_on_ack: agreed.flush_on_ack || image.inherits_durability(topic),
         needs_keys: agreed.needs_keys || (may_compact && TopicConfig::resolve(&layers).needs_keys),
         ..agreed
     }
@@ -288,8 +289,9 @@ impl<'a> ConfigCache<'a> {
 
     fn config_of(&mut self, topic: TopicId, partition: &PartitionImage) -> Rc<TopicConfig> {
         let (here, image) = (self.here, self.image);
-        let is_special =
-            image.topic_overrides(topic).is_some() || image.mirrors().topic(topic).is_some();
+        let is_special = image.topic_overrides(topic).is_some()
+            || image.mirrors().topic(topic).is_some()
+            || image.inherits_durability(topic);
         let holders = if self.depends_on_replica_placement {
             Holders::of(here.id, &partition.replicas)
         } else {

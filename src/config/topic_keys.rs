@@ -158,7 +158,8 @@ keys! {
         .doc("The log is synced to disk when records are this old and not yet synced.")
         .for_topics(&[synonym(broker_keys::LOG_FLUSH_INTERVAL_MS), synonym(broker_keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS)]);
     pub FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false")
-        .doc("A record is acknowledged with acks=all only once every in-sync replica has synced it to disk.")
+        .doc("A record is acknowledged with acks=all only once every in-sync replica has synced it to disk. While any of your \
+            topics has this setting, transactions and committed offsets wait for the disk too.")
         .for_topics(&[synonym(broker_keys::FLUSH_ON_ACK)]);
     pub FOLLOWER_REPLICATION_THROTTLED_REPLICAS = key("follower.replication.throttled.replicas", Kind::List)
         .default("").valid(Valid::ThrottledReplicas)

@@ -47,7 +47,7 @@ pub struct MetadataDelta {
     pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionDelta>,
     /// The resources whose effective configuration may have changed. Deleted topics are left out. The set contains:
     /// - each resource whose dynamic configs changed;
-    /// - each topic whose mirroring phase changed;
+    /// - each topic whose mirroring phase or inherited durability changed;
     /// - the cluster, if there was a change in the static settings that nodes report to the controller.
     pub configs: BTreeSet<ConfigResource>,
     /// The broker registrations that changed.
@@ -66,6 +66,7 @@ impl MetadataDelta {
             delta.configs.insert(ConfigResource::Cluster);
         }
         delta.collect_mirrored_topic_changes(old, new);
+        delta.collect_durability_changes(old, new);
         delta.collect_broker_changes(old, new);
         delta
     }
@@ -91,6 +92,18 @@ impl MetadataDelta {
                     self.add_created_topic(is);
                 }
                 Change::Changed(id, was, is) => self.collect_partition_changes(*id, was, is),
+            }
+        }
+    }
+
+    fn collect_durability_changes(&mut self, old: &MetadataImage, new: &MetadataImage) {
+        let topics = old
+            .topics_inheriting_durability()
+            .chain(new.topics_inheriting_durability());
+        for id in topics.map(|it| it.id()) {
+            let has_changed = old.inherits_durability(id) != new.inherits_durability(id);
+            if has_changed && new.topics().by_id(id).is_some() {
+                self.configs.insert(ConfigResource::Topic(id));
             }
         }
     }

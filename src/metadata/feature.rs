@@ -122,6 +122,8 @@ features! {
     ShareTurns: 24, "turns of a share group's leaders", blocked by [], loses [];
     /// Brokers persist the past metrics that the console shows in its charts.
     History: 24, "keeping the charts across restarts", blocked by [], loses [];
+    /// Transactions and committed offsets wait for the disk while any user's topic does.
+    DurableCoordinators: 25, "durable transactions and offsets beside durable topics", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one declared first is reported.
@@ -298,6 +300,7 @@ mod tests {
                 (Feature::MoveThrottles, 24),
                 (Feature::ShareTurns, 24),
                 (Feature::History, 24),
+                (Feature::DurableCoordinators, 25),
             ]
         );
         for (feature, constant, level) in released {

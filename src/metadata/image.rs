@@ -17,6 +17,7 @@ pub(crate) mod cow_map;
 mod deletions;
 mod digest;
 mod directory_states;
+mod durability;
 mod load;
 mod mirrors;
 mod move_throttles;

@@ -321,6 +321,7 @@ const MIRRORS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("mirrors");
 const NODE_CONDITIONS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("conditions of nodes");
 const REASSIGNMENT_THROTTLES_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("throttles of moves");
+const SYNCS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("syncs of coordinators' topics");
 const MIRROR_HISTORIES_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("histories of mirrors");
 const LEADER_HANDOVERS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("handovers");
@@ -414,6 +415,15 @@ pub(super) fn check_format_supports_records(
     };
     if !Feature::MoveThrottles.exists_at(level) && records.iter().any(is_throttle) {
         return Err(REASSIGNMENT_THROTTLES_UNSUPPORTED_ERROR);
+    }
+    let is_sync = |it: &Record| match it {
+        Record::Condition(condition) => {
+            matches!(**condition, crate::image::Condition::Synced { .. })
+        }
+        _ => false,
+    };
+    if !Feature::DurableCoordinators.exists_at(level) && records.iter().any(is_sync) {
+        return Err(SYNCS_UNSUPPORTED_ERROR);
     }
     Ok(())
 }

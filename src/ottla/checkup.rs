@@ -10,6 +10,7 @@ mod leading;
 mod links;
 mod messages;
 mod moves;
+mod syncs;
 mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +61,8 @@ pub(crate) struct Checkups {
     own_location: Mutex<Option<moves::OwnLocation>>,
     claims: Mutex<moves::Claims>,
     calendar: Mutex<calendar::Calendar>,
+    /// The last version of the metadata in which `syncs` has found the coordinators' topics synced.
+    synced_in: Mutex<Option<ImageVersion>>,
     /// Wakes the leader's work at each tick, and when an answer changes the observations.
     news: Notify,
     /// Wakes the judgement of the clock.
@@ -87,6 +90,7 @@ impl Checkups {
             own_location: Mutex::default(),
             claims: Mutex::default(),
             calendar: Mutex::new(calendar),
+            synced_in: Mutex::default(),
             news: Notify::new(),
             clocks_compared: Notify::new(),
         })
@@ -96,6 +100,7 @@ impl Checkups {
     pub(crate) async fn run(self: Arc<Self>) -> String {
         task::spawn(leading::run(self.clone()));
         task::spawn(time::run(self.clone()));
+        task::spawn(syncs::run(self.clone()));
         if self.broker.config.is_clustered() {
             task::spawn(moves::follow_own_location(self.clone()));
         }
@@ -254,6 +259,7 @@ impl Checkups {
         Observations {
             settings: (!is_recorded && image.supports(Feature::Checkups))
                 .then(|| self.settings.clone()),
+            synced_in: self.synced_in.lock().map(|it| it.0),
             is_stale: self.broker.contact.is_stale(),
             is_forked: self.raft.is_forked(),
             ..seen

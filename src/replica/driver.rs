@@ -7,6 +7,7 @@
 //! - Decisions about requests and about the log belong in the core. The driver only carries them out.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch};
@@ -103,6 +104,8 @@ pub(crate) enum Event {
     Tick,
     /// Asks for the log's producer state. The driver answers only if the log is open and ready, or has never been written to.
     Producers(oneshot::Sender<ProducerStates>),
+    /// Asks for the offsets that await a flush.
+    Unflushed(oneshot::Sender<Option<Range<Offset>>>),
     /// The log's directory has failed.
     Offline,
     /// Stops the replica permanently. The first field determines what happens to the log's files. Requests fail with the given `Refusal`.
@@ -350,6 +353,8 @@ impl Driver {
                     let _ = to.send(producers);
                 }
             }
+            // The send fails only if the caller has stopped waiting.
+            Event::Unflushed(to) => _ = to.send(self.unflushed_offsets()),
             Event::Offline => self.stop_replica(now, effect::Event::Offline, LogActionOnStop::Keep),
             Event::Evict(eviction, refusal) => {
                 let disposal = eviction

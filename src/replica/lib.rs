@@ -33,6 +33,7 @@ pub mod tiered;
 pub mod view;
 pub mod worker;
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::task::{Poll, Waker};
@@ -420,6 +421,15 @@ impl Replica {
             }
         }
         Some(producers)
+    }
+
+    /// The offsets that await a flush. `None` if the log is not open, or if the replica acknowledges records without flushing them.
+    pub async fn unflushed_offsets(&self) -> Option<Range<Offset>> {
+        let (to, offsets) = tokio::sync::oneshot::channel();
+        // The caller runs on the quorum's thread, which must not process the partition's other events.
+        self.lock.complete(Event::Unflushed(to));
+        self.queue_for_worker();
+        offsets.await.ok().flatten()
     }
 
     /// Takes the replica offline because its directory has failed.

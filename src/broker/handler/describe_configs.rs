@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use ottla_config::describe::{self, ConfigEntry};
-use ottla_config::{ConfigSource, Layers, StaticConfig, agreement};
+use ottla_config::{ConfigSource, Layers, StaticConfig, agreement, topic_keys};
 use ottla_controller::command::{AlterConfigsError, NamedResource};
 use ottla_controller::decide::check_name;
 use ottla_metadata::{BrokerId, ConfigResource};
@@ -145,7 +145,15 @@ fn describe_topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCod
         .broker
         .config_layers(&image, image.topic_overrides(topic.id()));
     let holders = agreement::Holders::of_topic(cx.broker.id, &image, topic);
-    Ok(holders.topic_entries(&layers, &image, topic.replication_factor()))
+    let mut entries = holders.topic_entries(&layers, &image, topic.replication_factor());
+    if image.inherits_durability(topic.id())
+        && let Some(entry) = entries
+            .iter_mut()
+            .find(|it| it.name == topic_keys::FLUSH_ON_ACK.key.name)
+    {
+        entry.value = Some("true".to_owned());
+    }
+    Ok(entries)
 }
 
 fn describe_group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCodeAndMessage> {

@@ -1,7 +1,7 @@
 //! The results of the health checks that nodes run on each other (decision 0044).
 
 use ottla_metadata::image::Ailment;
-use ottla_metadata::{BrokerEpoch, BrokerId, Overrides};
+use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Overrides};
 
 /// A result of the health checks that nodes run on each other, submitted as a controller command.
 /// The command returns nothing. Its effect is visible only in the cluster's metadata.
@@ -15,4 +15,6 @@ pub enum Checkup {
     Health(BrokerId, BrokerEpoch, Option<Ailment>),
     /// The node's own values for the settings that should be equal on all nodes.
     Settings(BrokerId, Overrides),
+    /// These brokers have applied this version of the metadata, and have then synced the topics that inherit their durability.
+    Synced(ImageVersion, Vec<BrokerId>),
 }

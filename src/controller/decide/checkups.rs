@@ -1,4 +1,4 @@
-//! Removes unresponsive followers from ISRs, sidelines unhealthy brokers, and records the nodes' settings (decision 0044).
+//! Removes unresponsive followers from ISRs, sidelines unhealthy brokers, and records the nodes' settings and syncs (decision 0044).
 //!
 //! To *sideline* a broker is to mark it as unhealthy, and to remove it from leaderships and ISRs where that is safe. The removal may take
 //! several steps. The mark is written in the first step, so that no leader adds the broker back to an ISR between two steps.
@@ -10,6 +10,7 @@ use ottla_metadata::{BrokerId, MetadataImage};
 
 use super::brokers::{registration_if_epoch_current, update_matching_partitions};
 use super::partitions::LeaderEligibility;
+use super::recovery::uncleanly_restarted_replicas;
 use super::{Decision, Settings};
 use crate::command::Checkup;
 
@@ -26,6 +27,10 @@ pub(super) fn handle_health_or_settings_report(
         Checkup::Health(id, epoch, ailment) => registration_if_epoch_current(image, id, epoch)
             .ok()
             .and_then(|broker| set_broker_health(settings, image, broker, ailment)),
+        // In a later version, a topic may have lost its durability and regained it.
+        Checkup::Synced(version, ref brokers) => {
+            (version == image.version()).then(|| (record_syncs(image, brokers), true))
+        }
         Checkup::Settings(node, ref values) => {
             let is_new =
                 image.has_node(node) && image.declared_settings().all(|it| it != (node, values));
@@ -39,6 +44,28 @@ pub(super) fn handle_health_or_settings_report(
         outcome: (),
         is_last,
     }
+}
+
+/// Lets elections rely on the logs that `brokers` have synced (decision 0059).
+fn record_syncs(image: &MetadataImage, brokers: &[BrokerId]) -> Vec<Record> {
+    let mut records = Vec::new();
+    for topic in image.topics_inheriting_durability() {
+        // A sync does not bring back what a crash has taken, so an election must still compare such a log with the others.
+        let crashed: Vec<_> = topic
+            .partitions()
+            .flat_map(|(_, it)| uncleanly_restarted_replicas(it))
+            .collect();
+        for broker in brokers {
+            if !crashed.contains(broker) && !image.has_synced(topic.id(), *broker) {
+                let synced = Condition::Synced {
+                    topic: Box::new(topic.id().to_bytes()),
+                    broker: broker.get(),
+                };
+                records.push(synced.into());
+            }
+        }
+    }
+    records
 }
 
 /// Removes the unresponsive broker `silent` from the ISRs in which it is a follower, but shrinks no ISR below its minimum size.

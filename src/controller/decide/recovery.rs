@@ -18,7 +18,9 @@ use std::time::Duration;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::ranking::{self, Candidate};
 use ottla_metadata::record::Record;
-use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
+use ottla_metadata::{
+    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
+};
 use ottla_storage::ids::LeaderEpoch;
 
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
@@ -40,6 +42,9 @@ pub(crate) struct UncleanRecoveryPolicy {
     is_unclean_allowed: bool,
     /// Every replica syncs records to disk before it acknowledges them.
     is_flushed: bool,
+    /// The topic, if it is flushed only because it inherits its durability. A replica may then have acknowledged earlier records without
+    /// a sync, until the metadata say otherwise.
+    inheriting_topic: Option<TopicId>,
 }
 
 impl UncleanRecoveryPolicy {
@@ -51,10 +56,13 @@ impl UncleanRecoveryPolicy {
         is_chosen: bool,
     ) -> Self {
         let follows_topic = !partition.awaits_survivors();
+        let has_setting = settings.flushes_on_ack(image, topic);
+        let inherits = !has_setting && image.inherits_durability(topic.id());
         Self {
             is_unclean_allowed: is_chosen
                 || (follows_topic && settings.allows_unclean_election(image, topic)),
-            is_flushed: follows_topic && settings.flushes_on_ack(image, topic),
+            is_flushed: follows_topic && (has_setting || inherits),
+            inheriting_topic: inherits.then(|| topic.id()),
         }
     }
 
@@ -79,7 +87,9 @@ pub(crate) fn available_replicas<'a>(
 }
 
 /// The members of the last known ELR that are not in the ELR, typically because they restarted uncleanly.
-fn uncleanly_restarted_replicas(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+pub(super) fn uncleanly_restarted_replicas(
+    partition: &PartitionImage,
+) -> impl Iterator<Item = BrokerId> {
     let known = partition.last_known_elr.iter().copied();
     known.filter(|id| !partition.elr.contains(id))
 }
@@ -128,10 +138,11 @@ fn candidate_logs<'a>(
 
 /// Whether some log is known to have all acknowledged records. All of the following must hold:
 ///
-/// - The topic syncs records to disk before it acknowledges them.
+/// - The topic syncs records to disk before it acknowledges them, and did so for all records of this log.
 /// - The log is intact, and has lost no synced records.
 /// - Its replica was in the ISR or the ELR until an unclean restart.
 fn some_log_has_all_acked_records(
+    image: &MetadataImage,
     partition: &PartitionImage,
     policy: UncleanRecoveryPolicy,
     logs: &[(BrokerId, Candidate<'_>)],
@@ -139,6 +150,9 @@ fn some_log_has_all_acked_records(
     policy.is_flushed
         && logs.iter().any(|(broker, log)| {
             log.is_sound(partition.leader_epoch)
+                && policy
+                    .inheriting_topic
+                    .is_none_or(|topic| image.has_synced(topic, *broker))
                 && uncleanly_restarted_replicas(partition).any(|id| id == *broker)
         })
 }
@@ -171,7 +185,7 @@ pub(crate) fn replica_to_elect(
             && last_known_elr_and_elr_members(partition).all(has_answered)
             && all_active_answered
             && is_grace_over);
-    let has_synced_member = some_log_has_all_acked_records(partition, policy, &logs);
+    let has_synced_member = some_log_has_all_acked_records(image, partition, policy, &logs);
     let may_be_unclean = policy.is_unclean_allowed
         && (is_grace_over || uncleanly_restarted_replicas(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
@@ -212,7 +226,7 @@ pub(crate) fn partitions_with_lossless_election(
             .iter()
             .any(|(_, log)| log.is_member && log.is_sound(partition.leader_epoch));
         let is_lossless = (has_all_members && has_sound_member)
-            || some_log_has_all_acked_records(partition, policy, &logs);
+            || some_log_has_all_acked_records(image, partition, policy, &logs);
         is_lossless.then_some((one.topic, one.partition))
     });
     found.collect()

@@ -19,6 +19,7 @@ mod damage;
 mod directories;
 mod directory_states;
 mod downgrades;
+mod durability;
 mod elections;
 mod features;
 mod handover;
@@ -193,7 +194,11 @@ impl TestCluster {
     }
 
     /// Creates the topic "t" with one partition, using these replicas and settings.
-    fn with_configured_topic(mut self, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
+    fn with_configured_topic(self, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
+        self.with_named_topic("t", replicas, settings)
+    }
+
+    fn with_named_topic(mut self, name: &str, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
         let assignments = vec![Assignment {
             partition: 0,
             brokers: replicas.to_vec(),
@@ -203,7 +208,7 @@ impl TestCluster {
         self.create_topic(NewTopic {
             assignments,
             configs: configs.collect(),
-            ..new_topic("t")
+            ..new_topic(name)
         })
         .unwrap();
         self

@@ -112,6 +112,7 @@ impl MetadataImage {
                 self.brokers_and_acls_version = LastChangeVersion(self.version.next());
             }
         }
+        self.forget_outdated_syncs();
         Ok(())
     }
 

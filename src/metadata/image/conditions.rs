@@ -5,6 +5,7 @@
 //!   safe (decision 0044).
 //! - The internal topics that will get more replicas when more brokers join.
 //! - The replication throttles that were set for reassignments.
+//! - The brokers that have synced a coordinators' topic since it began to wait for the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,6 +52,9 @@ pub enum Condition {
     /// Records whether a replication throttle was set for a reassignment. Added in metadata format version 24. The value is boxed so
     /// that adding this variant did not change the enum's serialized size.
     MoveThrottle(Box<MoveThrottleChange>),
+    /// The broker has synced all that it has acknowledged in a topic that inherits its durability. Added in metadata format version 25.
+    /// The topic's id is boxed to keep the enum's serialized size.
+    Synced { topic: Box<[u8; 16]>, broker: i32 },
 }
 
 impl From<Condition> for Record {
@@ -64,9 +68,10 @@ pub(crate) struct NodeAndTopicStatusImage {
     pub(crate) settings: BTreeMap<BrokerId, Arc<Overrides>>,
     sidelined: BTreeMap<BrokerId, (i64, Ailment)>,
     growing: BTreeSet<TopicId>,
+    pub(super) synced: BTreeSet<(TopicId, BrokerId)>,
     /// The replication throttles that were set for reassignments. They are hashed separately, not in the `digest` field below.
     pub(super) throttles: ReassignmentThrottlesImage,
-    /// The hash of `settings`, `sidelined` and `growing`. It is `None` if all three are empty, so that the image then has the same digest
+    /// The hash of the fields other than `throttles`. It is `None` if they are all empty, so that the image then has the same digest
     /// as in older releases, which lack these fields.
     pub(super) digest: Option<u64>,
 }
@@ -94,13 +99,17 @@ impl NodeAndTopicStatusImage {
                 self.growing.remove(&topic);
                 self.growing.extend(is_growing.then_some(topic));
             }
+            Condition::Synced { topic, broker } => {
+                let topic = TopicId::from_wire(**topic).ok_or(RecordError::UnknownTopic)?;
+                self.synced.insert((topic, id(broker)?));
+            }
             Condition::MoveThrottle(change) => return self.throttles.set(change),
         }
         self.recompute_digest();
         Ok(())
     }
 
-    fn recompute_digest(&mut self) {
+    pub(super) fn recompute_digest(&mut self) {
         let mut digest = Digest::new(30);
         for (node, values) in &self.settings {
             digest.write_i32(node.get());
@@ -117,7 +126,12 @@ impl NodeAndTopicStatusImage {
         for topic in &self.growing {
             digest.write_uuid(topic.to_bytes());
         }
-        let count = self.settings.len() + self.sidelined.len() + self.growing.len();
+        for (topic, broker) in &self.synced {
+            digest.write_uuid(topic.to_bytes());
+            digest.write_i32(broker.get());
+        }
+        let count =
+            self.settings.len() + self.sidelined.len() + self.growing.len() + self.synced.len();
         self.digest = (count > 0).then(|| digest.finish());
     }
 
@@ -141,9 +155,14 @@ impl NodeAndTopicStatusImage {
             topic: topic.to_bytes(),
             is_growing: true,
         });
+        let synced = self.synced.iter().map(|(topic, broker)| Condition::Synced {
+            topic: Box::new(topic.to_bytes()),
+            broker: broker.get(),
+        });
         settings
             .chain(sidelined)
             .chain(growing)
+            .chain(synced)
             .map(Record::from)
             .chain(self.throttles.records())
     }
@@ -160,6 +179,7 @@ impl MetadataImage {
             let conditions = Arc::make_mut(&mut self.conditions);
             conditions.settings.remove(&node);
             conditions.sidelined.remove(&node);
+            conditions.synced.retain(|(_, broker)| *broker != node);
             conditions.recompute_digest();
         }
     }

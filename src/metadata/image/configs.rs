@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
+use crate::image::durability::asks_for_durability;
 use crate::record::{Record, Resource};
 use crate::{BrokerId, TopicId};
 
@@ -63,6 +64,8 @@ impl ConfigResource {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
     by_resource: CowMap<ConfigResource, Arc<Overrides>>,
+    /// An index of the topics whose own settings make them wait for the disk.
+    durable_topics: CowMap<TopicId, ()>,
     digest: u64,
 }
 
@@ -99,6 +102,10 @@ impl ConfigsImage {
         &self.by_resource
     }
 
+    pub(super) fn durable_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.durable_topics.iter().map(|(id, ())| *id)
+    }
+
     pub(super) const fn digest(&self) -> u64 {
         self.digest
     }
@@ -116,6 +123,13 @@ impl ConfigsImage {
             .digest
             .wrapping_sub(of(old.as_deref()))
             .wrapping_add(of(value));
+        if let ConfigResource::Topic(id) = resource {
+            if asks_for_durability(&values) {
+                self.durable_topics.insert(id, ());
+            } else {
+                self.durable_topics.remove(&id);
+            }
+        }
         if values.is_empty() {
             self.by_resource.remove(&resource);
         } else {
@@ -124,6 +138,9 @@ impl ConfigsImage {
     }
 
     pub(super) fn remove_resource(&mut self, resource: &ConfigResource) {
+        if let ConfigResource::Topic(id) = resource {
+            self.durable_topics.remove(id);
+        }
         let values = self.by_resource.remove(resource);
         for (key, value) in values.iter().flat_map(|values| values.iter()) {
             self.digest = self

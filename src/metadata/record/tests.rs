@@ -503,6 +503,22 @@ fn reassignment_throttles_need_version_24_and_keep_their_golden_bytes() {
 }
 
 #[test]
+fn syncs_need_version_25_and_keep_their_golden_bytes() {
+    let synced = crate::image::Condition::Synced {
+        topic: Box::new([3; 16]),
+        broker: 2,
+    };
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![synced.into()],
+    };
+    let golden = include_bytes!("golden-v25.bin");
+    assert_eq!(entry.clone().encode(25).unwrap(), golden);
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.encode(24), Err(SYNCS_UNSUPPORTED_ERROR));
+}
+
+#[test]
 fn leader_handovers_need_version_19_and_keep_their_golden_bytes() {
     let handovers = [true, false].map(|is_asked| Record::Handover {
         topic: [3; 16],

@@ -38,6 +38,7 @@ struct Reign {
     /// The last command about each node, the metadata that it was sent for, and the task that waits for it.
     sent: BTreeMap<BrokerId, (Checkup, ImageVersion, JoinHandle<()>)>,
     transfer: Option<JoinHandle<()>>,
+    recording_syncs: Option<JoinHandle<()>>,
 }
 
 pub(super) async fn run(checkups: Arc<Checkups>) {
@@ -76,6 +77,7 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
         };
         let now = checkups.links().awake();
         let slow = reign.treat(&checkups, now, &picture, &image);
+        reign.record_syncs(&checkups, &picture, &image);
         reign.hand_over(&checkups, now, (&picture, &image), &slow);
         reporter.replace(reign.problems(now, (&picture, &image), &slow));
         pause_end = Instant::now() + PAUSE_PER_NODE * u32::try_from(picture.by.len()).unwrap_or(1);
@@ -175,6 +177,30 @@ impl Reign {
             tokio::time::sleep(REPEAT_AFTER).await;
         });
         self.sent.insert(id, (checkup, image.version(), task));
+    }
+
+    /// Sends the reports of all brokers in one command, because its result outdates the others.
+    fn record_syncs(&mut self, checkups: &Checkups, picture: &Picture, image: &MetadataImage) {
+        let version = image.version();
+        let reports = picture
+            .by
+            .iter()
+            .filter(|(_, it)| it.synced_in == Some(version.0));
+        let brokers: Vec<_> = reports.map(|(id, _)| *id).collect();
+        let is_idle = self
+            .recording_syncs
+            .as_ref()
+            .is_none_or(JoinHandle::is_finished);
+        if brokers.is_empty() || !is_idle {
+            return;
+        }
+        let broker = checkups.broker.clone();
+        let command = Command::Checkup(Checkup::Synced(version, brokers));
+        self.recording_syncs = Some(task::spawn(async move {
+            // After a failure, a later diagnosis sends it again.
+            drop(broker.admin.controller.submit(command).await);
+            tokio::time::sleep(REPEAT_AFTER).await;
+        }));
     }
 
     fn hand_over(

@@ -57,6 +57,8 @@ pub(super) struct Observations {
     pub(super) best_flush_ms: u64,
     /// The node's settings, while the metadata do not have them.
     pub(super) settings: Option<Overrides>,
+    /// A version of the metadata that the broker had applied before it synced the coordinators' topics. Older releases do not say.
+    pub(super) synced_in: Option<u64>,
     pub(super) is_stale: bool,
     pub(super) is_forked: bool,
 }

@@ -20,6 +20,7 @@ impl Event {
             Self::Chore(_)
                 | Self::Tick
                 | Self::Producers(_)
+                | Self::Unflushed(_)
                 | Self::FollowerFetch(_)
                 | Self::FollowerGone(..)
                 | Self::IsrAnswered(..)

@@ -3,6 +3,9 @@
 //! Only the log knows whether a flush is pending. The driver asks for one after every turn that leaves something unflushed, and the log
 //! merges these requests. So no order of events can leave records waiting without a flush.
 
+use std::ops::Range;
+
+use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
 use super::{Driver, Log};
@@ -21,6 +24,12 @@ impl Driver {
             log.request_flush();
         }
         log.request_flush_of_start();
+    }
+
+    pub(super) fn unflushed_offsets(&self) -> Option<Range<Offset>> {
+        let is_known = matches!(self.log, Log::Open(_) | Log::Unwritten(_) | Log::Making);
+        let bounds = self.log_bounds();
+        (is_known && self.config.settings.flush_on_ack).then_some(bounds.flushed_end..bounds.end)
     }
 
     pub(super) fn on_flushed(&mut self, now: MonoMillis) {

@@ -5,8 +5,10 @@ use std::fs;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla::wire::messages::elect_replica::ElectReplicaRequest;
+use rustix::process::Signal;
 
-use crate::lab::{Lab, until};
+use crate::lab::run::signal;
+use crate::lab::{IDS, Lab, assert_says, until};
 
 const RECORDS: &str = "a\nb\nc\n";
 
@@ -54,6 +56,39 @@ fn after_all_nodes_crashed_the_most_complete_log_leads() {
     lab.start_all();
     until("both replicas are in sync", || lab.whole("t").is_some());
     assert_eq!(lab.records(), RECORDS);
+}
+
+/// Invariant C7. Without it, the offsets would wait for the third node, although their topic has a leader.
+#[test]
+fn beside_a_durable_topic_two_of_three_crashed_nodes_serve_the_committed_offsets() {
+    let mut lab = Lab::three();
+    lab.listen("PLAINTEXT", &["offsets.topic.num.partitions=3"]);
+    lab.run("topic create t -p 1 -r 3", "");
+    lab.run("produce t", RECORDS);
+    lab.run(
+        "group reset-offsets g --topic t --to-offset 2 --execute",
+        "",
+    );
+    lab.run("topic alter t --set flush.on.ack=true", "");
+    for id in IDS {
+        assert_says(
+            lab.node(id),
+            &["its earlier records are synced", "__consumer_offsets"],
+        );
+    }
+    lab.run("cluster health --wait --brokers 3", "");
+    for id in IDS {
+        signal(lab.node(id).id(), Signal::STOP);
+    }
+    // The third node stays silent like a machine without power, so it is the last to leave the ISRs.
+    for id in [1, 2] {
+        lab.kill(id);
+    }
+    lab.start_all();
+    lab.kill(3);
+    until("the group resumes at its offset", || {
+        lab.try_run("consume t --group g --exit", "").stdout() == "c\n"
+    });
 }
 
 #[test]
