@@ -6,9 +6,12 @@ use std::thread;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
+use rustix::process::Signal;
 
+use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, consume, produce};
-use crate::lab::{Lab, until};
+use crate::lab::run::{run_against, signal};
+use crate::lab::{Lab, assert_says, until};
 use crate::repair::{create, until_in_sync};
 
 /// Writes to one broker as fast as it answers, and returns the values that it has acknowledged.
@@ -24,7 +27,8 @@ fn write(lab: &Lab, id: i32, is_over: &AtomicBool) -> Vec<String> {
     acknowledged
 }
 
-/// The old leader went on acknowledging until it heard of its successor, and then cut those records off.
+/// The old leader went on acknowledging until it heard of its successor, and then cut those records off. Later it stored records that
+/// it refused, so their retries repeated them.
 #[test]
 fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     let lab = Lab::start_three();
@@ -46,7 +50,10 @@ fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     until("the last write is committed", || {
         produce(&mut client, "t", -1, &batch(&["last"])).0 == ErrorCode::None
     });
-    let stored = BTreeSet::from_iter(consume(&mut client, "t"));
+    let mut stored = BTreeSet::new();
+    let mut repeated = consume(&mut client, "t");
+    repeated.retain(|it| !stored.insert(it.clone()));
+    assert_eq!(repeated, [] as [String; 0]);
     let lost = acknowledged.iter().filter(|it| !stored.contains(*it));
     assert_eq!(lost.collect::<Vec<_>>(), [] as [&String; 0]);
     assert!(acknowledged.iter().any(|it| it.starts_with('3')));
@@ -73,4 +80,71 @@ fn change_leaders(lab: &Lab) {
     });
     lab.assign(&[3, 1]);
     until_in_sync(lab, &[1, 3]);
+}
+
+/// Node 1 leads the quorum and the partition, and node 2 stays in the ISR however long it is frozen.
+fn with_frozen_follower() -> Lab {
+    let mut lab = Lab::three();
+    lab.listen(
+        "PLAINTEXT",
+        &[
+            "broker.session.timeout.ms=600000",
+            "replica.lag.time.max.ms=600000",
+        ],
+    );
+    lab.run("cluster health --wait --brokers 3", "");
+    lab.run("quorum transfer 1", "");
+    create(&lab, &[1, 2], &[]);
+    signal(lab.node(2).id(), Signal::STOP);
+    lab
+}
+
+fn assert_is_acknowledged_alone(lab: &Lab, value: &str) {
+    let code = produce(&mut lab.connect(1), "t", 1, &batch(&[value])).0;
+    assert_eq!(code, ErrorCode::None, "{value}");
+}
+
+/// No fetch wakes the leader, so only its timer can release the held write before that write's timeout.
+#[test]
+fn a_handover_to_a_frozen_follower_holds_writes_only_for_a_while_and_loses_none() {
+    let lab = with_frozen_follower();
+    assert_is_acknowledged_alone(&lab, "before");
+    run_against(&lab.address(1).to_string(), "broker drain 1", "").succeeded();
+    assert_says(
+        lab.node(1),
+        &["leaders are asked to hand their partitions over"],
+    );
+    assert_is_acknowledged_alone(&lab, "held");
+    signal(lab.node(2).id(), Signal::CONT);
+    until("the follower leads", || until_in_sync(&lab, &[1, 2]) == 2);
+    until("both records are committed", || {
+        consume(&mut lab.connect(2), "t") == ["before", "held"]
+    });
+}
+
+/// Health said "healthy" whenever it knew no cause.
+#[test]
+fn writes_that_wait_for_a_frozen_follower_are_a_problem() {
+    let lab = with_frozen_follower();
+    assert_is_acknowledged_alone(&lab, "uncommitted");
+    lab.until_problem("writes-stalled", "partition:t-0");
+    signal(lab.node(2).id(), Signal::CONT);
+    lab.until_cured("writes-stalled");
+}
+
+#[test]
+fn the_last_node_to_stop_warns_when_it_truncates_what_it_acknowledged_alone() {
+    let mut lab = Lab::start_three();
+    create(&lab, &[1, 2, 3], &[]);
+    lab.run("produce t", "replicated\n");
+    lab.stop(3);
+    lab.stop(2);
+    assert_is_acknowledged_alone(&lab, "alone");
+    lab.stop(1);
+    lab.spawn(2);
+    lab.spawn(3);
+    lab.until_ready();
+    until_in_sync(&lab, &[2, 3]);
+    lab.start_all();
+    assert_says(lab.node(1), &["WARN", "clean stop", "removed=1"]);
 }

@@ -66,6 +66,11 @@ fn doubt_about_the_end_of_a_log_outlasts_restarts_until_the_replica_is_in_sync()
     until("the replica is in doubt", || is_in_doubt(&lab));
     lab.stop_and_restart(2);
     until("it still is", || is_in_doubt(&lab));
+    lab.until_health(|health| {
+        let text = health.to_string();
+        text.contains("replica of t-0 is in doubt")
+            && text.contains("elect --unclean`, which loses")
+    });
     until("it is listed for repair", || {
         lab.try_run("log repair", "").stdout().contains("in-doubt")
     });

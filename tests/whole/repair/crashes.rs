@@ -74,6 +74,10 @@ fn the_loss_of_the_write_ahead_log_is_reported_with_its_first_offset() {
         health.contains(&format!("t-0 from offset {last_offset}")),
         "{health}"
     );
+    assert!(
+        health.contains("usual cause is an unfinished write"),
+        "{health}"
+    );
     assert_says(
         lab.node(1),
         &["may lack records", &format!("offset={last_offset}")],
