@@ -40,10 +40,6 @@ impl PendingRequests {
         self.0.insert((end, ticket), deadline);
     }
 
-    fn has_request_up_to(&self, end: Offset) -> bool {
-        self.0.keys().next().is_some_and(|(first, _)| *first <= end)
-    }
-
     fn complete_requests(
         &mut self,
         reached: Offset,
@@ -111,7 +107,7 @@ impl Leader {
                 )
             })
             .collect();
-        let mut leader = Self {
+        Self {
             me,
             epoch: leadership.leader_epoch,
             partition_epoch: leadership.partition_epoch,
@@ -120,14 +116,14 @@ impl Leader {
             epoch_start: bounds.end,
             high_watermark: HighWatermark::clamped_to_log(high_watermark, &bounds),
             bounds,
-            handover: None,
+            handover: leadership
+                .is_handing_over
+                .then(|| Handover::of_new_leader(now)),
             acks_one_end: Offset::ZERO,
             awaiting_high_watermark: PendingRequests::default(),
             awaiting_flush: PendingRequests::default(),
             awaiting_log_start: PendingRequests::default(),
-        };
-        leader.set_handover(now, leadership.is_handing_over);
-        leader
+        }
     }
 
     /// Returns the leader's state for a later leader epoch, when this broker remains the leader. The caller must refuse the requests
@@ -139,7 +135,9 @@ impl Leader {
         bounds: LogBounds,
     ) -> Self {
         let high_watermark = self.high_watermark();
+        self.set_handover(now, leadership.is_handing_over);
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
+        next.handover = self.handover;
         next.acks_one_end = self.acks_one_end.min(bounds.end);
         // Keep the followers' progress only if the new epoch directly follows the old epoch. During an epoch that this broker has
         // missed, a follower may have truncated its log.
@@ -515,7 +513,7 @@ impl Leader {
             self.high_watermark.advance(own_end, ends);
         }
         self.complete_requests(settings, effects);
-        self.grant_handover_if_safe(now, effects);
+        self.grant_handover_if_safe(now, settings, effects);
     }
 
     pub(crate) fn time_out_requests(&mut self, now: MonoMillis, effects: &mut Effects) {

@@ -3,8 +3,8 @@
 //! When the controller requests a handover, the leader *drains*: it holds the new writes that a retry would repeat, and answers those that
 //! it has appended. It then proposes an ISR without itself, and the controller elects the successor.
 //!
-//! If the leader has not changed after [`DRAIN_MAX`], it appends writes again, but treats `acks=1` like `acks=all`. It then
-//! consents as soon as the followers have the writes that it has acknowledged alone.
+//! If the leader has not changed after [`DRAIN_MAX`], it appends writes again, but treats `acks=1` like `acks=all`. In any case
+//! it consents only when the followers have the writes that it has acknowledged alone.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
 use super::Leader;
-use crate::core::effect::Effects;
+use crate::core::effect::{Effects, Settings};
 use crate::core::progress::FollowerProgress;
 
 /// While a leader prepares to hand its leadership over, it makes `acks=1` writes wait for replication, but only if every ISR follower has
@@ -23,18 +23,25 @@ const RECENT_FETCH_WINDOW: Duration = Duration::from_secs(2);
 
 /// How long a leader may hold writes for a handover.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
+/// How long the leader delays its consent for the appended writes. The rest of [`DRAIN_MAX`] is for the election, because writes that are
+/// released just before it would be appended and then refused.
+const COMMIT_WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// The controller's request for a handover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Handover {
     asked_at: MonoMillis,
-    /// The log end at that time.
+    /// The end of the writes that the leader should answer first.
     end: Offset,
 }
 
 impl Handover {
-    fn is_draining(self, now: MonoMillis) -> bool {
-        now.since(self.asked_at) < DRAIN_MAX
+    /// A new leader consents at once. It owes no answers, and it may have consented already while its log was not ready.
+    pub(super) fn of_new_leader(now: MonoMillis) -> Self {
+        Self {
+            asked_at: now,
+            end: Offset::ZERO,
+        }
     }
 }
 
@@ -50,7 +57,8 @@ impl Leader {
 
     /// Whether writes that a retry would repeat must wait without being appended.
     pub(crate) fn is_draining(&self, now: MonoMillis) -> bool {
-        self.handover.is_some_and(|it| it.is_draining(now))
+        self.handover
+            .is_some_and(|it| now.since(it.asked_at) < DRAIN_MAX)
     }
 
     fn isr_followers(&self) -> impl Iterator<Item = BrokerId> {
@@ -72,14 +80,25 @@ impl Leader {
             || self.all_isr_followers_satisfy(|it| it.has_fetched_within(now, RECENT_FETCH_WINDOW))
     }
 
-    pub(super) fn grant_handover_if_safe(&mut self, now: MonoMillis, effects: &mut Effects) {
+    pub(super) fn grant_handover_if_safe(
+        &mut self,
+        now: MonoMillis,
+        settings: Settings,
+        effects: &mut Effects,
+    ) {
         let Some(handover) = self.handover else {
             return;
         };
-        // Idempotent writes count too. A follower that has just frozen then leaves the ISR first, instead of becoming the successor.
-        let owes_answers = self.awaiting_high_watermark.has_request_up_to(handover.end)
-            || self.awaiting_flush.has_request_up_to(handover.end);
-        if self.isr.has_pending_proposal() || (owes_answers && handover.is_draining(now)) {
+        // All records count, not only those that a retry would repeat. A follower that has just frozen then leaves the ISR first, instead
+        // of becoming the successor.
+        let answered_end = if self.isr.meets_min_isr(settings.min_insync_replicas) {
+            self.high_watermark()
+        } else {
+            self.acknowledgeable(settings).end
+        };
+        let awaits_answers =
+            answered_end < handover.end && now.since(handover.asked_at) < COMMIT_WAIT_MAX;
+        if self.isr.has_pending_proposal() || awaits_answers {
             return;
         }
         // The next leader must have all acknowledged `acks=1` writes. So wait until they are committed, or until every follower in the

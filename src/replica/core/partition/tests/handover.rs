@@ -43,18 +43,20 @@ fn a_handover_waits_until_the_isr_has_all_acks_1_writes() {
 }
 
 #[test]
-fn after_two_seconds_a_handover_does_not_wait_for_unanswered_writes() {
+fn a_handover_stops_waiting_for_answers_before_it_stops_holding_writes() {
     let mut world = SimulatedReplica::new(settings(1, false));
     world.lead(leader_metadata(1, 1, &[2]));
     world.produce(Acks::All, 10_000);
     world.now = 5_000;
     world.lead(handover_request(2, &[2]));
-    world.now = 6_999;
+    world.now = 6_499;
     world.lead(handover_request(3, &[2]));
     assert!(world.proposals.is_empty());
-    world.now = 7_000;
+    world.now = 6_500;
     world.lead(handover_request(3, &[2]));
     assert_eq!(proposed_isrs(&world), [[2]]);
+    assert!(world.partition.is_draining(MonoMillis::from_millis(6_999)));
+    assert!(!world.partition.is_draining(MonoMillis::from_millis(7_000)));
     let held = world.produce(Acks::Leader, 10_000);
     assert_eq!(world.answers[&held], None);
     world.fetch(2, offset(20), true);
