@@ -213,6 +213,9 @@ pub enum RequestError {
         "this partition does not know the producer, and the batch does not start at sequence 0: retry the oldest batch"
     )]
     UnconfirmedFirstSequence,
+    /// Like [`Refusal::NotLeader`], but the request has certainly appended nothing.
+    #[error("{}", Refusal::NotLeader)]
+    NotLeaderBeforeAppend,
 }
 
 /// The reason why a group of batches could not be written.

@@ -24,7 +24,7 @@ fn parsed(response: &str) -> (u16, Value) {
     (status, serde_json::from_str(&body).unwrap())
 }
 
-fn post(lab: &Lab, path: &str, headers: &str, body: &str) -> (u16, Value) {
+pub(crate) fn post(lab: &Lab, path: &str, headers: &str, body: &str) -> (u16, Value) {
     parsed(&send(http_socket(lab.node(1)), path, headers, body))
 }
 

@@ -54,6 +54,7 @@ impl Answer {
                 RequestError::Prepare(_)
                 | RequestError::TooManyProducers(_)
                 | RequestError::UnconfirmedFirstSequence
+                | RequestError::NotLeaderBeforeAppend
                 | RequestError::Refused(Refusal::NotEnoughReplicas),
             ) => Self::NotWritten,
             Err(RequestError::Refused(Refusal::Mirrored)) => Self::ReadOnly,

@@ -497,7 +497,9 @@ fn record_outcomes_and_reply(cx: &Context, plan: &ResolvedRequest, wait: &Pendin
         if let Ok(replica) = &part.target {
             let has_moved = matches!(
                 outcome,
-                Some(Err(RequestError::Refused(Refusal::NotLeader)))
+                Some(Err(
+                    RequestError::Refused(Refusal::NotLeader) | RequestError::NotLeaderBeforeAppend
+                ))
             );
             let has_failed = is_error(part, outcome) && !has_moved;
             let traffic = replica.traffic();
@@ -538,6 +540,9 @@ fn record_outcomes_and_reply(cx: &Context, plan: &ResolvedRequest, wait: &Pendin
                     let (key, remote) = (replica.key(), image.remote());
                     let start = remote.visible_start(key.topic, key.partition, done.log_start);
                     success_response(part.partition, &done, start.get())
+                }
+                Err(error @ RequestError::NotLeaderBeforeAppend) => {
+                    partition_error_response(part.partition, error.code())
                 }
                 Err(error) => batch_error_response(part.partition, &error),
             },

@@ -610,6 +610,7 @@ fn is_transient_error(error: &RequestError) -> bool {
         RequestError::Refused(_)
         | RequestError::UsedSequence
         | RequestError::UnconfirmedFirstSequence
+        | RequestError::NotLeaderBeforeAppend
         | RequestError::TooManyProducers(_) => false,
     }
 }

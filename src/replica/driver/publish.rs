@@ -3,7 +3,7 @@
 
 use super::super::core::effect::{Refusal, RequestOutcome};
 use super::super::core::partition::RoleState;
-use super::super::request::Done;
+use super::super::request::{Done, RequestError};
 use super::super::view::{Change, Followed, Led, View};
 use super::{AssignedRole, Driver, Log};
 
@@ -177,6 +177,9 @@ impl Driver {
                 }
                 (Ok(RequestOutcome::Deleted { log_start }), _) => {
                     Ok(Done::for_delete_records(log_start))
+                }
+                (Ok(RequestOutcome::Refused(Refusal::NotLeader)), None) => {
+                    Err(RequestError::NotLeaderBeforeAppend)
                 }
                 (Ok(RequestOutcome::Refused(refusal)), _) => Err(refusal.into()),
                 (Err(error), _) => Err(error),

@@ -8,6 +8,7 @@ use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
 use rustix::process::Signal;
 
+use crate::http_produce::post;
 use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, consume, produce};
 use crate::lab::run::{run_against, signal};
@@ -57,6 +58,21 @@ fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     let lost = acknowledged.iter().filter(|it| !stored.contains(*it));
     assert_eq!(lost.collect::<Vec<_>>(), [] as [&String; 0]);
     assert!(acknowledged.iter().any(|it| it.starts_with('3')));
+}
+
+/// The refusal of a held write did not say that nothing was appended, so the sender got "outcome unknown".
+#[test]
+fn records_from_http_are_written_once_through_planned_changes() {
+    let lab = Lab::start_three();
+    create(&lab, &[1, 2, 3], &[]);
+    thread::scope(|scope| {
+        let changes = scope.spawn(|| change_leaders(&lab));
+        for offset in (0..u64::MAX).take_while(|_| !changes.is_finished()) {
+            let (status, answer) = post(&lab, "/topics/t", "", "record");
+            assert_eq!(status, 200, "{answer}");
+            assert_eq!(answer["offset"], offset);
+        }
+    });
 }
 
 fn change_leaders(lab: &Lab) {

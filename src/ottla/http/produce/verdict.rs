@@ -58,7 +58,7 @@ impl Attempt {
             } => (code, message, throttle),
         };
         // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has appended.
-        let has_reached_replica = message.is_some();
+        let may_be_appended = message.is_some();
         let reason = match message {
             Some(message) => format!("{message} ({})", code.name()),
             None => Said(code).to_string(),
@@ -68,7 +68,7 @@ impl Attempt {
         };
         match code {
             E::NotLeaderOrFollower | E::UnknownTopicOrPartition | E::UnknownTopicId
-                if !has_reached_replica =>
+                if !may_be_appended =>
             {
                 not_written(&reason, elapsed)
             }
