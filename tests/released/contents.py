@@ -1,6 +1,7 @@
 """What a release stores for the test. Each function writes one kind of data, and returns the steps that read it again."""
 
 import json
+import os
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -9,15 +10,18 @@ from typing import Any
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from lab import write_ahead
 from lab.listeners import AUTHORIZER
 from lab.node import Node
 from lab.proof import PATIENCE, check, wait_for
 from lab.released_data import AFTER_KILL, EVERY_NODE, NOT_IN_BACKUP, WITH_LOGIN, Step
 
-#: The highest feature levels of the releases that added users and transactions, the object store and queues, and schemas.
+#: The highest feature levels of the releases that added users and transactions, the object store and queues, schemas, and the
+#: write-ahead log.
 SECURITY = 6
 STORE = 12
 SCHEMAS = 18
+WRITE_AHEAD = 24
 
 HOUR = 3_600_000
 CENTURY = 100 * 365 * 24 * HOUR
@@ -195,6 +199,11 @@ def broker_setting(node: Node) -> list[Question]:
     return [ask("broker config get max.connections --json", "settings key value")]
 
 
+def http_setting(node: Node) -> list[Question]:
+    ottla(node, "broker config set http.produce=on")
+    return [ask("broker config get http.produce --json", "settings key value")]
+
+
 def queue(node: Node) -> list[Question]:
     """A share group that has accepted half of its records."""
     create(node, "jobs")
@@ -268,12 +277,38 @@ def topics_for_the_kill(node: Node) -> list[Question]:
     return []
 
 
+def topics_for_the_power_failure(node: Node) -> list[Question]:
+    create(node, "durable", "flush.on.ack=true")
+    create(node, "rolled", f"segment.ms={HOUR // 2}")
+    return []
+
+
 #: In the order of writing, each with the feature level that a release needs for it.
 BEFORE_THE_STOP: list[tuple[int, Callable[[Node], list[Question]]]] = [
     (1, identity), (1, codecs), (1, segments), (1, compaction), (1, topics), (1, committed_offsets), (1, topics_for_the_kill),
     (SECURITY, access), (SECURITY, transactions), (STORE, broker_setting), (STORE, queue), (STORE, tiered_topic),
+    (WRITE_AHEAD, http_setting), (WRITE_AHEAD, topics_for_the_power_failure),
     (SCHEMAS, dead_letters), (SCHEMAS, schemas), (STORE, kept_topic), (STORE, backup), (SCHEMAS, pin),
 ]
+
+
+def many_segments(node: Node) -> list[Question]:
+    """An open log with more than 64 segments appends to its file of checksums instead of rewriting it."""
+    write_hourly(node, "rolled", [("key", value) for value in numbered("segment", 70)])
+    return [ask(f"consume rolled --offset @{FIRST_TIMESTAMP + 63 * HOUR} {SHORT}", section=AFTER_KILL)]
+
+
+def durable_writes(node: Node) -> list[Question]:
+    """The first few writes sync the segment, and the others sync the write-ahead log."""
+    write_hourly(node, "durable", [("key", value) for value in numbered("durable", 12)])
+    return [ask(f"consume durable --from-beginning {SHORT}", section=AFTER_KILL)]
+
+
+def cut_durable_segment(node: Node) -> None:
+    """Leaves the last records of a killed node only in its write-ahead log, as a power failure does."""
+    entries = write_ahead.entries(node.data)
+    check(len({entry.topic_id for entry in entries}) == 1, "the write-ahead log must hold the topic `durable` and no other")
+    os.truncate(node.data / f"durable-0/{0:020}.log", min(entry.position for entry in entries))
 
 
 def before_the_kill(node: Node, level: int) -> list[Question]:
@@ -290,5 +325,7 @@ def before_the_kill(node: Node, level: int) -> list[Question]:
         producer.flush()
         # The open transaction hides all later records until the coordinator aborts it, which it does when its id is used again.
         questions.append(Question(AFTER_KILL, Step("produce ledger --quiet --transactional-id open", ["aborts the open transaction"])))
+    if level >= WRITE_AHEAD:
+        questions += many_segments(node) + durable_writes(node)
     # The offsets are left out, because the transaction may also time out, and its marker then comes earlier.
     return [*questions, ask("consume unsynced --from-beginning --isolation read_committed --exit", section=AFTER_KILL)]

@@ -99,6 +99,8 @@ def write_archives(release: Release, binary: str, home: Path) -> list[Question]:
     with node:
         questions += contents.before_the_kill(node, release.level)
         node.kill()
+    if release.level >= contents.WRITE_AHEAD:
+        contents.cut_durable_segment(node)
     pack(home, release.directory / "killed.tar.gz")
     return questions
 
