@@ -5,7 +5,7 @@ import re
 import tomllib
 from pathlib import Path
 
-from lab import ROOT
+from lab import ROOT, WORK
 from lab.binaries import binary, environment
 from lab.install import PYTHON, install, need
 from lab.proof import check, has_shared, shared
@@ -19,7 +19,7 @@ ALONE = set[str](LISTED["alone"])
 HELD: dict[str, list[str]] = {name: [tests] if isinstance(tests, str) else tests for name, tests in LISTED["held"].items()}
 #: The programs that some cases call, each with its Debian package.
 PROGRAMS = {"kcat": "kcat", "openssl": "openssl", "faketime": "faketime", "keytool": "default-jdk-headless",
-            "mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse"}
+            "mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse", "mkfs.ext4": "e2fsprogs", "cc": "gcc"}
 
 
 def scripts() -> list[Path]:
@@ -40,7 +40,7 @@ def prepare() -> None:
     unknown = (OPEN | ALONE | HELD.keys()) - {path.name for path in scripts()}
     check(not unknown or os.environ.get("CASES"), f"{LISTS} names cases that do not exist: {', '.join(sorted(unknown))}")
     binary()
-    install("python")
+    install("python", "node", "java")
     for program, package in PROGRAMS.items():
         need(program, package)
 
@@ -50,6 +50,7 @@ def variables(ports: range) -> dict[str, str]:
     # With BOOTSTRAP, some cases would test that broker instead of this build.
     inherited = {name: value for name, value in environment().items() if name != "BOOTSTRAP"}
     return {**inherited, "OTTLA": binary(), "VENV": str(PYTHON.parents[1]), "PATH": f"{PYTHON.parent}:{os.environ['PATH']}",
+            "NODE_PATH": str(WORK / "node/node_modules"), "CLIENT_JARS": str(WORK / "java/libs"),
             "PYTHONDONTWRITEBYTECODE": "1", "PORT": str(ports.start), "CASE_PORTS": f"{ports.start}-{ports.stop}"}
 
 
