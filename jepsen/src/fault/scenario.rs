@@ -344,6 +344,15 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
     Scenario {
+        name: "follower-restart",
+        about: "a follower stops in order and starts again",
+        faults: &[Fault::Maintenance],
+        must_meet: &[met::ISR_SHRINK],
+        is_mixed: false,
+        draw: follower_restart,
+        ..DEFAULT
+    },
+    Scenario {
         name: "rolling-upgrade",
         about: "the nodes go back to an older release and forward again one after the other; some are killed while releases are mixed",
         faults: &[Fault::Upgrade, Fault::Maintenance, Fault::Kill],
@@ -827,6 +836,13 @@ fn rolling_restart(draft: &mut Draft<'_>) {
         draft.step(step).step(Step::Start(node));
         draft.step(Step::AwaitWhole);
     }
+}
+
+fn follower_restart(draft: &mut Draft<'_>) {
+    let key = draft.key();
+    draft.step(Step::Order([Role::Follower(key), Role::Any]));
+    draft.step(Step::Stop(A)).wait(500, 1500);
+    draft.step(Step::Start(A)).step(Step::AwaitWhole);
 }
 
 fn rolling_upgrade(draft: &mut Draft<'_>) {
