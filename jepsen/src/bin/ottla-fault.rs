@@ -146,6 +146,9 @@ struct RunArguments {
     /// Use TLS on every port, SCRAM for clients, a shared secret for nodes, and ACLs
     #[arg(long)]
     secure: bool,
+    /// Keep the nodes' default timeouts. Faults then last longer, because they follow the brokers' session
+    #[arg(long)]
+    default_timeouts: bool,
     /// The program to run [default: `ottla` beside this one]
     #[arg(long, env = "OTTLA_BIN")]
     ottla: Option<PathBuf>,
@@ -270,6 +273,7 @@ impl RunArguments {
             network: self.network,
             config: self.config,
             is_secure: self.secure,
+            has_default_timeouts: self.default_timeouts,
         })
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use ottla::clock;
+use ottla::config::broker_keys::BROKER_SESSION_TIMEOUT_MS;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
@@ -55,12 +56,12 @@ const HABITS: [(Habit, usize); 3] = [
 ];
 /// Between two tries to write to a key.
 const TRY_EVERY: Duration = Duration::from_millis(50);
-/// A silent broker is replaced after this, unless the run's settings say otherwise. Most faults have to last for about as
-/// long, so the shorter it is, the more of them a run has.
-const SESSION: Duration = Duration::from_millis(1500);
-const CONFIG: [&str; 6] = [
+const CONFIG: [&str; 2] = [
     "metadata.log.max.snapshot.interval.ms=2000",
     "log.cleaner.backoff.ms=300",
+];
+/// Most faults have to last for about one session of a broker, so the shorter it is, the more of them a run has.
+const SHORT_TIMEOUTS: [&str; 4] = [
     // A busy machine holds a disk up for longer than the default.
     "log.dir.stall.ms=4000",
     "broker.session.timeout.ms=1500",
@@ -105,6 +106,8 @@ pub struct Options {
     pub config: Vec<String>,
     /// Whether clients and nodes use TLS, SCRAM and ACLs.
     pub is_secure: bool,
+    /// Whether the nodes keep their default timeouts instead of shortened ones.
+    pub has_default_timeouts: bool,
 }
 
 /// Runs and judges. Everything that was started is gone when this returns; the directory stays.
@@ -457,11 +460,29 @@ impl Beside {
     }
 }
 
+/// The settings of all nodes. A later one overrides an earlier one.
+fn node_config(options: &Options) -> Vec<String> {
+    let mut config = CONFIG.to_vec();
+    if !options.has_default_timeouts {
+        config.extend(SHORT_TIMEOUTS);
+    }
+    config.extend(options.workload.config());
+    let config = config.into_iter().map(str::to_owned);
+    config.chain(options.config.iter().cloned()).collect()
+}
+
+/// The time after which the nodes of this run replace a silent broker.
+fn session(options: &Options) -> Result<Duration> {
+    let config = node_config(options);
+    let mut latest_first = config.iter().rev();
+    let set = latest_first.find_map(|pair| pair.strip_prefix("broker.session.timeout.ms="));
+    let millis = set.or(BROKER_SESSION_TIMEOUT_MS.default);
+    let millis = millis.and_then(|text| text.parse().ok());
+    let millis = millis.context("broker.session.timeout.ms must be a number of milliseconds")?;
+    Ok(Duration::from_millis(millis))
+}
+
 fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
-    let config = CONFIG
-        .iter()
-        .chain(options.workload.config())
-        .map(ToString::to_string);
     ClusterOptions {
         program: options.program.clone(),
         older: options.older.clone(),
@@ -474,7 +495,7 @@ fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
         controllers: Vec::new(),
         own_config: BTreeMap::new(),
         faketime: setup.faketime.clone(),
-        config: config.chain(options.config.iter().cloned()).collect(),
+        config: node_config(options),
         is_secure: options.is_secure,
         dir: options.out.clone(),
     }
@@ -492,7 +513,7 @@ async fn work(
         total: Duration::from_secs(options.seconds),
         nodes: options.nodes,
         keys: u64::from(options.partitions),
-        session: SESSION,
+        session: session(options)?,
     };
     let nemesis = Nemesis {
         shared: Rc::clone(shared),
