@@ -10,6 +10,7 @@ mod admin;
 mod audit;
 pub(crate) mod client;
 mod cluster;
+mod companion;
 mod damage;
 pub mod guard;
 mod idle;

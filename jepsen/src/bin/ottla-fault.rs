@@ -149,6 +149,9 @@ struct RunArguments {
     /// Keep the nodes' default timeouts. Faults then last longer, because they follow the brokers' session
     #[arg(long)]
     default_timeouts: bool,
+    /// Run this program with further clients during the faults, and add its verdict to the report (see jepsen/README.md)
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "secure")]
+    beside: Option<PathBuf>,
     /// The program to run [default: `ottla` beside this one]
     #[arg(long, env = "OTTLA_BIN")]
     ottla: Option<PathBuf>,
@@ -274,6 +277,7 @@ impl RunArguments {
             config: self.config,
             is_secure: self.secure,
             has_default_timeouts: self.default_timeouts,
+            beside: self.beside,
         })
     }
 }

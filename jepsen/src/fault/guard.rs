@@ -11,7 +11,7 @@ use std::io::{self, BufRead, BufReader, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 /// The subcommand under which `ottla-fault` is a guard.
 pub const SUBCOMMAND: &str = "guard";
@@ -21,6 +21,8 @@ pub const SUBCOMMAND: &str = "guard";
 pub(super) enum Made {
     /// A child of the harness; must be told gone before its id is free.
     Process(u32),
+    /// A child of the harness that leads a process group, with all members of that group.
+    Group(u32),
     /// A network interface.
     Link(String),
     /// A network namespace.
@@ -64,6 +66,7 @@ impl Guard {
         let pipe = self.pipe.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         let line = match made {
             Made::Process(id) => format!("{sign} process {id}\n"),
+            Made::Group(id) => format!("{sign} group {id}\n"),
             Made::Link(name) => format!("{sign} link {name}\n"),
             Made::Namespace(name) => format!("{sign} namespace {name}\n"),
         };
@@ -106,6 +109,7 @@ fn parse(line: &str) -> Option<(char, Made)> {
     let (kind, name) = (words.next()?, words.next()?);
     let made = match kind {
         "process" => Made::Process(name.parse().ok()?),
+        "group" => Made::Group(name.parse().ok()?),
         "link" => Made::Link(name.to_owned()),
         "namespace" => Made::Namespace(name.to_owned()),
         _ => return None,
@@ -120,6 +124,12 @@ fn remove(made: &Made) -> io::Result<()> {
             // It may have ended by itself.
             let _ = pid.map(|pid| kill_process(pid, Signal::KILL));
             remove_leftovers(*id);
+            Ok(())
+        }
+        Made::Group(id) => {
+            let leader = i32::try_from(*id).ok().and_then(Pid::from_raw);
+            // All its members may have exited.
+            let _ = leader.map(|leader| kill_process_group(leader, Signal::KILL));
             Ok(())
         }
         Made::Link(name) => ip(&["link", "del", name]),

@@ -18,6 +18,7 @@ use ottla::clock;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::Cluster;
+use super::companion::Companion;
 use super::plan::{Role, Step, Who};
 use super::run::{RECOVER_WITHIN, not_whole};
 use super::scenario::met;
@@ -45,6 +46,7 @@ const AIM_MICROS_MAX: u64 = 1500;
 pub(super) struct Nemesis {
     pub(super) shared: Rc<Shared>,
     pub(super) cluster: Rc<RefCell<Cluster>>,
+    pub(super) companion: Option<Rc<Companion>>,
     pub(super) rng: Rng,
     /// Partitions have so many replicas.
     pub(super) replication: usize,
@@ -239,7 +241,14 @@ impl Nemesis {
     }
 
     fn record(&self, name: &'static str, what: Datum) {
+        self.tell_companion(&format!("{name} {what}"));
         self.shared.recorder.borrow_mut().nemesis(name, what);
+    }
+
+    fn tell_companion(&self, line: &str) {
+        if let Some(companion) = &self.companion {
+            companion.tell(line);
+        }
     }
 
     /// Does something to nodes, one after the other.
@@ -415,16 +424,18 @@ impl Nemesis {
         }
         let shared = Rc::clone(&self.shared);
         tokio::select! {
-            whole = shared.become_whole(self.replication, RECOVER_WITHIN) => {
-                self.is_whole = whole.is_some();
-                if !self.is_whole {
-                    shared.problem(not_whole());
+                    whole = shared.become_whole(self.replication, RECOVER_WITHIN) => {
+                        self.is_whole = whole.is_some();
+                        if self.is_whole {
+        self.tell_companion("whole");
+        } else {
+                            shared.problem(not_whole());
+                        }
+                        Ok(())
+                    }
+                    // The run is over.
+                    waited = self.wait(Duration::MAX) => waited,
                 }
-                Ok(())
-            }
-            // The run is over.
-            waited = self.wait(Duration::MAX) => waited,
-        }
     }
 }
 

@@ -51,6 +51,8 @@ pub struct Report {
     pub problems: Vec<String>,
     /// What should have happened and did not: such a run proves too little.
     pub not_covered: Vec<&'static str>,
+    /// What the program of `--beside` has printed, apart from its problems.
+    pub beside: Vec<String>,
     /// What the checker says.
     pub verdict: Verdict,
 }
@@ -124,6 +126,9 @@ impl fmt::Display for Report {
         match self.recovered_ms {
             Some(millis) => writeln!(f, "all replicas in sync {millis} ms after the last fault")?,
             None => writeln!(f, "never all replicas in sync after the last fault")?,
+        }
+        for note in &self.beside {
+            writeln!(f, "beside: {note}")?;
         }
         for problem in &self.problems {
             writeln!(f, "PROBLEM: {problem}")?;

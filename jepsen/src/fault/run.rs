@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use super::audit::Audit;
 use super::cluster::{Cluster, ClusterOptions, make_dir};
+use super::companion::{Companion, Findings};
 use super::idle::Idle;
 use super::keyed::Keyed;
 use super::nemesis::{Nemesis, look_after, stop};
@@ -108,6 +109,8 @@ pub struct Options {
     pub is_secure: bool,
     /// Whether the nodes keep their default timeouts instead of shortened ones.
     pub has_default_timeouts: bool,
+    /// A program with further clients, whose verdict joins the report.
+    pub beside: Option<PathBuf>,
 }
 
 /// Runs and judges. Everything that was started is gone when this returns; the directory stays.
@@ -209,6 +212,10 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     for &address in shared.addresses.values() {
         followers.spawn_local(Rc::clone(&shared).follow(address));
     }
+    let companion = match &options.beside {
+        Some(program) => Some(Rc::new(Companion::start(program, options, &shared).await?)),
+        None => None,
+    };
     if shared
         .become_whole(replication, START_WITHIN)
         .await
@@ -225,7 +232,15 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         .until
         .set(began + Duration::from_secs(options.seconds));
     let work = async {
-        let (faults, clients) = work(options, setup, &shared, &cluster, &mut rng).await?;
+        let (faults, clients) = work(
+            options,
+            setup,
+            &shared,
+            &cluster,
+            companion.clone(),
+            &mut rng,
+        )
+        .await?;
         let worked = clock::uptime().saturating_sub(began);
         let recovered = shared.become_whole(replication, patience(&shared)).await;
         anyhow::Ok((faults, clients, worked, recovered))
@@ -251,6 +266,10 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     };
     let finishing = beside.finish(now + within.min(patience(&shared)));
     tokio::join!(reading, finishing).0?;
+    let findings = match companion {
+        Some(companion) => companion.finish().await?,
+        None => Findings::default(),
+    };
     look_after(&shared, &cluster)?;
     let mut met = cluster.borrow().met();
     let is_whole = match recovered {
@@ -285,7 +304,11 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let must_meet = setup.must_meet.iter().copied();
     let mut not_covered: Vec<_> = must_meet.filter(|event| !is_met(event)).collect();
     not_covered.extend((!is_audited).then_some("a metadata log without a gap"));
-    let problems = shared.problems.borrow().clone();
+    if findings.is_inconclusive() {
+        not_covered.push("the events that the program of --beside names");
+    }
+    let mut problems = shared.problems.borrow().clone();
+    problems.extend(findings.problems);
     let report = Report {
         result: Outcome::of(&verdict, &problems, &not_covered),
         workload: options.workload.to_string(),
@@ -307,6 +330,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         recovered_ms: recovered.map(millis),
         problems,
         not_covered,
+        beside: findings.notes,
         verdict,
     };
     let recorder = shared.recorder.borrow();
@@ -507,6 +531,7 @@ async fn work(
     setup: &Setup,
     shared: &Rc<Shared>,
     cluster: &Rc<RefCell<Cluster>>,
+    companion: Option<Rc<Companion>>,
     rng: &mut Rng,
 ) -> Result<(BTreeMap<&'static str, u64>, Vec<Client>)> {
     let terms = Terms {
@@ -518,6 +543,7 @@ async fn work(
     let nemesis = Nemesis {
         shared: Rc::clone(shared),
         cluster: Rc::clone(cluster),
+        companion,
         rng: rng.fork(),
         replication: options.nodes.min(3),
         order: cluster.borrow().ids(),
