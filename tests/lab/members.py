@@ -62,6 +62,7 @@ class Member:
         return History(self.name, self.events, self.ended, self.client.name in CLAIMANTS)
 
     def join(self, bootstrap, group, topic, protocol, assignor, **more):
+        """With `session=None` the member keeps its library's default timeouts, except in the Rust driver."""
         self.client.start(bootstrap, self.stderr)
         self.client.ask("join", **{"group": group, "topic": topic, "protocol": protocol, "assignor": assignor,
                                    "session": SESSION_MS, "log": str(self.log), **more})

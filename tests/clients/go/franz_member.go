@@ -33,10 +33,13 @@ func joinFranz(bootstrap []string, r request) (member, error) {
 		"uniform": kgo.StickyBalancer()}[r.Assignor]
 	options := []kgo.Opt{kgo.SeedBrokers(bootstrap...), kgo.ConsumerGroup(r.Group), kgo.ConsumeTopics(r.Topic),
 		kgo.Balancers(balancer), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50 * time.Millisecond),
-		kgo.MetadataMaxAge(time.Second), kgo.MetadataMinAge(50 * time.Millisecond),
-		kgo.SessionTimeout(time.Duration(r.Session) * time.Millisecond), kgo.HeartbeatInterval(500 * time.Millisecond),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.revoked), kgo.OnPartitionsLost(m.lost)}
+	if r.Session != nil {
+		options = append(options, kgo.FetchMaxWait(50*time.Millisecond),
+			kgo.MetadataMaxAge(time.Second), kgo.MetadataMinAge(50*time.Millisecond),
+			kgo.SessionTimeout(time.Duration(*r.Session)*time.Millisecond), kgo.HeartbeatInterval(500*time.Millisecond))
+	}
 	if r.Protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
 	}

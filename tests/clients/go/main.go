@@ -39,7 +39,7 @@ type request struct {
 	Instance   string            `json:"instance"`
 	Protocol   string            `json:"protocol"`
 	Assignor   string            `json:"assignor"`
-	Session    int               `json:"session"`
+	Session    *int              `json:"session"`
 	Limit      *int64            `json:"limit"`
 	Log        string            `json:"log"`
 	Offsets    map[int32]int64   `json:"offsets"`

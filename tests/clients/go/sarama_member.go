@@ -27,13 +27,17 @@ func joinSarama(bootstrap []string, config *sarama.Config, r request) (member, e
 		"roundrobin": sarama.NewBalanceStrategyRoundRobin(), "sticky": sarama.NewBalanceStrategySticky(),
 		"cooperative-sticky": sarama.NewBalanceStrategyCooperativeSticky()}[r.Assignor]
 	config.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{strategy}
-	config.Consumer.Group.Rebalance.Retry.Backoff = 100 * time.Millisecond
-	config.Consumer.Group.Session.Timeout = time.Duration(r.Session) * time.Millisecond
-	config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
+	if r.Session == nil {
+		config.Consumer.MaxWaitTime = sarama.NewConfig().Consumer.MaxWaitTime
+	} else {
+		config.Consumer.Group.Rebalance.Retry.Backoff = 100 * time.Millisecond
+		config.Consumer.Group.Session.Timeout = time.Duration(*r.Session) * time.Millisecond
+		config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
+		config.Metadata.RefreshFrequency = time.Second
+	}
 	config.Consumer.Group.InstanceId = r.Instance
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Enable = false
-	config.Metadata.RefreshFrequency = time.Second
 	group, err := sarama.NewConsumerGroup(bootstrap, r.Group, config)
 	if err != nil {
 		return nil, err

@@ -12,12 +12,13 @@ class Member {
     this.left = request.limit ?? Infinity;
     this.owned = [];
     this.member = null;
-    // kafkajs tells the generation only with heartbeats and commits, so no event here names it.
-    this.consumer = kafka.consumer({
-      groupId: request.group, sessionTimeout: request.session, heartbeatInterval: 500, metadataMaxAge: 1000,
+    const shortTimeouts = {
+      sessionTimeout: request.session, heartbeatInterval: 500, metadataMaxAge: 1000,
       // Only a consumer that has given up looks for another coordinator: so it is not to try for long.
       maxWaitTimeInMs: 50, rebalanceTimeout: 60_000, retry: { initialRetryTime: 100, retries: 5 },
-    });
+    };
+    // kafkajs tells the generation only with heartbeats and commits, so no event here names it.
+    this.consumer = kafka.consumer({ groupId: request.group, ...(request.session === null ? {} : shortTimeouts) });
     this.consumer.on('consumer.group_join', ({ payload }) => this.joined(payload));
     this.consumer.on('consumer.rebalancing', () => this.gone('revoked'));
     this.consumer.on('consumer.crash', ({ payload }) => this.say('error', { error: String(payload.error) }));

@@ -173,14 +173,17 @@ class Member(member.Member):
         self.topic = topic
         self.config = {
             "bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False,
-            "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50, "topic.metadata.refresh.interval.ms": 1000,
+            "auto.offset.reset": "earliest",
             **({"group.instance.id": instance} if instance else {}),
         }
         if protocol == "consumer":
             self.config |= {"group.protocol": "consumer", "group.remote.assignor": assignor}
         else:
-            self.config |= {"partition.assignment.strategy": assignor, "session.timeout.ms": session,
-                            "heartbeat.interval.ms": 500}
+            self.config |= {"partition.assignment.strategy": assignor}
+        if session is not None:
+            self.config |= {"fetch.wait.max.ms": 50, "topic.metadata.refresh.interval.ms": 1000}
+            if protocol == "classic":
+                self.config |= {"session.timeout.ms": session, "heartbeat.interval.ms": 500}
         super().__init__(log, limit)
 
     def open(self):

@@ -181,10 +181,12 @@ class Member(member.Member, ConsumerRebalanceListener):
         self.topic = topic
         self.config = {
             "bootstrap_servers": bootstrap, "group_id": group, "enable_auto_commit": False,
-            "auto_offset_reset": "earliest", "fetch_max_wait_ms": 50, "metadata_max_age_ms": 1000,
-            "session_timeout_ms": session, "heartbeat_interval_ms": 500, "group_instance_id": instance,
+            "auto_offset_reset": "earliest", "group_instance_id": instance,
             "partition_assignment_strategy": [self.ASSIGNORS[assignor]],
         }
+        if session is not None:
+            self.config |= {"fetch_max_wait_ms": 50, "metadata_max_age_ms": 1000, "session_timeout_ms": session,
+                            "heartbeat_interval_ms": 500}
         super().__init__(log, limit)
 
     def open(self):

@@ -54,8 +54,11 @@ final class Member implements ConsumerRebalanceListener {
         config.put("group.id", request.get("group").asText());
         config.put("enable.auto.commit", "false");
         config.put("auto.offset.reset", "earliest");
-        config.put("fetch.max.wait.ms", "50");
-        config.put("metadata.max.age.ms", "1000");
+        boolean hasShortTimeouts = request.hasNonNull("session");
+        if (hasShortTimeouts) {
+            config.put("fetch.max.wait.ms", "50");
+            config.put("metadata.max.age.ms", "1000");
+        }
         if (request.hasNonNull("instance")) {
             config.put("group.instance.id", request.get("instance").asText());
         }
@@ -66,8 +69,10 @@ final class Member implements ConsumerRebalanceListener {
         } else {
             config.put("partition.assignment.strategy",
                     "org.apache.kafka.clients.consumer." + ASSIGNORS.get(assignor));
-            config.put("session.timeout.ms", request.get("session").asText());
-            config.put("heartbeat.interval.ms", "500");
+            if (hasShortTimeouts) {
+                config.put("session.timeout.ms", request.get("session").asText());
+                config.put("heartbeat.interval.ms", "500");
+            }
         }
         return config;
     }
