@@ -77,6 +77,8 @@ func (f *franz) do(r request) (answer, error) {
 		return f.consume(ctx, r)
 	case "flow":
 		return nil, startFlow(r, franzWrite, franzRead)
+	case "producer":
+		return nil, startProducer(f.bootstrap, r, &franzProducer{})
 	case "join":
 		var err error
 		f.member, err = joinFranz(f.bootstrap, r)

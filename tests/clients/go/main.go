@@ -44,6 +44,7 @@ type request struct {
 	Log        string            `json:"log"`
 	Offsets    map[int32]int64   `json:"offsets"`
 	flowRequest
+	producerRequest
 }
 
 type answer map[string]any

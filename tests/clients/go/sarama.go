@@ -77,6 +77,8 @@ func (s *saramaDriver) do(r request) (answer, error) {
 		return s.consume(r)
 	case "flow":
 		return nil, startFlow(r, saramaWrite, saramaRead)
+	case "producer":
+		return nil, startProducer(s.bootstrap, r, &saramaProducer{version: s.version})
 	case "join":
 		var err error
 		s.member, err = joinSarama(s.bootstrap, saramaConfig(s.version), r)

@@ -11,6 +11,7 @@ const lz4 = require('lz4-napi');
 const zstd = require('@bokuweb/zstd-wasm');
 const { Flow } = require('./flow');
 const { Member } = require('./member');
+const { RemoteProducer } = require('./producer');
 
 const bytes = (data) => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
 const codec = (compress, decompress) => () => ({
@@ -155,6 +156,10 @@ const operations = {
 
   async flow(request) {
     new Flow(request).run();
+  },
+
+  async producer(request) {
+    new RemoteProducer(kafka, request).serve();
   },
 
   async join(request) {

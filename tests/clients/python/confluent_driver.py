@@ -11,7 +11,9 @@ from confluent_kafka.admin import (
 )
 
 import member
+import remote_producer
 from confluent_flow import ConfluentFlow
+from confluent_producer import ConfluentProducer
 from driver import TIMEOUT, described, line, load, serve
 
 
@@ -160,6 +162,9 @@ class Client:
 
     def flow(self, **request):
         ConfluentFlow(request)
+
+    def producer(self, port, **settings):
+        remote_producer.start(port, ConfluentProducer(self.bootstrap, **settings))
 
     def join(self, **how):
         self.member = Member(self.bootstrap, **how)

@@ -13,8 +13,10 @@ from kafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitionAs
 from kafka.errors import KafkaError, NoError
 
 import member
+import remote_producer
 from driver import TIMEOUT, described, line, load, serve
 from kafka_python_flow import KafkaPythonFlow
+from kafka_python_producer import KafkaPythonProducer
 
 
 class Client:
@@ -165,6 +167,9 @@ class Client:
 
     def flow(self, **request):
         KafkaPythonFlow(request)
+
+    def producer(self, port, **settings):
+        remote_producer.start(port, KafkaPythonProducer(self.bootstrap, **settings))
 
     def join(self, **how):
         self.member = Member(self.bootstrap, **how)

@@ -56,6 +56,7 @@ public final class Driver implements AutoCloseable {
                 case "join" -> member = new Member(bootstrap, request);
                 case "leave" -> member.leave();
                 case "flow" -> Flow.start(request);
+                case "producer" -> RemoteProducer.start(bootstrap, request);
                 case "log_in" -> {
                     close();
                     admin = new AdminOps(Security.properties(request));
