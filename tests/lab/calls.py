@@ -164,6 +164,13 @@ def create_topics(names: Sequence[str], partitions: int, replicas: int, config: 
     return Call(19, 4, array(string(name) + shape for name in names) + pack("i?", TIMEOUT_MS, False), read)
 
 
+def reassign(topics: Iterable[str], replicas: Sequence[Sequence[int]]) -> Call[None]:
+    """`replicas` has a list for each partition. Only an error of the whole request is raised."""
+    partitions = compact_array(pack("i", index) + compact_array(pack("i", node) for node in nodes) + NO_TAGS for index, nodes in enumerate(replicas))
+    body = pack("i", TIMEOUT_MS) + compact_array(compact_string(topic) + partitions + NO_TAGS for topic in topics) + NO_TAGS
+    return Call(45, 0, body, error_after_throttle, is_flexible=True)
+
+
 def delete_topic(name: str) -> Call[None]:
     return Call(20, 3, array([string(name)]) + pack("i", TIMEOUT_MS), error_at_end)
 

@@ -68,6 +68,10 @@ class Client:
             raise Refused(answer["error"])
         return answer
 
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
     def stop(self):
         if self.process:
             with contextlib.suppress(OSError):

@@ -49,8 +49,7 @@ class Driver:
         self.client.start(self.plain, self.directory / f"{self.name}.log")
 
     def kill(self) -> None:
-        self.client.process.kill()
-        self.client.process.wait()
+        self.client.kill()
 
     def ask(self, op: str, **request: object) -> Any:
         return self.client.ask(op, timeout=PATIENCE, **request)

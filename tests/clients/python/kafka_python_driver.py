@@ -10,7 +10,7 @@ from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssi
 from kafka.coordinator.assignors.range import RangePartitionAssignor
 from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 from kafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitionAssignor
-from kafka.errors import KafkaError, NoError
+from kafka.errors import KafkaConnectionError, KafkaError, NoError
 
 import member
 import remote_producer
@@ -221,7 +221,14 @@ class Member(member.Member, ConsumerRebalanceListener):
 
     def poll(self):
         # A poll that ends in the middle of a join leaves it in flight, and now and then kafka-python never ends it then.
-        for some in self.consumer.poll(1000).values():
+        try:
+            polled = self.consumer.poll(1000)
+        except KafkaConnectionError as error:
+            # Unlike the other clients it leaves this retry to the application.
+            self.say("error", error=str(error))
+            time.sleep(0.1)
+            return
+        for some in polled.values():
             for one in some:
                 yield described(one.partition, one.offset, one.timestamp, one.key, one.value, one.headers)
 

@@ -1,5 +1,6 @@
 """kafka-python's producer with its default timeouts and retries, for remote_producer.py."""
 
+import logging
 from typing import Any
 
 from kafka import KafkaProducer
@@ -14,6 +15,8 @@ class KafkaPythonProducer:
         self.producer: Any = None
 
     def open(self) -> None:
+        # Otherwise kafka-python discards its log.
+        logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
         self.producer = KafkaProducer(**self.config)
         if self.config["transactional_id"] is not None:
             self.producer.init_transactions()
