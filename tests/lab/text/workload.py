@@ -5,10 +5,6 @@ Two librdkafka producers (idempotent, acks=all; a third of the lines each with n
 retry until every line is acknowledged, so at the end each reader must have read each line: none missing, none twice,
 in order per producer and partition.
 
-On a cluster the topic has three replicas with min.insync.replicas=2: the first kill is of the leader of partition 0,
-which is started again at once, the second of the quorum's leader, the third of all nodes at once. At the end the
-replicas are compared with `ottla log dump`: (offset, epoch, checksum) of every batch below the high watermark.
-
 `crash_once` is for disks that lose what was not synced: one kill half-way, the producers give up, the broker starts
 again, and what is there must be a prefix of what was acknowledged, per partition.
 """
@@ -19,7 +15,6 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.binaries import binary
 from lab.install import RUST_DRIVER, RUST_RELEASE, install
 from lab.proof import IS_FULL, Failed, size
 from lab.text.corpus import text_file
@@ -34,7 +29,7 @@ CODECS = "none,lz4,zstd"
 
 
 def write_and_read(broker, work, crash_once=False, topic_config=()):
-    """Runs the workload on a server or a cluster that is not started yet, and returns the end offset of each partition."""
+    """Runs the workload on a server that is not started yet, and returns the end offset of each partition."""
     install("tools", PART, "kcat")
     run = Run(broker, work, crash_once, topic_config)
     try:
@@ -46,7 +41,6 @@ def write_and_read(broker, work, crash_once=False, topic_config=()):
 class Run:
     def __init__(self, broker, work, crashes_once, topic_config):
         self.broker, self.work, self.crashes_once, self.topic_config = broker, work, crashes_once, topic_config
-        self.is_alone = len(broker.nodes) == 1
         self.producers = []
 
     def all(self):
@@ -56,7 +50,7 @@ class Run:
         print(f"{lines} lines of {corpus.stat().st_size / 1e6:.1f} MB; {self.broker.nodes[0].kind} on {self.broker.bootstrap}, "
               f"started in {self.broker.start():.2f} s", flush=True)
         configs = dict(pair.split("=", 1) for pair in ["retention.ms=-1", *self.topic_config])
-        self.create_topic(configs)
+        self.ask(op="create_topic", topic=TOPIC, partitions=PARTITIONS, replicas=1, configs=configs)
 
         began = time.monotonic()
         self.producers = [Producer(self, corpus, number) for number in range(PRODUCERS)]
@@ -79,65 +73,16 @@ class Run:
             check += ["--lost", "prefix"]
         if subprocess.run(check).returncode:
             raise Failed("the readers did not read what was acknowledged")
-        if not self.is_alone:
-            self.compare_replicas(ends)
         return ends
-
-    def create_topic(self, configs):
-        if self.is_alone:
-            self.ask(op="create_topic", topic=TOPIC, partitions=PARTITIONS, replicas=1, configs=configs)
-            return
-        configs["min.insync.replicas"] = "2"
-        pairs = [word for pair in configs.items() for word in ("--config", "=".join(pair))]
-        subprocess.run([binary(), "topic", "create", TOPIC, "-p", str(PARTITIONS), "-r", "3", *pairs, "--bootstrap",
-                        self.broker.bootstrap], check=True, timeout=60)
-
-    def kill_one(self, kill):
-        """kill -9 of the node that the kill's number means, and a start at once."""
-        if self.is_alone or kill % 3 == 2:
-            self.broker.kill()
-            return "all", self.broker.start()
-        number = None
-        while number is None:
-            number = self.broker.controller() if kill % 3 == 1 else self.broker.leader_of(TOPIC, 0)
-        self.broker.node(number).kill()
-        return f"node {number}", self.broker.node(number).start()
-
-    def compare_replicas(self, ends):
-        """Compares the batches of all replicas, once each holds all that is committed."""
-        deadline = time.monotonic() + 60
-        while True:
-            different = [p for p in range(PARTITIONS) if not self.is_replicated(p, ends[p])]
-            if not different:
-                print(f"the replicas of all {PARTITIONS} partitions are equal", flush=True)
-                return
-            if time.monotonic() > deadline:
-                raise Failed(f"replicas differ in partitions {different}")
-            time.sleep(1)
-
-    def is_replicated(self, partition, end):
-        dumps = [self.batches(node, partition, end) for node in self.broker.nodes]
-        return dumps[0] == dumps[1] == dumps[2]
-
-    def batches(self, node, partition, end):
-        """(last offset, leader epoch, checksum) of each batch below the high watermark."""
-        found = []
-        for segment in sorted((node.data / f"{TOPIC}-{partition}").glob("*.log")):
-            dump = subprocess.run([binary(), "log", "dump", str(segment), "--output", "json"], check=True, text=True,
-                                  stdout=subprocess.PIPE, timeout=300)
-            for line in dump.stdout.splitlines():
-                batch = json.loads(line)
-                if batch["last_offset"] < end:
-                    found.append((batch["last_offset"], batch["leader_epoch"], batch["crc"]))
-        return found
 
     def kill_often(self, lines):
         """Kills at even distances of what is acknowledged: with three kills, one in the part of each codec."""
         for kill in range(KILLS):
             self.wait_for(lines * (2 * kill + 1) // (2 * KILLS))
             at = sum(producer.count for producer in self.producers)
-            whom, seconds = self.kill_one(kill)
-            print(f"kill -9 of {whom} after {at} acknowledged lines; answers again after {seconds:.2f} s", flush=True)
+            self.broker.kill()
+            seconds = self.broker.start()
+            print(f"kill -9 after {at} acknowledged lines; answers again after {seconds:.2f} s", flush=True)
         return [producer.process.wait(900) for producer in self.producers]
 
     def crash_once(self, lines):
