@@ -144,7 +144,10 @@ impl ProducerEntry {
     }
 
     pub(super) fn find_duplicate(&self, append: &ProducerAppend) -> Option<AppendedBatch> {
-        if self.epoch != Some(append.epoch) {
+        // A leader that had forgotten the producer may have appended its retries again. An older copy of the next batch must not count
+        // then, or the sequence would stay behind and the batch after it would be out of order.
+        let is_next = self.last_sequence().map(Sequence::next) == Some(append.first_sequence);
+        if self.epoch != Some(append.epoch) || is_next {
             return None;
         }
         let is_same = |batch: &&RememberedBatch| {

@@ -103,6 +103,20 @@ fn an_unknown_producer_may_start_at_any_sequence() {
     );
 }
 
+/// The next leader took batch 6 for a duplicate and refused batch 7, which is fatal to librdkafka.
+#[test]
+fn a_producer_continues_after_a_leader_that_forgot_it_has_repeated_its_batches() {
+    let mut states = ProducerStates::new(Offset::ZERO);
+    for (base, first) in [(0, 5), (1, 6), (2, 5)] {
+        replay_batch(
+            &mut states,
+            &encode_data_batch(base, &producer_append(0, first, 1), 1),
+        );
+    }
+    let next = producer_append(0, 6, 1);
+    assert_eq!(check_client_append(&states, &next), Ok(Verdict::New));
+}
+
 #[test]
 fn a_new_epoch_starts_at_sequence_zero_and_fences_the_old_epoch() {
     let mut states = ProducerStates::new(Offset::ZERO);
