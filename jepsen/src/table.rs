@@ -28,6 +28,7 @@ pub(crate) struct Table {
     sequence: i32,
     pending: Option<Pending>,
     acknowledged: BTreeMap<u64, Latest>,
+    may_expire: bool,
 }
 
 #[derive(Debug)]
@@ -46,6 +47,7 @@ impl Table {
             sequence: 0,
             pending: None,
             acknowledged: BTreeMap::new(),
+            may_expire: false,
         }
     }
 
@@ -71,6 +73,11 @@ impl Table {
             self.acknowledged.insert(key, (offset, value));
             self.sequence = self.sequence.wrapping_add(1) & i32::MAX;
         }
+    }
+
+    /// The partition may forget the producer. The cleaner then need not keep its last batch.
+    pub(crate) fn allow_expiry(&mut self) {
+        self.may_expire = true;
     }
 
     /// Whether any log has to hold something.
@@ -107,7 +114,7 @@ impl Table {
             }
         }
         let acknowledged = self.sequence.checked_sub(1).filter(|last| *last >= 0);
-        if last < acknowledged {
+        if last < acknowledged && !self.may_expire {
             return Err(format!(
                 "its producer's last batch was {acknowledged:?}, the last in the log is {last:?}"
             ));
@@ -171,6 +178,16 @@ mod tests {
         (table, sent)
     }
 
+    /// Records of another producer that supersede every key.
+    fn later_records() -> Vec<Vec<u8>> {
+        let records = (0..KEYS).map(|key| {
+            let mut later = record(None, WallMillis::ZERO, key, None);
+            later[..8].copy_from_slice(&(10 + key).to_be_bytes());
+            later
+        });
+        records.collect()
+    }
+
     #[test]
     fn the_latest_record_of_each_key_must_be_there() {
         let (table, sent) = written();
@@ -181,13 +198,19 @@ mod tests {
     }
 
     #[test]
+    fn only_a_producer_that_expires_may_lose_its_superseded_last_batch() {
+        let (mut table, _) = written();
+        let cleaned = later_records().concat();
+        assert!(table.check(&cleaned).is_err());
+        table.allow_expiry();
+        assert_eq!(table.check(&cleaned), Ok(()));
+        assert!(table.check(&[]).is_err());
+    }
+
+    #[test]
     fn whoever_writes_later_is_right() {
         let (table, mut sent) = written();
-        for key in 0..KEYS {
-            let mut later = record(None, WallMillis::ZERO, key, None);
-            later[..8].copy_from_slice(&(10 + key).to_be_bytes());
-            sent.push(later);
-        }
+        sent.extend(later_records());
         assert_eq!(table.check(&sent.concat()), Ok(()));
     }
 }

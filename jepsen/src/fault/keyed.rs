@@ -113,9 +113,13 @@ impl Keyed {
             Err(trouble) => return Err(trouble),
         }
         let (id, epoch) = self.shared.new_producer(node).await?;
+        let mut table = Table::new(id, epoch, KEYS);
+        if !self.shared.keeps_producers {
+            table.allow_expiry();
+        }
         Ok(Topic {
             name: name.to_owned(),
-            table: Table::new(id, epoch, KEYS),
+            table,
         })
     }
 

@@ -162,12 +162,15 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let build = build(program)?;
     let mut cluster = Cluster::start(cluster_options(options, setup))?;
     let recorder = Recorder::create(&options.out).context("create the history")?;
-    let shared = Rc::new(Shared::new(
+    let mut shared = Shared::new(
         cluster.addresses(),
         cluster.ids(),
         options.partitions,
         recorder,
-    ));
+    );
+    let sets_expiration = |setting: &String| setting.starts_with("producer.id.expiration.ms=");
+    shared.keeps_producers = !options.config.iter().any(sets_expiration);
+    let shared = Rc::new(shared);
     let replication = options.nodes.min(3);
     let nodes_flush_on_ack = options.config.iter().any(|it| it == "flush.on.ack=true");
     let flushes_on_ack = nodes_flush_on_ack || setup.flushes_on_ack();

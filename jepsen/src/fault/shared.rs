@@ -49,6 +49,8 @@ pub(super) struct Shared {
     pub(super) keys: Vec<Key>,
     /// How far in the past the timestamps of the log workload's records lie.
     pub(super) record_age: Duration,
+    /// Whether partitions remember every idempotent producer until the run ends. Otherwise a retry may be stored twice.
+    pub(super) keeps_producers: bool,
     pub(super) view: RefCell<View>,
     /// Somebody met a node that is not the leader any more.
     pub(super) stale: Notify,
@@ -94,6 +96,7 @@ impl Shared {
             members: RefCell::new(members),
             view: RefCell::new(View::new(keys.len())),
             record_age: Duration::ZERO,
+            keeps_producers: true,
             stale: Notify::new(),
             sent: Notify::new(),
             under_way: RefCell::default(),

@@ -85,6 +85,7 @@ type Polled = (Vec<(Key, Vec<Record>)>, BTreeMap<Key, u64>);
 impl Worker {
     /// Thread `number` of `count`.
     pub(super) fn new(shared: Rc<Shared>, number: u64, count: u64, rng: Rng) -> Self {
+        let is_idempotent = number % 2 == 1 && shared.keeps_producers;
         Self {
             shared,
             rng,
@@ -93,7 +94,7 @@ impl Worker {
             connections: BTreeMap::new(),
             positions: BTreeMap::new(),
             is_assigned: false,
-            is_idempotent: number % 2 == 1,
+            is_idempotent,
             producer: None,
         }
     }
