@@ -121,6 +121,11 @@ impl Layout {
             .reduce(u64::saturating_add)
     }
 
+    /// Whether the broker has not described its directories, although another has. The controller may not have fenced it yet.
+    pub(super) fn is_silent(&self, broker: i32) -> bool {
+        !self.dirs.is_empty() && self.dirs.iter().all(|dir| dir.broker != broker)
+    }
+
     /// Whether all working directories of a broker are cordoned.
     pub(super) fn is_cordoned(&self, broker: i32) -> bool {
         let dirs = self.dirs.iter().filter(|dir| dir.broker == broker);

@@ -201,7 +201,7 @@ pub(super) fn targets(
         out_of_sync: now
             .replicas
             .iter()
-            .filter(|id| !now.isr.contains(id))
+            .filter(|id| !now.isr.contains(id) || layout.is_silent(**id))
             .filter_map(|id| BrokerId::from_wire(*id))
             .collect(),
         bytes: now.bytes,
@@ -367,6 +367,30 @@ impl Report for Plan {
 mod tests {
     use super::super::layout::Broker;
     use super::*;
+    use crate::log_dirs::LogDir;
+
+    #[test]
+    fn a_lower_factor_drops_a_silent_broker_that_is_still_in_the_isr() {
+        for answering in [[2, 3], [1, 3], [1, 2]] {
+            let located = Located {
+                replicas: vec![1, 2, 3],
+                isr: vec![1, 2, 3],
+                ..Located::default()
+            };
+            let dirs = answering.map(|broker| LogDir {
+                broker,
+                ..LogDir::default()
+            });
+            let layout = Layout {
+                partitions: [(("t".to_owned(), 0), located)].into(),
+                brokers: (1..=3).map(|id| (id, Broker::default())).collect(),
+                dirs: dirs.into(),
+                ..Layout::default()
+            };
+            let targets = targets(&layout, &BTreeSet::new(), (Some(2), Extent::Needed)).unwrap();
+            assert_eq!(targets[0].replicas, answering);
+        }
+    }
 
     #[test]
     fn a_plan_says_what_each_broker_has_before_and_after() {

@@ -218,7 +218,7 @@ impl Status {
             .filter(|id| self.moves.iter().any(|one| one.needs(**id)))
         {
             parts.push(format!(
-                "moves to broker {id} cannot finish until it is back"
+                "moves to broker {id} cannot finish until it is back (`ottla reassign cancel` ends them)"
             ));
         }
         parts.join("; ")
