@@ -47,10 +47,13 @@ impl HolePatch {
             return None;
         }
         // The log start offset may lie inside the first batch of `records`. In that case, start the patch at that batch's base offset.
+        // Deleted offsets before that batch remain a hole, so that they are copied again if the log start moves back.
+        let asked = offsets.start.max(hole.start);
         let first = BatchHeader::decode(records).ok().filter(|first| {
-            !has_no_records_or_producer(first) && first.last_offset() >= hole.start && at == 0
+            let fits = at == 0 || first.base_offset() >= hole.start;
+            !has_no_records_or_producer(first) && first.last_offset() >= hole.start && fits
         });
-        let start = first.map_or(hole.start, |first| first.base_offset().min(hole.start));
+        let start = first.map_or(asked, |first| first.base_offset().min(asked));
         let offsets = if offsets.start <= view.log_start {
             start
         } else {

@@ -745,6 +745,32 @@ fn a_zeroed_batch_that_spans_the_log_start_is_restored() {
     assert_eq!(found[0], original.answers.batches.remove(3));
 }
 
+/// Regression: the patch also covered the deleted offsets, so the replica lacked their records without knowing it.
+#[test]
+fn deleted_records_before_a_patch_are_copied_again_when_the_log_start_moves_back() {
+    let original = UndamagedLog::new(false);
+    let disk = original.disk.fork();
+    let (bench, mut log) = original.recover_and_open(&disk);
+    assert!(log.advance_log_start(offset(1)));
+    let retained = query_whole_log(&log.view()).unwrap();
+    corrupt_byte(&disk.mount(), &file(FIRST_SEGMENT_NAME), 30);
+    let second_batch = original.answers.batches[0].len() as u64;
+    corrupt_byte(&disk.mount(), &file(FIRST_SEGMENT_NAME), second_batch + 30);
+    log.view().distrust();
+    assert!(log.view().read(offset(1), read_limits(1)).is_err());
+    let log = repair_successfully(&bench, log, Repair::Salvage);
+    let patch = original.build_patch_for_offsets(offset(1)..offset(2));
+    let log = repair_successfully(&bench, log, patch);
+    assert_eq!(log.view().holes().next(), None);
+    assert_eq!(query_whole_log(&log.view()).unwrap(), retained);
+
+    let log = repair_successfully(&bench, log, Repair::StartEarlier(offset(0)));
+    assert_eq!(log.view().holes().next(), Some(offset(0)..offset(1)));
+    let patch = original.build_patch_for_offsets(offset(0)..offset(1));
+    let log = repair_successfully(&bench, log, patch);
+    assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
+}
+
 /// The test damages the batch at offset 2, which is the abort marker for the transactional record at offset 1.
 #[test]
 fn a_transaction_stays_aborted_after_a_repair_skips_its_lost_marker() {
