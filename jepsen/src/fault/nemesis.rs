@@ -424,18 +424,18 @@ impl Nemesis {
         }
         let shared = Rc::clone(&self.shared);
         tokio::select! {
-                    whole = shared.become_whole(self.replication, RECOVER_WITHIN) => {
-                        self.is_whole = whole.is_some();
-                        if self.is_whole {
-        self.tell_companion("whole");
-        } else {
-                            shared.problem(not_whole());
-                        }
-                        Ok(())
-                    }
-                    // The run is over.
-                    waited = self.wait(Duration::MAX) => waited,
+            whole = shared.become_whole(self.replication, RECOVER_WITHIN) => {
+                self.is_whole = whole.is_some();
+                if self.is_whole {
+                    self.tell_companion("whole");
+                } else {
+                    shared.problem(not_whole());
                 }
+                Ok(())
+            }
+            // The run is over.
+            waited = self.wait(Duration::MAX) => waited,
+        }
     }
 }
 
