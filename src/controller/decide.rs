@@ -38,11 +38,13 @@ use ottla_config::group::ConsumerGroupConfig;
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::share::ShareGroupConfig;
 use ottla_config::topic_keys::{self, TopicKey};
-use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig, broker_keys};
+use ottla_config::{
+    ConfigSource, Layers, MinInsyncReplicas, NodeConfig, StaticConfig, agreement, broker_keys,
+};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
-use ottla_metadata::{ImageVersion, MetadataImage, TopicImage};
+use ottla_metadata::{ImageVersion, MetadataImage, PartitionImage, TopicImage};
 use ottla_storage::LogId;
 
 use crate::Sessions;
@@ -146,13 +148,29 @@ impl Settings {
             == Some("true")
     }
 
-    fn flushes_on_ack(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
-        let (count, _) = self
-            .topic_config_layers(image, topic)
-            .topic_value(topic_keys::FLUSH_MESSAGES);
+    /// Whether every replica of `partition` syncs records before it acknowledges them.
+    fn flushes_on_ack(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        partition: &PartitionImage,
+    ) -> bool {
+        let layers = self.topic_config_layers(image, topic);
+        let all_have = |key: &TopicKey, wanted: &str| {
+            let (value, source) = layers.topic_value(key);
+            // A broker's default can differ from the controller's, for example halfway through a rolling restart.
+            let brokers_agree = || {
+                let defaults = key.synonyms.iter();
+                defaults
+                    .flat_map(|it| agreement::values(image, it.broker))
+                    .all(|(broker, value)| value == wanted || !partition.has_replica(broker))
+            };
+            value.as_deref() == Some(wanted) && (source == ConfigSource::Topic || brokers_agree())
+        };
         // Releases older than `Feature::WriteAheadLog` acknowledge before the sync, even with `flush.messages=1`.
-        let flushes_each = count.as_deref() == Some("1") && image.supports(Feature::WriteAheadLog);
-        flushes_each || self.is_topic_config_true(image, topic, topic_keys::FLUSH_ON_ACK)
+        let flushes_each =
+            image.supports(Feature::WriteAheadLog) && all_have(topic_keys::FLUSH_MESSAGES, "1");
+        flushes_each || all_have(topic_keys::FLUSH_ON_ACK, "true")
     }
 
     fn allows_unclean_election(&self, image: &MetadataImage, topic: &TopicImage) -> bool {

@@ -45,6 +45,11 @@ const CLEANUP_POLICY: &str = topic_keys::CLEANUP_POLICY.key.name;
 const LOG_CLEANUP_POLICY: &str = broker_keys::LOG_CLEANUP_POLICY.name;
 const MIN_INSYNC_REPLICAS: &str = topic_keys::MIN_INSYNC_REPLICAS.key.name;
 const UNCLEAN_ELECTION_KEY: &str = topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.key.name;
+const FLUSH_KEYS: [&str; 3] = [
+    topic_keys::FLUSH_ON_ACK.key.name,
+    topic_keys::FLUSH_MESSAGES.key.name,
+    broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name,
+];
 
 pub(super) fn alter(
     settings: &Settings,
@@ -269,7 +274,40 @@ fn alter_resource_configs(
     if old.get(LOG_CLEANUP_POLICY) != new.get(LOG_CLEANUP_POLICY) {
         check_no_tiered_topic_inherits_compaction((image, earlier), &facts)?;
     }
+    if FLUSH_KEYS.iter().any(|key| old.get(*key) != new.get(*key)) {
+        check_no_election_trusts_unsynced_logs(settings, image, &resource, &facts)?;
+    }
     Ok(facts)
+}
+
+/// Refuses to make a partition wait for the disk while it waits for an election. The controller would take a crashed replica's log for
+/// synced, and elect it without hearing from the replicas that have the rest.
+fn check_no_election_trusts_unsynced_logs(
+    settings: &Settings,
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    facts: &[Record],
+) -> Result<(), AlterConfigsError> {
+    let mut after = image.clone();
+    let _ = after.apply_records(facts);
+    let topics: Vec<_> = match resource {
+        ConfigResource::Topic(id) => image.topics().by_id(*id).into_iter().collect(),
+        _ => image.topics().iter_by_name().collect(),
+    };
+    for topic in topics {
+        for (index, partition) in topic.partitions() {
+            let is_flushed_in = |image| settings.flushes_on_ack(image, topic, partition);
+            let awaits_election = partition.leader.is_none() && partition.replicas.len() > 1;
+            if awaits_election && !is_flushed_in(image) && is_flushed_in(&after) {
+                return Err(AlterConfigsError::Conflict(format!(
+                    "{}-{index} has no leader, and with this setting its election would trust records that were never synced. \
+                     Repeat the change when it has a leader; `ottla partition elect` shows what it waits for.",
+                    topic.name()
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether a topic without its own `cleanup.policy` is compacted. That requires all brokers to default to compaction (decision 0045).

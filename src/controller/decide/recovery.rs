@@ -56,7 +56,7 @@ impl UncleanRecoveryPolicy {
         is_chosen: bool,
     ) -> Self {
         let follows_topic = !partition.awaits_survivors();
-        let has_setting = settings.flushes_on_ack(image, topic);
+        let has_setting = settings.flushes_on_ack(image, topic, partition);
         let inherits = !has_setting && image.inherits_durability(topic.id());
         Self {
             is_unclean_allowed: is_chosen

@@ -267,7 +267,7 @@ impl TestCluster {
         self.image.topics().by_name(name).unwrap()
     }
 
-    fn partition(&self, name: &str, index: i32) -> &ottla_metadata::PartitionImage {
+    fn partition(&self, name: &str, index: i32) -> &PartitionImage {
         self.topic(name)
             .partition(PartitionIndex::from_wire(index).unwrap())
             .unwrap()

@@ -511,3 +511,55 @@ fn turning_tiering_off_requires_delete_on_disable() {
     ];
     alter_topic_configs(&mut world, permitted).unwrap();
 }
+
+/// After a power failure, the setting made the controller elect the crashed replica, although a stopped one had more records.
+#[test]
+fn a_partition_cannot_become_durable_while_it_waits_for_an_election() {
+    for (key, value, is_for_cluster, has_leader, is_accepted) in [
+        ("flush.on.ack", "true", false, true, true),
+        ("flush.on.ack", "true", false, false, false),
+        ("flush.on.ack", "true", true, false, false),
+        ("flush.on.ack", "false", false, false, true),
+        ("flush.messages", "1", false, false, false),
+        ("flush.messages", "2", false, false, true),
+        ("log.flush.interval.messages", "1", true, false, false),
+    ] {
+        let mut world = TestCluster::with_brokers(settings(), 3)
+            .with_configured_topic(&[1, 2], &[("min.insync.replicas", "2")]);
+        world.change_broker(2, BrokerState::Fenced);
+        if !has_leader {
+            world.restart(1, false);
+        }
+        let ops = vec![op_setting_config(key, value)];
+        let outcome = if is_for_cluster {
+            alter_broker_configs(&mut world, "", ops)
+        } else {
+            alter_topic_configs(&mut world, ops)
+        };
+        assert_eq!(outcome.is_ok(), is_accepted, "{key}={value}: {outcome:?}");
+    }
+}
+
+/// Elections went by the controller's default, even for a broker that did not have it.
+#[test]
+fn a_partition_is_durable_by_default_only_if_all_of_its_brokers_are() {
+    for (exception, is_durable) in [(2, false), (3, true)] {
+        let mut world = TestCluster::with_brokers(settings(), 3).with_topic_on_brokers(&[1, 2]);
+        let declared = [("flush.on.ack".to_owned(), "false".to_owned())];
+        world.run(Command::Checkup(Checkup::Settings(
+            broker(exception),
+            declared.into(),
+        )));
+        for (name, value) in [("", "true"), (&exception.to_string(), "false")] {
+            let ops = vec![op_setting_config("flush.on.ack", value)];
+            alter_broker_configs(&mut world, name, ops).unwrap();
+        }
+        let partition = world.partition("t", 0);
+        assert_eq!(
+            world
+                .settings
+                .flushes_on_ack(&world.image, world.topic("t"), partition),
+            is_durable
+        );
+    }
+}
