@@ -121,9 +121,12 @@ impl Layout {
             .reduce(u64::saturating_add)
     }
 
-    /// Whether the broker has not described its directories, although another has. The controller may not have fenced it yet.
-    pub(super) fn is_silent(&self, broker: i32) -> bool {
-        !self.dirs.is_empty() && self.dirs.iter().all(|dir| dir.broker != broker)
+    /// The brokers that have not described their directories, although another has. The controller may not have fenced them yet.
+    pub(super) fn silent_brokers(&self) -> Vec<i32> {
+        if self.dirs.is_empty() {
+            return Vec::new();
+        }
+        super::directories::silent(&self.dirs, self.brokers.keys().copied())
     }
 
     /// Whether all working directories of a broker are cordoned.

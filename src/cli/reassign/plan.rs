@@ -187,6 +187,7 @@ pub(super) fn targets(
     (factor, extent): (Option<u16>, Extent),
 ) -> Result<Vec<Target>> {
     let mut topics: BTreeMap<&str, usize> = BTreeMap::new();
+    let silent = layout.silent_brokers();
     let movable = layout.partitions.iter().map(|((topic, _), now)| Movable {
         topic: {
             let number = topics.len();
@@ -201,7 +202,7 @@ pub(super) fn targets(
         out_of_sync: now
             .replicas
             .iter()
-            .filter(|id| !now.isr.contains(id) || layout.is_silent(**id))
+            .filter(|id| !now.isr.contains(id) || silent.contains(id))
             .filter_map(|id| BrokerId::from_wire(*id))
             .collect(),
         bytes: now.bytes,
