@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use crate::output::optional;
 use crate::value::KeyValue;
+use crate::waiting::Waiting;
 use crate::{embedded, say};
 
 /// What has settings, with Kafka's codes.
@@ -278,14 +279,23 @@ pub(super) async fn alter(
         resources: resources.collect(),
         validate_only,
     };
-    let answer = client.call_any(&request).await?;
-    let response = answer.decode()?;
-    let mut refused = response.responses.iter();
-    if let Some(refused) = refused.find(|one| one.error_code.is_error()) {
+    let mut waiting = Waiting::new(client.timeout());
+    loop {
+        let answer = client.call_any(&request).await?;
+        let responses = answer.decode()?.responses;
+        let Some(refused) = responses.iter().find(|one| one.error_code.is_error()) else {
+            return Ok(());
+        };
         let message = refused.error_message.as_deref();
         let message = message.unwrap_or_else(|| refused.error_code.message());
-        let whose = format!("{subject} {}", refused.resource_name);
-        bail!("{}: {message}", whose.trim_end());
+        // Setting or removing a value twice does no harm, so an unknown outcome is retried too.
+        let has_lost_controller = matches!(
+            refused.error_code,
+            ErrorCode::NotController | ErrorCode::RequestTimedOut
+        );
+        if !(has_lost_controller && waiting.pause(message).await) {
+            let whose = format!("{subject} {}", refused.resource_name);
+            bail!("{}: {message}", whose.trim_end());
+        }
     }
-    Ok(())
 }

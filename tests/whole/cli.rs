@@ -22,6 +22,7 @@ mod health;
 mod inputs;
 mod login;
 mod look;
+mod lost_controller;
 mod member;
 mod old_broker;
 mod profile;
