@@ -40,10 +40,10 @@ pub(super) struct DirectoryFileCounts {
 }
 
 impl DirectoryFileCounts {
-    /// The number of descriptors that the directory should get: one per open file, plus one spare for every two logs in use. The spares
-    /// are needed because a written file must be flushed before it can be closed to free its descriptor.
+    /// The number of descriptors that the directory should get: one per open file, and a few spares. A written file must be flushed
+    /// before it can be closed, and about 5 % more files are opened meanwhile.
     fn wanted_descriptors(self) -> usize {
-        self.open_files + self.open_files.min(self.logs) / 2
+        self.open_files + self.open_files.min(self.logs) / 16
     }
 }
 
@@ -180,14 +180,14 @@ mod tests {
         let cases: [(&str, &[DirectoryFileCounts], usize); 6] = [
             ("no logs", &[], 16_747),
             ("few logs", &[file_counts(100, 100)], 16_747),
-            ("old segments", &[file_counts(6_000, 100)], 11_947),
-            ("logs in use", &[file_counts(6_000, 50_000)], 8_997),
+            ("old segments", &[file_counts(6_000, 100)], 11_991),
+            ("logs in use", &[file_counts(6_000, 50_000)], 11_622),
             (
                 "uneven disks",
                 &[file_counts(2_000, 2_000), file_counts(0, 0)],
-                11_997,
+                13_747,
             ),
-            ("very many logs", &[file_counts(10_000, 50_000)], 5_000),
+            ("very many logs", &[file_counts(12_500, 50_000)], 5_000),
         ];
         for (name, directories, expected) in cases {
             let limit = shares.client_limit(directories.iter().copied());
