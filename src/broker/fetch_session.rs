@@ -44,9 +44,6 @@ const EVICTABLE_AFTER: Duration = Duration::from_mins(2);
 
 /// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
 const CONSUMER_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
-/// The text that names the cache's limit when a refused fetch session is reported to the operator.
-const CACHE_LIMIT_DESCRIPTION: &str =
-    "the size of its cache of fetch sessions (max.incremental.fetch.session.cache.slots)";
 
 /// The approximate memory of a session, without its partitions.
 const SESSION_OVERHEAD_BYTES: usize = 1024;
@@ -445,11 +442,9 @@ impl SessionCache {
         if slot.partition_count == 0 || self.limits.slot_count == 0 {
             return 0;
         }
-        let has_room = match holder {
-            Some(holder) => self.check_client_limit_and_make_room(holder, now, &slot),
-            None => self.make_room(now, &slot),
-        };
-        if !has_room {
+        let is_admitted =
+            holder.is_none_or(|it| it.admit(Kind::Sessions, slot.charged_memory()).is_ok());
+        if !is_admitted || !self.make_room(now, &slot) {
             return 0;
         }
         slot.hold = holder.map(|holder| holder.hold(Kind::Sessions, slot.charged_memory()));
@@ -474,24 +469,6 @@ impl SessionCache {
         for id in expired {
             self.close(id);
         }
-    }
-
-    /// Evicts sessions until `new` fits. Returns `false` if `new` would exceed the memory limit of its client (`holder`), or if the
-    /// cache cannot make room. A lack of room is also reported in the node's list of problems.
-    fn check_client_limit_and_make_room(
-        &mut self,
-        holder: &Holder,
-        now: MonoMillis,
-        new: &CachedSession,
-    ) -> bool {
-        if holder.admit(Kind::Sessions, new.charged_memory()).is_err() {
-            return false;
-        }
-        let has_room = self.make_room(now, new);
-        if !has_room {
-            holder.report_refusal(Kind::Sessions, CACHE_LIMIT_DESCRIPTION);
-        }
-        has_room
     }
 
     /// Evicts sessions until `new` fits. Returns `false` if it cannot be made to fit.

@@ -688,9 +688,9 @@ fn create_sessions_until_refused(
     (0..1000).take_while(create).count()
 }
 
-/// Regression: a client that leaked consumers filled the whole session cache, and no problem was reported to the operator.
+/// Consumers read correctly without a session, but `ottla doctor` failed once there were more of them than slots.
 #[test]
-fn a_client_that_fills_the_session_cache_is_named_in_the_reported_problem() {
+fn a_full_session_cache_is_no_problem() {
     let ledger = Arc::<ottla_telemetry::holdings::Holdings>::default();
     let holder = |name| ledger.holder("User:a", name, [127, 0, 0, 1].into());
     let mut cache = SessionCache::new(90);
@@ -698,12 +698,7 @@ fn a_client_that_fills_the_session_cache_is_named_in_the_reported_problem() {
         create_sessions_until_refused(&mut cache, &holder("leak"), at_second(0)),
         90
     );
-    let problem = ledger.problems().remove(0).message;
-    assert!(problem.contains("cache.slots"), "{problem}");
-    assert!(
-        problem.contains("\"leak\" of User:a holds 90 sessions"),
-        "{problem}"
-    );
+    assert_eq!(ledger.problems(), []);
     assert_eq!(
         create_sessions_until_refused(&mut cache, &holder("other"), at_second(121)),
         90,

@@ -1,4 +1,4 @@
-//! Some state also has a small limit of its own, such as the slots for fetch sessions. Its owner enforces that limit, and
+//! Some state also has a small limit of its own, such as the number of share sessions. Its owner enforces that limit, and
 //! reports each refusal here. One client may use all of such a limit.
 
 use std::collections::BTreeMap;
