@@ -134,7 +134,7 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
             match live.check() {
                 Ok(live) => {
                     broker.metrics.set_slow_threshold_ms(live.slow_request_ms);
-                    crate::set_client_state_memory_limit(&broker.replicas, &live);
+                    crate::client_memory::set_limit(&broker.replicas, &live);
                     broker.leader_throttle.set(live.leader_rate);
                     broker.follower_throttle.set(live.follower_rate);
                     for throttle in [&broker.leader_throttle, &broker.follower_throttle] {

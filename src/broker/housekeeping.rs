@@ -12,7 +12,7 @@ use ottla_replica::Chore;
 use ottla_telemetry::clock;
 use ottla_telemetry::holdings::Kind;
 
-use super::Broker;
+use super::{Broker, client_memory};
 
 /// The number of partitions that `run_periodically` visits before it yields to the thread's other tasks.
 const PARTITIONS_PER_YIELD: usize = 16;
@@ -48,6 +48,7 @@ pub(super) async fn run(broker: &Arc<Broker>) {
             Chore::ExpireProducers
         ),
         expire_sessions_and_client_metrics(broker),
+        client_memory::measure(broker),
     );
 }
 

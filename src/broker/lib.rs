@@ -15,6 +15,7 @@ pub mod assign_replicas;
 mod audit;
 pub mod authorize;
 pub mod backlog;
+mod client_memory;
 pub mod client_metrics;
 mod cold_reads;
 pub mod compaction_floor;
@@ -69,7 +70,6 @@ use ottla_replica::Replicas;
 use ottla_replica::throttle::Throttle;
 use ottla_security::Security;
 use ottla_telemetry::callers::Callers;
-use ottla_telemetry::holdings::Pool;
 use ottla_telemetry::problems::Problem;
 use tokio::sync::{Semaphore, watch};
 
@@ -194,7 +194,7 @@ impl Broker {
         };
         let moves = replicas.directory_moves();
         moves.set_rate(config.live.directory_rate);
-        set_client_state_memory_limit(&replicas, &config.live);
+        client_memory::set_limit(&replicas, &config.live);
         Self {
             leader_throttle: throttle(config.live.leader_rate),
             follower_throttle: throttle(config.live.follower_rate),
@@ -290,13 +290,4 @@ impl Broker {
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         *self.registration.borrow()
     }
-}
-
-/// Limits the memory for state that the broker keeps on behalf of clients to `client.state.max.bytes`.
-fn set_client_state_memory_limit(replicas: &Replicas, live: &LiveConfig) {
-    // The default is only a quarter of the usable memory, because the limit can be exceeded: in a failover, this node loads the client
-    // state that it inherits regardless of the limit.
-    let derived = || ottla_platform::memory::usable_bytes() / 4;
-    let limit = live.client_state_bytes_max.unwrap_or_else(derived);
-    replicas.counters().holdings.set_limit(Pool::Memory, limit);
 }

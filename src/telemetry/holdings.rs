@@ -37,6 +37,7 @@ pub struct Holdings {
     loaded: Tally,
     refusals: [Counter; Kind::ALL.len()],
     limits: [AtomicU64; Pool::ALL.len()],
+    headroom: Mutex<Option<rule::Headroom>>,
     full_caches: caches::FullCaches,
 }
 
@@ -92,6 +93,7 @@ impl Default for Holdings {
             total: Tally::default(),
             loaded: Tally::default(),
             refusals: Default::default(),
+            headroom: Mutex::default(),
             full_caches: caches::FullCaches::default(),
             limits: Pool::ALL.map(|_| AtomicU64::new(u64::MAX)),
         }
@@ -129,6 +131,20 @@ impl Holdings {
 
     pub fn set_limit(&self, pool: Pool, limit: u64) {
         self.limits[pool as usize].store(limit, Relaxed);
+    }
+
+    /// Lets clients exceed the memory pool's limit while the node has memory to spare. `needed` is what the whole node needs now, of the
+    /// `usable` bytes. With `None`, the limit holds as it is.
+    pub fn set_node_memory(&self, usable: u64, needed: Option<u64>) {
+        let used = self.used(Pool::Memory);
+        *self.headroom.lock() = needed.map(|needed| rule::Headroom::new(usable, needed, used));
+    }
+
+    fn headroom(&self, pool: Pool) -> Option<rule::Headroom> {
+        match pool {
+            Pool::Memory => *self.headroom.lock(),
+            Pool::Descriptors => None,
+        }
     }
 
     /// The limit of a pool, in its unit.
@@ -171,7 +187,7 @@ impl Holder {
         }
         let account = &self.0;
         account.ledger.refusals[kind as usize].add(1);
-        let refusal = Refusal::new(&account.client, kind, facts.limit);
+        let refusal = Refusal::new(&account.client, kind, facts);
         tracing::warn!("{refusal}");
         Err(refusal)
     }
@@ -194,6 +210,7 @@ impl Holder {
             used: account.ledger.used(pool),
             loaded: account.ledger.loaded.in_pool(pool),
             held: account.held.in_pool(pool),
+            headroom: account.ledger.headroom(pool),
         }
     }
 }

@@ -84,7 +84,7 @@ metrics! {
         ClientStateBytes: gauge [kind] ottla_client_state_bytes
             = "Estimated memory of these items, except connections.";
         ClientStateBytesMax: gauge [] ottla_client_state_max_bytes
-            = "The limit for the sum of that memory, client.state.max.bytes.";
+            = "The limit for the sum of that memory, client.state.max.bytes. Clients may exceed its default while memory is free.";
         ClientConnectionsMax: gauge [] ottla_client_connections_max
             = "The number of connections that the limit of open files leaves for clients.";
         ClientStateRefusals: counter [kind] ottla_client_state_refusals_total

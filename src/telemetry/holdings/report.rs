@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::client::Client;
+use super::rule::Facts;
 use super::{Holder, Holdings, Kind, Pool};
 use crate::problems::{Code, Problem};
 
@@ -18,8 +19,11 @@ pub struct Refusal(String);
 
 impl Refusal {
     /// The text has no figure that changes, so the log recognises a repetition.
-    pub(super) fn new(client: &Client, kind: Kind, limit: u64) -> Self {
-        let limit = format!("its limit of {}", described_limit(kind.pool(), limit));
+    pub(super) fn new(client: &Client, kind: Kind, facts: Facts) -> Self {
+        let limit = match facts.headroom {
+            Some(_) => "running out of memory".to_owned(),
+            None => format!("its limit of {}", described_limit(kind.pool(), facts.limit)),
+        };
         Self::naming(client, kind, &limit)
     }
 
@@ -56,7 +60,8 @@ pub(super) fn cure(kind: Kind) -> &'static str {
              old ids at the next check, which is every producer.id.expiration.check.interval.ms (10 minutes)"
         }
         Kind::TransactionalIds => {
-            "give the application a fixed transactional.id; unused ids expire after transactional.id.expiration.ms"
+            "give the application a fixed transactional.id, which in Flink is the naming strategy POOLING; unused ids expire after \
+             transactional.id.expiration.ms"
         }
         Kind::Groups => {
             "give the application a fixed group.id, and remove the unused groups with `ottla group delete`; they expire after \
@@ -109,11 +114,15 @@ impl Holdings {
         }
         let largest = largest(holders, &|it| it.0.held.in_pool(pool), 1);
         let first = largest.first()?;
-        let mut message = format!(
-            "clients use {} of {}",
-            amount(pool, used),
-            described_limit(pool, limit)
-        );
+        let headroom = self.headroom(pool);
+        let room = match headroom {
+            Some(it) => format!(
+                "about {} that the node's memory has room for",
+                amount(pool, limit.max(it.scarce_at))
+            ),
+            None => described_limit(pool, limit),
+        };
+        let mut message = format!("clients use {} of {room}", amount(pool, used));
         for holder in &largest {
             message += "; ";
             message += &holder.described(holder.largest_kind(pool)?);
@@ -124,6 +133,7 @@ impl Holdings {
         }
         let raise = match pool {
             Pool::Descriptors => "raise the node's limit of open files and restart it",
+            Pool::Memory if headroom.is_some() => "give the node more memory",
             Pool::Memory => "raise client.state.max.bytes with `ottla broker config set`",
         };
         let cure = cure(first.largest_kind(pool)?);

@@ -4,6 +4,12 @@
 const HELD_PER_FREE: u64 = 8;
 /// A failover can load more than a pool holds. This part of what the known clients leave always counts as free, so small clients go on.
 const ALWAYS_FREE_PART: u64 = 64;
+/// The default limit refuses nothing until the node needs this much of its memory.
+const SCARCE_PERCENT: u64 = 65;
+/// Small clients are admitted up to here. The rest is for requests, and for the extra memory that a restart or a failover takes briefly.
+const FULL_PERCENT: u64 = 80;
+/// While memory is scarce, a client may hold this part of what is left. A leak starts anew after each restart, so it must not get most.
+const SCARCE_PART: u64 = 8;
 
 /// What a client can make a node keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +122,24 @@ impl Size {
     }
 }
 
+/// The sizes of the memory pool at which the node's memory becomes scarce, and at which it is full.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Headroom {
+    pub(super) scarce_at: u64,
+    full_at: u64,
+}
+
+impl Headroom {
+    /// The node needs `needed` of its `usable` bytes while the pool holds `used`.
+    pub(super) fn new(usable: u64, needed: u64, used: u64) -> Self {
+        let pool_at = |percent: u64| (used + usable / 100 * percent).saturating_sub(needed);
+        Self {
+            scarce_at: pool_at(SCARCE_PERCENT),
+            full_at: pool_at(FULL_PERCENT),
+        }
+    }
+}
+
 /// One pool and one client, in the pool's unit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
@@ -125,11 +149,23 @@ pub(super) struct Facts {
     /// The part of `used` that belongs to the unknown client.
     pub(super) loaded: u64,
     pub(super) held: u64,
+    /// `None` if the limit holds however much memory is free.
+    pub(super) headroom: Option<Headroom>,
 }
 
 impl Facts {
-    /// The less is free, the smaller the clients that are refused. The largest holder is therefore always refused first.
     pub(super) fn admits(self, asked: u64) -> bool {
+        let Some(headroom) = self.headroom else {
+            return self.is_within_limit(asked);
+        };
+        let left = headroom.full_at.saturating_sub(self.used);
+        self.used + asked <= headroom.scarce_at
+            || (self.used + asked <= self.limit && self.is_within_limit(asked))
+            || self.held + asked <= left / SCARCE_PART
+    }
+
+    /// The less is free, the smaller the clients that are refused. The largest holder is therefore always refused first.
+    fn is_within_limit(self, asked: u64) -> bool {
         let of_known_clients = self.used.saturating_sub(self.loaded);
         let always_free = self.limit.saturating_sub(of_known_clients) / ALWAYS_FREE_PART;
         let free_now = self.limit.saturating_sub(self.used).max(always_free);

@@ -1,6 +1,6 @@
 //! The ledger's rule, its clients and its problems.
 
-use super::rule::Facts;
+use super::rule::{Facts, Headroom};
 use super::*;
 
 const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
@@ -39,9 +39,50 @@ fn a_client_may_hold_eight_times_what_is_free() {
             used,
             loaded: 0,
             held,
+            headroom: None,
         };
         assert_eq!(facts.admits(asked), expected, "{facts:?} asks {asked}");
     }
+}
+
+/// Short jobs, Flink's transactional ids, or a leak behind the same address locked clients out while most of the memory was free.
+#[test]
+fn the_default_limit_refuses_only_when_the_nodes_memory_is_scarce() {
+    for (case, needed, used, held, expected) in [
+        ("many small clients", 400, 300, 0, true),
+        ("one large client", 640, 500, 500, true),
+        ("the same when memory is scarce", 650, 500, 500, false),
+        ("a small client beside it", 650, 500, 10, true),
+        ("the leak after a restart", 670, 520, 20, false),
+        ("anybody when memory is full", 800, 500, 0, false),
+        ("something else has filled it", 950, 220, 220, true),
+        ("a leak leaves a ninth even then", 950, 223, 223, false),
+        ("a small client uses that", 950, 223, 10, true),
+    ] {
+        let facts = Facts {
+            limit: 250,
+            used,
+            loaded: used - held,
+            held,
+            headroom: Some(Headroom::new(1000, needed, used)),
+        };
+        assert_eq!(facts.admits(1), expected, "{case}");
+    }
+}
+
+#[test]
+fn state_that_was_created_since_the_last_measurement_counts() {
+    let ledger = Arc::<Holdings>::default();
+    ledger.set_limit(Pool::Memory, 250 << 10);
+    ledger.set_node_memory(1000 << 10, Some(50 << 10));
+    let (leaked, refusal) = fill(&ledger.holder(ANONYMOUS, "leak", THERE));
+    assert_eq!(leaked.len(), 600);
+    assert!(refusal.to_string().contains("running out of memory"));
+    assert!(
+        ledger.problems()[0]
+            .cure
+            .ends_with("give the node more memory")
+    );
 }
 
 #[test]
