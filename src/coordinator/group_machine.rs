@@ -116,6 +116,7 @@ impl Machine for GroupMachine {
     }
 
     fn start(&mut self, cx: &Cx<'_>) -> usize {
+        self.accounts.finish_loading();
         self.shard.start(cx, &mut self.actions);
         self.shard.group_count()
     }

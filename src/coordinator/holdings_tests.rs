@@ -233,6 +233,38 @@ fn near_the_memory_limit_joins_are_refused_only_for_the_client_using_the_most() 
     }
 }
 
+/// Another client's leak kept an application from rejoining its own group after a restart.
+#[test]
+fn a_group_regains_its_recent_size_at_the_limit() {
+    for join in [classic_join_request, consumer_join_request] {
+        let mut world = World::<GroupMachine>::new();
+        let admitted = |world: &mut World<GroupMachine>, prefix: &str, count: usize| {
+            let joins = (0..count).map(|index| join("g", &format!("{prefix}{index}")));
+            let refusals = joins.map(|it| world.send_and_detect_memory_refusal(Some("shop"), it));
+            refusals.filter(|is_refused| !is_refused).count()
+        };
+        let expire_members = |world: &mut World<GroupMachine>| {
+            for _ in 0..4 {
+                world.elapsed += Duration::from_hours(1);
+                world.run_and_commit(|machine, cx| machine.handle(cx, Event::Tick));
+            }
+        };
+        world.send_request(Some("shop"), commit_request("g", ""));
+        world.holdings.set_limit(Pool::Memory, 0);
+        world.reload();
+        assert_eq!(admitted(&mut world, "a", 9), 1, "one for each offset");
+        world.holdings.set_limit(Pool::Memory, 1 << 30);
+        assert_eq!(admitted(&mut world, "b", 2), 2);
+        world.holdings.set_limit(Pool::Memory, 0);
+        expire_members(&mut world);
+        assert_eq!(admitted(&mut world, "c", 9), 3);
+        // The log tells a new coordinator the size only if it has records of the members.
+        expire_members(&mut world);
+        world.reload();
+        assert!((1..=3).contains(&admitted(&mut world, "d", 9)));
+    }
+}
+
 #[test]
 fn loaded_groups_may_exceed_the_memory_limit_and_are_charged_to_their_next_client() {
     let mut world = World::<GroupMachine>::new();

@@ -165,6 +165,7 @@ mod tests {
         active_at: i64,
     ) -> GroupSizeAndState {
         GroupSizeAndState {
+            pending_count: 0,
             bytes: 0,
             member_count,
             member_bytes: 0,

@@ -197,6 +197,11 @@ impl ClassicGroup {
         (self.members.len(), self.generation)
     }
 
+    /// The number of clients that have received a member id, but have not joined with it yet.
+    pub(super) fn pending_member_count(&self) -> usize {
+        self.members.pending_count()
+    }
+
     /// The estimated memory use of the members, including pending members.
     pub(super) fn member_heap_bytes(&self) -> usize {
         heap::MEMBER_BYTES * (self.members.len() + self.members.pending_count())

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use ottla_storage::time::WallMillis;
 use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Size};
 
 use crate::Caller;
@@ -13,9 +15,13 @@ use crate::group::error::GroupError;
 use crate::group::groups::footprint::{EstimatedMemoryGrowth, GroupSizeAndState};
 use crate::group::names::GroupId;
 
+/// How long a group can regain a size that it has had.
+const RECENT: Duration = Duration::from_hours(7 * 24);
+
 #[derive(Debug, Default)]
 pub(super) struct MemoryAccounts {
     holdings: Arc<Holdings>,
+    has_loaded: bool,
     all: BTreeMap<GroupId, GroupMemoryAccount>,
 }
 
@@ -23,6 +29,34 @@ pub(super) struct MemoryAccounts {
 struct GroupMemoryAccount {
     group: Hold,
     members: Option<MemberMemoryAccount>,
+    sizes: RecentSizes,
+}
+
+/// A group's numbers of members, including pending ones.
+#[derive(Debug, Default)]
+struct RecentSizes {
+    current: usize,
+    largest: usize,
+    largest_at: Option<WallMillis>,
+}
+
+impl RecentSizes {
+    fn note(&mut self, footprint: &GroupSizeAndState, has_loaded: bool) {
+        let previous = self.current;
+        self.current = footprint.member_count + footprint.pending_count;
+        // A coordinator that loads an empty group may not know its size. It had work for one member for each offset.
+        let guess = if has_loaded {
+            0
+        } else {
+            footprint.offset_count
+        };
+        let size = self.current.max(previous).max(guess);
+        let is_outdated = self.largest_at.map(|it| it.saturating_add(RECENT)) < footprint.active_at;
+        if size >= self.largest || is_outdated {
+            self.largest = size;
+            self.largest_at = footprint.active_at;
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -36,14 +70,19 @@ impl MemoryAccounts {
     pub(super) fn new(holdings: Arc<Holdings>) -> Self {
         Self {
             holdings,
+            has_loaded: false,
             all: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn finish_loading(&mut self) {
+        self.has_loaded = true;
     }
 
     /// Checks the memory limits before a request creates a group or a member. `growth` estimates the memory for each.
     ///
     /// A new group is charged to `caller`. A new member is charged to the same client as the group's other members, or to `caller` if there
-    /// is no such client.
+    /// is no such client. A group may always regain its recent size.
     pub(super) fn check_limits(
         &self,
         id: &GroupId,
@@ -59,8 +98,10 @@ impl MemoryAccounts {
                 None => GroupError::NoRoomForGroup(refusal.to_string()),
             })?;
         }
-        if let Some(bytes) = growth.member {
-            let members = self.all.get(id).and_then(|it| it.members.as_ref());
+        let account = self.all.get(id);
+        let is_returning = account.is_some_and(|it| it.sizes.current < it.sizes.largest);
+        if let Some(bytes) = growth.member.filter(|_| !is_returning) {
+            let members = account.and_then(|it| it.members.as_ref());
             let holder = members.and_then(|it| it.holder.clone());
             let holder = holder.unwrap_or_else(|| caller.memory_account(&self.holdings));
             let admitted = holder.admit(Kind::Members, Size::one(bytes as u64));
@@ -86,7 +127,9 @@ impl MemoryAccounts {
             .or_insert_with(|| GroupMemoryAccount {
                 group: unclaimed(Kind::Groups),
                 members: None,
+                sizes: RecentSizes::default(),
             });
+        account.sizes.note(footprint, self.has_loaded);
         account.group.resize(Size::one(footprint.bytes as u64));
         if footprint.member_bytes == 0 {
             account.members = None;

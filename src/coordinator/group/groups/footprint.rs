@@ -16,7 +16,9 @@ pub(crate) struct GroupSizeAndState {
     /// The group's memory use, without its members.
     pub(crate) bytes: usize,
     pub(crate) member_count: usize,
-    /// The members' memory use. Includes the clients that have received a member id but have not joined with it yet.
+    /// The clients that have received a member id but have not joined with it yet.
+    pub(crate) pending_count: usize,
+    /// The members' memory use, including that of the pending ones.
     pub(crate) member_bytes: usize,
     /// The number of committed offsets, or of partitions for which a share group has stored state.
     pub(crate) offset_count: usize,
@@ -72,6 +74,10 @@ impl Groups {
         Some(GroupSizeAndState {
             bytes: heap::GROUP_BYTES + id.as_str().len() + table_bytes + offset_bytes,
             member_count,
+            pending_count: match &group.kind {
+                GroupKind::Classic(it) => it.pending_member_count(),
+                GroupKind::Consumer(_) | GroupKind::Share(_) => 0,
+            },
             member_bytes,
             offset_count,
             active_at: group.offsets.last_commit_time().max(changed_at),
