@@ -215,7 +215,9 @@ impl Schema {
         limits::check_value(value, 0, &mut limits::Budget::default())?;
         match &self.parsed {
             Parsed::Avro(schema) => Ok((Vec::new(), schema.encode(value, digits, doubt)?)),
-            Parsed::Protobuf(schema) => schema.encode(message, value, digits),
+            Parsed::Protobuf(schema) => {
+                schema.encode(message, value, digits, protobuf::Forms::Printed)
+            }
             Parsed::Json(schema) => Ok((Vec::new(), schema.encode(value, digits)?)),
         }
     }

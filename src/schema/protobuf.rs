@@ -19,6 +19,7 @@ mod pool;
 mod print;
 mod raw;
 mod source;
+mod standard;
 mod tree;
 mod undefined;
 mod walk;
@@ -29,6 +30,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
 
+pub(crate) use self::encode::Forms;
 use self::names::{Names, Sort};
 use self::print::Style;
 pub use self::raw::decode_raw_protobuf;

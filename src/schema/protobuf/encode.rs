@@ -3,16 +3,29 @@
 use std::collections::{HashMap, HashSet};
 
 use prost::Message as _;
-use prost_reflect::{Cardinality, DynamicMessage, Kind, MessageDescriptor, Value as Proto};
+use prost_reflect::{
+    Cardinality, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value as Proto,
+};
 use serde_json::{Value, json};
 
 use super::numbering::indexes_of;
 use super::pool::{self, declared};
-use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS};
+use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS, standard};
 use crate::digits::Digits;
 use crate::limits::Budget;
 use crate::message::write_indexes;
 use crate::{Message, RecordError, scalar};
+
+/// The forms of JSON that a value may have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Forms {
+    /// The form in which ottla prints records.
+    Printed,
+    /// That form or, for each field that does not fit it, Protobuf's standard JSON.
+    PrintedOrStandard,
+    /// The printed form, while it is tried for one such field.
+    PrintedOnTrial,
+}
 
 impl Protobuf {
     pub(crate) fn encode(
@@ -20,11 +33,12 @@ impl Protobuf {
         selected: &Message,
         value: &Value,
         digits: &Digits,
+        forms: Forms,
     ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
         let descriptor = self.select(selected)?;
         Ok((
             write_indexes(&indexes_of(&descriptor)),
-            message(&descriptor, value, digits, &mut Budget::default())?.encode_to_vec(),
+            message(&descriptor, value, digits, forms, &mut Budget::default())?.encode_to_vec(),
         ))
     }
 }
@@ -66,6 +80,7 @@ fn message(
     descriptor: &MessageDescriptor,
     value: &Value,
     digits: &Digits,
+    forms: Forms,
     budget: &mut Budget,
 ) -> Result<DynamicMessage, RecordError> {
     budget.spend(super::MESSAGE_BYTES + descriptor.fields().len())?;
@@ -84,7 +99,9 @@ fn message(
     let mut given = HashSet::new();
     for (name, value) in members {
         if let Some(field) = pool::field(descriptor, name) {
-            if value.is_null() {
+            if value.is_null()
+                && !(forms == Forms::PrintedOrStandard && standard::holds_null(&field))
+            {
                 continue;
             }
             let oneof = field.containing_oneof();
@@ -100,15 +117,22 @@ fn message(
             }
             message.set_field(
                 &field,
-                member(&field.kind(), field.cardinality(), value, digits, budget)
+                field_value(&field, value, digits, forms, budget)
                     .map_err(|error| error.within(name))?,
             );
         } else if let Some(field) = descriptor.get_extension_by_json_name(name) {
             budget.spend(descriptor.extensions().len())?;
             message.set_extension(
                 &field,
-                member(&field.kind(), field.cardinality(), value, digits, budget)
-                    .map_err(|error| error.within(name))?,
+                member(
+                    &field.kind(),
+                    field.cardinality(),
+                    value,
+                    digits,
+                    forms,
+                    budget,
+                )
+                .map_err(|error| error.within(name))?,
             );
         } else {
             return Err(RecordError::new(format!(
@@ -116,6 +140,12 @@ fn message(
                 descriptor.full_name()
             )));
         }
+    }
+    if forms == Forms::PrintedOnTrial
+        && given.is_empty()
+        && descriptor.full_name() == standard::VALUE
+    {
+        return Err(RecordError::expected("one kind of value", value));
     }
     match descriptor
         .fields()
@@ -129,15 +159,39 @@ fn message(
     }
 }
 
+fn field_value(
+    field: &FieldDescriptor,
+    value: &Value,
+    digits: &Digits,
+    forms: Forms,
+    budget: &mut Budget,
+) -> Result<Proto, RecordError> {
+    let mut read = |forms| {
+        member(
+            &field.kind(),
+            field.cardinality(),
+            value,
+            digits,
+            forms,
+            budget,
+        )
+    };
+    if forms != Forms::PrintedOrStandard || !standard::has_form_for(field) {
+        return read(forms);
+    }
+    read(Forms::PrintedOnTrial).or_else(|_| standard::read(field, value, budget))
+}
+
 fn member(
     kind: &Kind,
     cardinality: Cardinality,
     value: &Value,
     digits: &Digits,
+    forms: Forms,
     budget: &mut Budget,
 ) -> Result<Proto, RecordError> {
     if cardinality != Cardinality::Repeated {
-        return single(kind, value, digits, budget);
+        return single(kind, value, digits, forms, budget);
     }
     let Some(entry) = kind.as_message().filter(|entry| entry.is_map_entry()) else {
         let items = value
@@ -147,7 +201,7 @@ fn member(
             .iter()
             .enumerate()
             .map(|(index, item)| {
-                single(kind, item, digits, budget).map_err(|error| error.within(&index))
+                single(kind, item, digits, forms, budget).map_err(|error| error.within(&index))
             })
             .collect::<Result<_, _>>()
             .map(Proto::List);
@@ -163,9 +217,10 @@ fn member(
     {
         let key = match name.parse() {
             Ok(flag) if keys == Kind::Bool => Proto::Bool(flag),
-            _ => single(&keys, &name.as_str().into(), digits, budget)?,
+            _ => single(&keys, &name.as_str().into(), digits, forms, budget)?,
         };
-        let value = single(&values, value, digits, budget).map_err(|error| error.within(name))?;
+        let value =
+            single(&values, value, digits, forms, budget).map_err(|error| error.within(name))?;
         if key
             .into_map_key()
             .and_then(|key| map.insert(key, value))
@@ -181,6 +236,7 @@ fn single(
     kind: &Kind,
     value: &Value,
     digits: &Digits,
+    forms: Forms,
     budget: &mut Budget,
 ) -> Result<Proto, RecordError> {
     match kind {
@@ -193,9 +249,9 @@ fn single(
         Kind::Bool => value.as_bool().map(Proto::Bool),
         Kind::String => value.as_str().map(|text| Proto::String(text.to_owned())),
         Kind::Bytes => Some(Proto::Bytes(scalar::bytes(value)?.into())),
-        Kind::Message(descriptor) => {
-            Some(Proto::Message(message(descriptor, value, digits, budget)?))
-        }
+        Kind::Message(descriptor) => Some(Proto::Message(message(
+            descriptor, value, digits, forms, budget,
+        )?)),
         Kind::Enum(item) => match value {
             Value::String(name) => pool::constant(item, name).map(|value| value.number()),
             other => integer(other),
