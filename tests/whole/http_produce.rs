@@ -403,3 +403,17 @@ fn a_decoded_json_record_is_encoded_again_with_its_numbers_and_strings() {
         [stored.clone(), stored]
     );
 }
+
+/// One counter served all topics, so each of two topics used every second partition.
+#[test]
+fn records_without_a_key_reach_all_partitions_of_each_topic() {
+    let lab = Lab::with(&["num.partitions=2"]);
+    for _ in 0..40 {
+        for path in ["/topics/orders", "/topics/audit"] {
+            assert_eq!(post(&lab, path, "", "v").0, 200);
+        }
+    }
+    let mut partitions = printed(&lab, "orders", "%p");
+    partitions.dedup();
+    assert_eq!(partitions, ["0", "1"]);
+}

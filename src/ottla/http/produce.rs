@@ -18,7 +18,6 @@ mod verdict;
 mod workers;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +29,7 @@ use hyper::http::request::Parts;
 use ottla_cli::records::NamedSchema;
 use ottla_client::{ClientError, RETRY_BACKOFF, Said, Topics};
 use ottla_platform::sync::Mutex;
+use rand::seq::IndexedRandom as _;
 
 use super::admission::Lane;
 use super::guard::{CHALLENGE, Client, Guard, TOO_EARLY};
@@ -42,14 +42,14 @@ use crate::config::http_produce::Mode;
 use crate::console::Console;
 use crate::metadata::acl::Operation;
 use crate::metadata::schemas::TOPIC as REGISTRY_TOPIC;
-use crate::metadata::{TopicImage, is_internal};
+use crate::metadata::{PartitionIndex, TopicImage, is_internal};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::relay::{Relay, User};
 use crate::security::authorizer::{Caller, Resource};
 use crate::wire::error_code::ErrorCode;
 use answer::Answer;
-use batches::{Batch, Layout, keyless_partition, no_partition};
+use batches::{Batch, Layout, no_partition};
 use content::Content;
 use delivery::Delivery;
 use pool::{Destination, Load};
@@ -76,8 +76,6 @@ pub(super) struct ProduceRoutes {
     carriers: Mutex<Vec<(Arc<Carriers>, Destination)>>,
     schemas: Schemas,
     workers: Workers,
-    /// Counts requests, which take turns at the partitions.
-    turn: AtomicUsize,
 }
 
 /// A request whose user may write its topic.
@@ -104,7 +102,6 @@ impl ProduceRoutes {
             carriers: Mutex::default(),
             schemas: Schemas::default(),
             workers: Workers::new(),
-            turn: AtomicUsize::new(0),
         }
     }
 
@@ -228,7 +225,7 @@ impl ProduceRoutes {
         let key_schema = of_keys.as_ref().map(|it| it.id());
         let value_schema = of_values.as_ref().map(|it| it.id());
         let is_quick = is_small && key_schema.is_none() && value_schema.is_none();
-        let layout = self.layout(admitted.broker, &topic);
+        let layout = Self::layout(admitted.broker, &topic);
         let mut records = content.records;
         let pack = move || {
             content::encode(
@@ -295,7 +292,7 @@ impl ProduceRoutes {
         self.workers.run(false, encode).await
     }
 
-    fn layout(&self, broker: &Broker, topic: &TopicImage) -> Layout {
+    fn layout(broker: &Broker, topic: &TopicImage) -> Layout {
         let config = topic_config(broker.here(), &broker.metadata.load(), topic.id());
         let led: Vec<_> = topic
             .partitions()
@@ -303,7 +300,10 @@ impl ProduceRoutes {
             .collect();
         Layout {
             partition_count: u32::try_from(topic.partition_count()).unwrap_or(u32::MAX),
-            keyless: keyless_partition(&led, self.turn.fetch_add(1, Ordering::Relaxed)),
+            // If no partition has a leader, the request waits for the first.
+            keyless: *led
+                .choose(&mut rand::rng())
+                .unwrap_or(&PartitionIndex::ZERO),
             batch_size_max: config.batch_size_max.min(config.segment_size) as usize,
         }
     }

@@ -32,12 +32,6 @@ pub(super) struct Batch {
     pub(super) positions: Vec<usize>,
 }
 
-/// Requests take turns at the partitions that have a leader. If none has one, the request waits for the first.
-pub(super) fn keyless_partition(led: &[PartitionIndex], turn: usize) -> PartitionIndex {
-    let position = turn.checked_rem(led.len());
-    position.map_or(PartitionIndex::ZERO, |position| led[position])
-}
-
 pub(super) fn no_partition(number: u32, count: usize) -> Refusal {
     Code::UnknownPartition.because(format!(
         "The topic has {count} partitions, numbered from 0, so there is no partition {number}."
@@ -149,14 +143,6 @@ mod tests {
             let chosen = layout().partition(&record).map_err(|it| it.code);
             assert_eq!(chosen, expected.map(index), "{record:?}");
         }
-    }
-
-    #[test]
-    fn requests_without_keys_take_turns_at_the_partitions_with_a_leader() {
-        let led = [index(1), index(3)];
-        let chosen = [0, 1, 2].map(|turn| keyless_partition(&led, turn).get());
-        assert_eq!(chosen, [1, 3, 1]);
-        assert_eq!(keyless_partition(&[], 9), index(0));
     }
 
     #[test]
