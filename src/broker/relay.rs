@@ -12,7 +12,6 @@ use ottla_security::principal;
 use ottla_storage::fs::read_exact_at;
 use ottla_telemetry::clock;
 use ottla_wire::api::ApiKey;
-use ottla_wire::error_code::ErrorCode;
 use ottla_wire::frame::encode_response;
 use ottla_wire::header::RequestHeader;
 use ottla_wire::messages::produce::{ProduceRequest, ProduceResponse};
@@ -23,7 +22,6 @@ use ottla_wire::writer::Piece;
 use super::Broker;
 use super::context::ConnectionContext;
 use super::dispatch::{Dispatcher, SIZE_PREFIX_BYTES};
-use super::handler::produce;
 use super::quota::QuotaMeter;
 use super::reply::{Reply, Response, Served, Service as _};
 
@@ -38,10 +36,8 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
             && !principal::is_node(&call.principal);
         let connection =
             ConnectionContext::new(call.listener.into(), call.client, call.principal.into());
-        if is_metered
-            && let Some(refusal) = error_response_if_over_quota(&own, &connection, call.frame)
-        {
-            return response_to_bytes(&refusal);
+        if is_metered && let Some(answer) = answer_about_quota(&own, &connection, call.frame) {
+            return response_to_bytes(&answer);
         }
         let dispatcher = Dispatcher::new(own, core, connection);
         let reply = if is_metered {
@@ -93,16 +89,19 @@ async fn produce_and_measure_request_time(dispatcher: &Dispatcher, frame: &[u8])
     reply
 }
 
-/// Checks the quotas of the user on whose behalf a produce request was relayed, for example by the HTTP listener.
-/// If the user is over quota, returns an error response that says how long to wait.
-/// The request is rejected instead of throttled, because it has no connection that the broker could pause.
-fn error_response_if_over_quota(
+/// A relayed Produce request without topics asks how long its user must wait for its quotas, and costs nothing. The relaying node
+/// enforces that wait, because the broker has no connection that it could pause. Returns `None` for any other request.
+fn answer_about_quota(
     broker: &Broker,
     connection: &ConnectionContext,
     frame: &[u8],
 ) -> Option<Response> {
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader).ok()?;
+    let request = ProduceRequest::decode(&mut reader, header.version).ok()?;
+    if !request.topic_data.is_empty() {
+        return None;
+    }
     let meter = QuotaMeter {
         broker,
         connection,
@@ -110,13 +109,9 @@ fn error_response_if_over_quota(
     };
     let wait_for = |key| meter.charge_without_throttling(key, 0.0);
     let wait = wait_for(QuotaKey::ProducerByteRate).max(wait_for(QuotaKey::RequestPercentage));
-    if wait.is_zero() {
-        return None;
-    }
-    let request = ProduceRequest::decode(&mut reader, header.version).ok()?;
     let response = ProduceResponse {
         throttle_time_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
-        ..produce::error_response(&request, ErrorCode::ThrottlingQuotaExceeded)
+        ..ProduceResponse::default()
     };
     let encoded = encode_response(
         header.api,

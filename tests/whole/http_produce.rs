@@ -417,3 +417,15 @@ fn records_without_a_key_reach_all_partitions_of_each_topic() {
     partitions.dedup();
     assert_eq!(partitions, ["0", "1"]);
 }
+
+/// The quota was checked for each batch, so half of a request was dropped with status 200.
+#[test]
+fn a_quota_refuses_a_request_whole_or_not_at_all() {
+    let lab = Lab::start();
+    lab.run("topic create t -p 1 -c max.message.bytes=100000", "");
+    lab.run("quota set default-user --produce 1KB", "");
+    let chunk = json!({"records": vec![json!({"value": "x".repeat(60_000)}); 5]});
+    assert_eq!(rest(&lab, "t", "json", &chunk).0, 200);
+    assert_refused(&rest(&lab, "t", "json", &chunk), 429, "producer_byte_rate");
+    assert_eq!(printed(&lab, "t", "%o").len(), 5);
+}

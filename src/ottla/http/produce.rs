@@ -166,7 +166,6 @@ impl ProduceRoutes {
     }
 
     async fn write(&self, admitted: &Admitted<'_>, body: Bytes) -> Result<Answer, Refusal> {
-        let arrival = clock::mono();
         // This client asks only its own broker, so it opens no connection.
         let own = admitted.relay(self.console.new_carriers());
         let client = ottla_client::Client::relayed(own, ANSWER_WITHIN);
@@ -184,7 +183,6 @@ impl ProduceRoutes {
             relay: &relay,
             client: &ottla_client::Client::relayed(relay.clone(), ANSWER_WITHIN),
             topic: &prepared.topic,
-            arrival,
         };
         let outcomes = delivery.run(prepared.batches).await;
         Ok(match (&admitted.target.body, outcomes.as_slice()) {

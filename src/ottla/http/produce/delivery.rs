@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client::{Client, ClientError, HostPort};
+use ottla_client::{Client, ClientError, HostPort, Link, RETRY_BACKOFF};
 use ottla_storage::Offset;
-use ottla_storage::time::MonoMillis;
 
 use super::batches::Batch;
 use super::progress::{Outcome, Progress};
-use super::verdict::{Attempt, PATIENCE, Verdict};
+use super::refusal::Refusal;
+use super::verdict::{Attempt, QUOTA_PATIENCE, Verdict, check_quota_wait};
 use crate::broker::Broker;
 use crate::clock;
 use crate::metadata::{BrokerId, PartitionIndex, TopicImage};
@@ -21,6 +21,8 @@ use crate::wire::records::Records;
 /// How long a leader waits for its followers. It is longer than the controller takes to fence a silent one by default.
 const ACKS_WITHIN_MS: u16 = 15_000;
 const ACKS_ALL: i16 = -1;
+/// No attempt starts later, even if the request makes progress, so that the answer comes before the listener closes the connection.
+const ATTEMPTS_WITHIN: Duration = Duration::from_mins(1);
 
 pub(super) struct Delivery<'a> {
     pub(super) broker: &'a Broker,
@@ -28,36 +30,76 @@ pub(super) struct Delivery<'a> {
     /// Its requests take `relay`.
     pub(super) client: &'a Client,
     pub(super) topic: &'a TopicImage,
-    /// When the request arrived.
-    pub(super) arrival: MonoMillis,
 }
 
 impl Delivery<'_> {
     /// Returns the outcome of each record, in the order of the request.
     pub(super) async fn run(&self, batches: Vec<Batch>) -> Vec<Outcome> {
         let mut progress = Progress::new(batches);
-        loop {
+        if let Err(refusal) = self.await_quota(&progress).await {
+            return progress.refuse_rest(&refusal.into());
+        }
+        let began = clock::mono();
+        let mut last_write = began;
+        while progress.due().next().is_some() && clock::mono().since(began) < ATTEMPTS_WITHIN {
             let attempts = self.send_due(&progress).await;
-            let elapsed = clock::mono().since(self.arrival);
-            let mut pause = Duration::ZERO;
+            let now = clock::mono();
+            let mut must_pause = false;
             for (partition, attempt) in attempts {
-                match attempt.judge(elapsed) {
-                    Verdict::Written(offset) => progress.settle(partition, Ok(offset)),
+                match attempt.judge(now.since(last_write)) {
+                    Verdict::Written(offset) => {
+                        progress.settle(partition, Ok(offset));
+                        last_write = now;
+                    }
                     Verdict::Failed(refusal) => progress.settle(partition, Err(refusal)),
-                    Verdict::Again(wait) => pause = pause.max(wait),
+                    Verdict::Again => must_pause = true,
                 }
             }
-            if progress.due().next().is_none() || elapsed >= PATIENCE {
-                return progress.finish();
+            if must_pause {
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
+        }
+        progress.finish()
+    }
+
+    /// The quotas are checked only before the first write, so that they never leave a request half written.
+    async fn await_quota(&self, progress: &Progress) -> Result<(), Refusal> {
+        if self.broker.metadata.load().quotas().iter().next().is_none() {
+            return Ok(());
+        }
+        let began = clock::mono();
+        loop {
+            let leaders = self.due_by_leader(progress).into_keys();
+            let waits = join_all(leaders.map(|leader| self.ask_for_quota(leader))).await;
+            let Some(wait) = waits.into_iter().flatten().max().filter(|it| !it.is_zero()) else {
+                return Ok(());
+            };
+            check_quota_wait(wait, clock::mono().since(began))?;
+            tokio::time::sleep(wait).await;
         }
     }
 
-    /// Sends one request to each leader, all at the same time.
-    async fn send_due(&self, progress: &Progress) -> Vec<(PartitionIndex, Attempt)> {
+    /// How long the user must wait at this leader. `None` if the leader does not say.
+    async fn ask_for_quota(&self, leader: Option<BrokerId>) -> Option<Duration> {
+        let question = ProduceRequest {
+            acks: ACKS_ALL,
+            ..ProduceRequest::default()
+        };
+        let link = self.link_to(leader)?;
+        let answer = tokio::time::timeout(QUOTA_PATIENCE, link.call(&question)).await;
+        let wait_ms = answer.ok()?.ok()?.decode().ok()?.throttle_time_ms;
+        Some(Duration::from_millis(wait_ms.try_into().ok()?))
+    }
+
+    fn link_to(&self, leader: Option<BrokerId>) -> Option<Link> {
+        let (host, port) = self.relay.address_of(leader?)?;
+        Some(self.client.own_link(HostPort { host, port }))
+    }
+
+    fn due_by_leader<'p>(
+        &self,
+        progress: &'p Progress,
+    ) -> BTreeMap<Option<BrokerId>, Vec<&'p Batch>> {
         let image = self.broker.metadata.image();
         let topic = image.topics().by_id(self.topic.id());
         let mut by_leader: BTreeMap<Option<BrokerId>, Vec<&Batch>> = BTreeMap::new();
@@ -65,6 +107,12 @@ impl Delivery<'_> {
             let leader = topic.and_then(|it| it.partition(batch.partition)?.leader);
             by_leader.entry(leader).or_default().push(batch);
         }
+        by_leader
+    }
+
+    /// Sends one request to each leader, all at the same time.
+    async fn send_due(&self, progress: &Progress) -> Vec<(PartitionIndex, Attempt)> {
+        let by_leader = self.due_by_leader(progress);
         let sends = by_leader
             .iter()
             .map(|(leader, batches)| self.send(*leader, batches));
@@ -97,8 +145,7 @@ impl Delivery<'_> {
         leader: Option<BrokerId>,
         batches: &[&Batch],
     ) -> Result<BTreeMap<i32, Attempt>, Attempt> {
-        let address = leader.and_then(|id| self.relay.address_of(id));
-        let (host, port) = address.ok_or_else(|| {
+        let link = self.link_to(leader).ok_or_else(|| {
             Attempt::NotSent("the partition has no leader; see `ottla cluster health`".to_owned())
         })?;
         let partition_data = batches.iter().map(|batch| PartitionProduceData {
@@ -115,13 +162,9 @@ impl Delivery<'_> {
                 partition_data: partition_data.collect(),
             }],
         };
-        let link = self.client.own_link(HostPort { host, port });
         let held = Duration::from_millis(ACKS_WITHIN_MS.into());
         let answer = link.call_waiting(&request, held).await?;
         let response = answer.decode()?;
-        // A wait of less than a millisecond is reported as none.
-        let throttle =
-            Duration::from_millis(response.throttle_time_ms.max(1).unsigned_abs().into());
         let mut answers = BTreeMap::new();
         for partition in response
             .responses
@@ -135,7 +178,6 @@ impl Delivery<'_> {
                 code: partition.error_code,
                 base_offset: Offset::from_wire(partition.base_offset),
                 message: message.map(str::to_owned),
-                throttle,
             };
             answers.insert(partition.index, attempt);
         }

@@ -57,7 +57,7 @@ impl Progress {
             return;
         };
         match refusal.code {
-            Code::Unavailable | Code::OverQuota => self.abandon(partition, &refusal),
+            Code::Unavailable => self.abandon(partition, &refusal),
             Code::Unknown => self.abandon(
                 partition,
                 &not_sent("an earlier record of its partition is unconfirmed"),
@@ -67,10 +67,14 @@ impl Progress {
     }
 
     /// The outcomes in the order of the request. Batches that still wait were not written.
-    pub(super) fn finish(mut self) -> Vec<Outcome> {
-        let refusal = not_sent("the request has run out of time");
+    pub(super) fn finish(self) -> Vec<Outcome> {
+        self.refuse_rest(&not_sent("the request has run out of time"))
+    }
+
+    /// Like [`Self::finish`], with another reason for the batches that still wait.
+    pub(super) fn refuse_rest(mut self, refusal: &Rc<Refusal>) -> Vec<Outcome> {
         while let Some(partition) = self.waiting.keys().next().copied() {
-            self.abandon(partition, &refusal);
+            self.abandon(partition, refusal);
         }
         self.outcomes.into_values().collect()
     }
@@ -135,7 +139,6 @@ mod tests {
         for (code, is_next_due, of_next) in [
             (Code::Unknown, false, Code::Unavailable),
             (Code::Unavailable, false, Code::Unavailable),
-            (Code::OverQuota, false, Code::OverQuota),
             (Code::TooLarge, true, Code::Unavailable),
         ] {
             let mut progress = progress();

@@ -11,10 +11,10 @@ use ottla_storage::Offset;
 use super::refusal::{Code, Refusal};
 use crate::wire::error_code::ErrorCode;
 
-/// A request waits this long for a leader, for enough replicas or for the registry. No attempt starts later.
+/// A request waits this long for a leader, for enough replicas or for the registry.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// A request waits only briefly for its quota, because it takes a place that other users need.
-const QUOTA_PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const QUOTA_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub(super) enum Attempt {
@@ -24,25 +24,24 @@ pub(super) enum Attempt {
     Answered {
         code: ErrorCode,
         base_offset: Option<Offset>,
-        /// A broker gives a message with every error of a batch that it has passed to the partition's replica.
+        /// A broker gives a message with every error of a batch that it may have appended (docs/formats/relay.md).
         message: Option<String>,
-        throttle: Duration,
     },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Written(Offset),
-    /// Send the batch again after this time.
-    Again(Duration),
+    /// Send the batch again after [`RETRY_BACKOFF`].
+    Again,
     Failed(Refusal),
 }
 
 impl Attempt {
-    /// `elapsed` is the time since the request arrived.
+    /// `elapsed` is the time for which the request has written nothing.
     pub(super) fn judge(self, elapsed: Duration) -> Verdict {
         use ErrorCode as E;
-        let (code, message, throttle) = match self {
+        let (code, message) = match self {
             Self::NotSent(reason) => return not_written(&reason, elapsed),
             Self::Unanswered(reason) => return unknown(&reason),
             Self::Answered {
@@ -50,12 +49,7 @@ impl Attempt {
                 base_offset: Some(offset),
                 ..
             } => return Verdict::Written(offset),
-            Self::Answered {
-                code,
-                message,
-                throttle,
-                ..
-            } => (code, message, throttle),
+            Self::Answered { code, message, .. } => (code, message),
         };
         // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has appended.
         let may_be_appended = message.is_some();
@@ -72,8 +66,8 @@ impl Attempt {
             {
                 not_written(&reason, elapsed)
             }
-            E::NotEnoughReplicas => not_written(&reason, elapsed),
-            E::ThrottlingQuotaExceeded => over_quota(throttle, elapsed),
+            // Only a leader of release 0.1.4 checks the quota for each batch.
+            E::NotEnoughReplicas | E::ThrottlingQuotaExceeded => not_written(&reason, elapsed),
             E::TopicAuthorizationFailed | E::PolicyViolation => refused(Code::Denied),
             E::InvalidTopicException => Verdict::Failed(
                 Code::Denied.because("This topic is internal, and only the brokers write to it."),
@@ -87,7 +81,7 @@ impl Attempt {
 
 fn not_written(reason: &str, elapsed: Duration) -> Verdict {
     if elapsed + RETRY_BACKOFF < PATIENCE {
-        return Verdict::Again(RETRY_BACKOFF);
+        return Verdict::Again;
     }
     Verdict::Failed(Code::Unavailable.because(format!(
         "The record was not written, and can be sent again: {reason}"
@@ -100,11 +94,12 @@ fn unknown(reason: &str) -> Verdict {
     )))
 }
 
-fn over_quota(wait: Duration, elapsed: Duration) -> Verdict {
-    if elapsed + wait < QUOTA_PATIENCE {
-        return Verdict::Again(wait);
+/// Refuses a request that would have to wait too long for its quota.
+pub(super) fn check_quota_wait(wait: Duration, waited: Duration) -> Result<(), Refusal> {
+    if waited + wait < QUOTA_PATIENCE {
+        return Ok(());
     }
-    Verdict::Failed(Refusal {
+    Err(Refusal {
         retry_after: Some(wait),
         ..Code::OverQuota.because(format!(
             "The record was not written, because the quota producer_byte_rate or request_percentage is used up: \
@@ -124,7 +119,6 @@ mod tests {
             code,
             base_offset: None,
             message: message.map(str::to_owned),
-            throttle: Duration::from_secs(1),
         }
     }
 
@@ -132,7 +126,7 @@ mod tests {
     fn code_after(attempt: &Attempt, elapsed: Duration) -> Option<Code> {
         match attempt.clone().judge(elapsed) {
             Verdict::Failed(refusal) => Some(refusal.code),
-            Verdict::Again(_) => None,
+            Verdict::Again => None,
             Verdict::Written(offset) => panic!("{attempt:?} has the offset {offset}"),
         }
     }
@@ -144,7 +138,10 @@ mod tests {
             (answered(E::NotLeaderOrFollower, None), Code::Unavailable),
             (answered(E::UnknownTopicId, None), Code::Unavailable),
             (answered(E::NotEnoughReplicas, Some("")), Code::Unavailable),
-            (answered(E::ThrottlingQuotaExceeded, None), Code::OverQuota),
+            (
+                answered(E::ThrottlingQuotaExceeded, None),
+                Code::Unavailable,
+            ),
         ] {
             assert_eq!(code_after(&attempt, Duration::ZERO), None, "{attempt:?}");
             assert_eq!(code_after(&attempt, PATIENCE), Some(at_last), "{attempt:?}");
