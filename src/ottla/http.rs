@@ -1,7 +1,7 @@
 //! The HTTP listener: the console, the schema registry, producing, metrics, health and dumps, on a thread of its own.
 //!
 //! - Connections are kept alive. Their number is bounded, and so are the requests in progress and the bytes of their bodies. A request
-//!   beyond these bounds gets status 503. See [`admission`].
+//!   beyond these bounds waits, and then gets status 503. See [`admission`].
 //! - When all connections are taken, a new one replaces one that has been idle or silent for a while. Until then it waits, even for a probe.
 //! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
 
@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
@@ -126,7 +127,13 @@ impl Drop for HttpServer {
 
 async fn accept(listener: TcpListener, routes: Arc<Routes>, seats: Rc<Seats>) {
     loop {
-        match listener.accept().await {
+        let accepted = if let Some(waiting) = listener.accept().now_or_never() {
+            waiting
+        } else {
+            seats.note_empty_backlog();
+            listener.accept().await
+        };
+        match accepted {
             Ok((socket, peer)) => {
                 let seat = seats.take(peer.ip().to_canonical()).await;
                 task::spawn_local(connection::serve(socket, peer, seat, routes.clone()));

@@ -2,6 +2,7 @@
 //!
 //! - A request that has a place is never displaced. The queue is smaller than the number of connections, so some connections are
 //!   always left for probes and for refusals.
+//! - A request waits for a place on one of those connections, but gives it up when new connections have been kept waiting.
 //! - Neither one lane nor one address can fill the queue, so a registry that waits for its leader delays no metrics.
 //! - A connection is displaced only after it has had time to send a request, unless a flood of silent connections is under way.
 
@@ -14,8 +15,8 @@ use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
 
-/// The bytes of all request bodies in the queue.
-pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
+/// How long a request waits for a place, or for room for its body.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a client may be silent before its connection can be displaced. One that opens many connections at once needs this time.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The same between two requests. It is shorter, because clients expect a server to close an idle connection.
@@ -43,6 +44,8 @@ pub(super) enum Lane {
 pub(super) enum Stage {
     /// The listener waits for a TLS handshake or for the head of a request.
     Arriving,
+    /// A request waits for a place in the queue.
+    Waiting,
     /// A request has a place in the queue.
     Working(Place),
     /// Its answer is being sent, and it still has the place.
@@ -62,7 +65,7 @@ impl Stage {
             Self::Arriving | Self::Closing => Duration::from_secs(5),
             Self::Sending(_) | Self::Lagging => Duration::from_secs(30),
             // The routes have shorter limits of their own, after which they answer.
-            Self::Working(_) => Duration::from_mins(2),
+            Self::Waiting | Self::Working(_) => Duration::from_mins(2),
             // Most proxies close an idle connection sooner, so they do not send a request into one that is being closed.
             Self::Idle => Duration::from_mins(3),
         }
@@ -71,8 +74,12 @@ impl Stage {
     pub(super) fn place(self) -> Option<Place> {
         match self {
             Self::Working(place) | Self::Sending(place) => Some(place),
-            Self::Arriving | Self::Lagging | Self::Idle | Self::Closing => None,
+            Self::Arriving | Self::Waiting | Self::Lagging | Self::Idle | Self::Closing => None,
         }
+    }
+
+    pub(super) fn has_request(self) -> bool {
+        self == Self::Waiting || self.place().is_some()
     }
 
     fn waits_for_client(self) -> bool {
@@ -109,10 +116,24 @@ fn share(connections_max: usize) -> usize {
     connections_max - connections_max / 4
 }
 
+/// The bytes of all request bodies in the queue. The largest body always fits.
+pub(super) fn body_bytes_max(memory_bytes: u64) -> usize {
+    usize::try_from(memory_bytes / 16)
+        .unwrap_or(usize::MAX)
+        .clamp(10 << 20, 64 << 20)
+}
+
+/// Whether a request that has found no place tries again. `backlog_age` is how long new connections have been kept waiting. One of
+/// them may be a probe.
+pub(super) fn keeps_waiting(lane: Lane, waited: Duration, backlog_age: Duration) -> bool {
+    lane != Lane::Probes && waited < WAIT_MAX && backlog_age < PATIENCE
+}
+
 /// Whether a request from `address` may have the place `wanted`, beside the `others`.
 pub(super) fn admit(
     others: &[Connection],
     connections_max: usize,
+    body_bytes_max: usize,
     address: IpAddr,
     wanted: Place,
 ) -> Result<(), Full> {
@@ -142,10 +163,17 @@ pub(super) fn admit(
     if !fits(share(connections_max) + reserve, |_| 1) {
         return Err(Full::Requests);
     }
-    if wanted.body_bytes > 0 && !fits(BODY_BYTES_MAX, |place| place.body_bytes) {
+    if wanted.body_bytes > 0 && !fits(body_bytes_max, |place| place.body_bytes) {
         return Err(Full::Bodies);
     }
     Ok(())
+}
+
+/// Whether a request with the place `held` may let its body grow beyond the budget. Only the largest body may, because bodies of unknown
+/// length would otherwise all wait for each other.
+pub(super) fn may_overdraw(others: &[Connection], held: Place) -> bool {
+    let mut places = others.iter().filter_map(|it| it.stage.place());
+    held.body_bytes > 0 && places.all(|it| it.body_bytes <= held.body_bytes)
 }
 
 /// Whether a connection stays open after its answer. A crowded listener says in the answer that it closes the connection, because

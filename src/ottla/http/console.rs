@@ -112,7 +112,7 @@ impl ConsoleRoutes {
     ) -> Result<Response, Refusal> {
         let client = &guard.for_data(client);
         let may_change = may_change(guard, client)?;
-        intake.enter(Lane::Console)?;
+        intake.enter(Lane::Console).await?;
         let token = request
             .headers
             .get(SESSION)

@@ -15,7 +15,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONNECTION, EXPECT, HeaderValue, RETRY_AFTER};
 use hyper::http::request::Parts;
 
-use super::admission::{BODY_BYTES_MAX, Full, Lane, Place, Stage};
+use super::admission::{Full, Lane, Place, Stage};
 use super::routes::Response;
 use super::seats::Seat;
 
@@ -91,11 +91,12 @@ impl<'a> Intake<'a> {
     }
 
     /// Takes a place in the queue. From now on the connection is not displaced.
-    pub(super) fn enter(&mut self, lane: Lane) -> Result<(), Rejection> {
+    pub(super) async fn enter(&mut self, lane: Lane) -> Result<(), Rejection> {
         self.hold(Place {
             lane,
             body_bytes: 0,
         })
+        .await
     }
 
     /// Reads the whole body, which counts against the listener's memory until the request is answered.
@@ -104,7 +105,7 @@ impl<'a> Intake<'a> {
         lane: Lane,
         bytes_max: usize,
     ) -> Result<Bytes, Rejection> {
-        let reading = self.collect(lane, bytes_max.min(BODY_BYTES_MAX));
+        let reading = self.collect(lane, bytes_max);
         let read = tokio::time::timeout(BODY_WITHIN, reading).await;
         read.unwrap_or_else(|_| {
             self.progress = Progress::Failed;
@@ -116,16 +117,17 @@ impl<'a> Intake<'a> {
         let mut bytes = Vec::new();
         // A declared length is judged before the client is invited to send the body.
         let declared = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
-        self.reserve(&mut bytes, declared, lane, bytes_max)?;
+        self.reserve(&mut bytes, declared, lane, bytes_max).await?;
         while let Some(chunk) = self.next_chunk().await.map_err(Rejection::Broken)? {
-            self.reserve(&mut bytes, chunk.len(), lane, bytes_max)?;
+            self.reserve(&mut bytes, chunk.len(), lane, bytes_max)
+                .await?;
             bytes.extend_from_slice(&chunk);
         }
         Ok(bytes.into())
     }
 
     /// Makes room for `more` bytes. The queue counts the capacity, which doubles while a body of unknown length grows.
-    fn reserve(
+    async fn reserve(
         &mut self,
         bytes: &mut Vec<u8>,
         more: usize,
@@ -138,14 +140,14 @@ impl<'a> Intake<'a> {
         }
         if needed > bytes.capacity() {
             let body_bytes = (2 * bytes.capacity()).clamp(needed, bytes_max);
-            self.hold(Place { lane, body_bytes })?;
+            self.hold(Place { lane, body_bytes }).await?;
             bytes.reserve_exact(body_bytes - bytes.len());
         }
         Ok(())
     }
 
-    fn hold(&mut self, place: Place) -> Result<(), Rejection> {
-        self.seat.hold(place).map_err(|full| {
+    async fn hold(&mut self, place: Place) -> Result<(), Rejection> {
+        self.seat.hold(place).await.map_err(|full| {
             self.was_busy = true;
             tracing::warn!(peer = %self.peer, queue = ?place.lane, "the HTTP listener has no room for a request: {full}");
             Rejection::Busy(full)

@@ -143,7 +143,7 @@ impl ProduceRoutes {
         facts.judge()?;
         let has_schemas = matches!(target.body, Body::Rest(Embedded::Schema(_)));
         let may_register = has_schemas && facts.may_register(broker.config.registry.anonymous)?;
-        intake.enter(Lane::Produce)?;
+        intake.enter(Lane::Produce).await?;
         let identity = guard
             .identify(&request.headers, &guard.for_data(client))
             .await;

@@ -90,7 +90,7 @@ pub(super) async fn call(
              everyone who can reach it.",
         ));
     }
-    intake.enter(Lane::Registry)?;
+    intake.enter(Lane::Registry).await?;
     let identity = guard
         .identify(&request.headers, &guard.for_data(client))
         .await

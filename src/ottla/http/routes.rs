@@ -137,10 +137,10 @@ impl Routes {
         }
         let entered = match kind {
             Kind::Health if request.headers.contains_key(AUTHORIZATION) => {
-                intake.enter(Lane::Probes)
+                intake.enter(Lane::Probes).await
             }
             Kind::Health => Ok(()),
-            Kind::Metrics | Kind::Other => intake.enter(Lane::Monitoring),
+            Kind::Metrics | Kind::Other => intake.enter(Lane::Monitoring).await,
         };
         let is_open_probe = kind == Kind::Health && self.guard.config.is_health_anonymous;
         let verdict = match entered {

@@ -8,6 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::memory::usable_bytes;
+use ottla_storage::time::MonoMillis;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -15,12 +17,15 @@ use super::admission::{self, Connection, Flood, Full, Place, Stage};
 use crate::clock;
 use crate::monitor::HttpCounts;
 
-/// How often a full listener checks whether a connection has been silent for long enough.
+/// How often a full listener checks whether a connection has been silent for long enough, or a request can have a place.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(super) struct Seats {
     count_max: usize,
+    body_bytes_max: usize,
+    /// Since when new connections have had to wait.
+    backlog_since: Cell<Option<MonoMillis>>,
     /// In the order of their arrival.
     open: RefCell<Vec<Rc<Entry>>>,
     flood: Cell<Flood>,
@@ -48,6 +53,8 @@ impl Seats {
     pub(super) fn new(count_max: usize, counts: Arc<HttpCounts>) -> Rc<Self> {
         Rc::new(Self {
             count_max,
+            body_bytes_max: admission::body_bytes_max(usable_bytes()),
+            backlog_since: Cell::default(),
             open: RefCell::default(),
             flood: Cell::default(),
             vacated: Notify::new(),
@@ -59,6 +66,8 @@ impl Seats {
     pub(super) async fn take(self: &Rc<Self>, address: IpAddr) -> Seat {
         while self.open.borrow().len() >= self.count_max {
             let now = clock::mono();
+            self.backlog_since
+                .set(self.backlog_since.get().or(Some(now)));
             let is_flooded = self.flood.get().is_on(self.count_max, now);
             if let Some(index) = admission::to_displace(&self.connections(None), is_flooded, now) {
                 self.open.borrow()[index].displaced.notify_one();
@@ -79,6 +88,10 @@ impl Seats {
             entry,
             after_answer: Cell::new(None),
         }
+    }
+
+    pub(super) fn note_empty_backlog(&self) {
+        self.backlog_since.set(None);
     }
 
     fn connections(&self, except: Option<&Rc<Entry>>) -> Vec<Connection> {
@@ -108,12 +121,40 @@ impl Seat {
         }
     }
 
-    /// Takes a place in the queue, or replaces the one that the request has.
-    pub(super) fn hold(&self, place: Place) -> Result<(), Full> {
-        let others = self.seats.connections(Some(&self.entry));
+    /// Takes a place in the queue, or replaces the one that the request has. Waits a while if there is none.
+    pub(super) async fn hold(&self, place: Place) -> Result<(), Full> {
+        let seats = &self.seats;
         let address = self.entry.connection.get().address;
-        admission::admit(&others, self.seats.count_max, address, place)
-            .inspect_err(|_| self.seats.counts.refused.add(1))?;
+        let began = clock::mono();
+        let admit = || {
+            let others = seats.connections(Some(&self.entry));
+            let held = self.stage().place();
+            if held.is_some_and(|it| admission::may_overdraw(&others, it)) {
+                return Ok(());
+            }
+            admission::admit(
+                &others,
+                seats.count_max,
+                seats.body_bytes_max,
+                address,
+                place,
+            )
+        };
+        while let Err(full) = admit() {
+            let now = clock::mono();
+            let backlog_age = seats
+                .backlog_since
+                .get()
+                .map_or(Duration::ZERO, |it| now.since(it));
+            if !admission::keeps_waiting(place.lane, now.since(began), backlog_age) {
+                seats.counts.refused.add(1);
+                return Err(full);
+            }
+            if !self.stage().has_request() {
+                self.begin(Stage::Waiting);
+            }
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
         self.begin(Stage::Working(place));
         Ok(())
     }
@@ -166,7 +207,7 @@ impl Seat {
         loop {
             self.entry.displaced.notified().await;
             // A request may have arrived since the connection was chosen.
-            if self.stage().place().is_none() {
+            if !self.stage().has_request() {
                 return self.count_displacement();
             }
         }
@@ -204,6 +245,8 @@ impl Drop for Seat {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     async fn idle() -> Seat {
@@ -211,6 +254,22 @@ mod tests {
         let seat = seats.take([10, 0, 0, 1].into()).await;
         seat.begin(Stage::Idle);
         seat
+    }
+
+    /// Chunked bodies that had filled the budget waited for each other until they were refused.
+    #[tokio::test]
+    async fn exactly_one_body_grows_beyond_the_budget() {
+        let seats = Seats::new(16, Arc::default());
+        let first = seats.take([10, 0, 0, 1].into()).await;
+        let second = seats.take([10, 0, 0, 2].into()).await;
+        let gets = |seat: &Seat, body_bytes| {
+            let lane = admission::Lane::Produce;
+            seat.hold(Place { lane, body_bytes }).now_or_never() == Some(Ok(()))
+        };
+        let all = seats.body_bytes_max;
+        assert!(gets(&first, all / 2) && gets(&second, all / 2));
+        assert!(gets(&first, all));
+        assert!(!gets(&second, all));
     }
 
     /// Each idle connection woke the listener's thread every five seconds.

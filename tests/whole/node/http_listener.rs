@@ -141,6 +141,24 @@ fn bodies_are_bounded_and_a_client_that_leaves_frees_their_room() {
     });
 }
 
+/// A third of 100 simultaneous registrations got 503.
+#[test]
+fn a_request_waits_for_a_place() {
+    let lab = small_node(&[]);
+    let head = lookup(&format!("Content-Length: {}", SCHEMA.len()));
+    let mut burst: Vec<_> = (0..55).map(|_| http_socket(lab.node(1))).collect();
+    for socket in &mut burst {
+        socket.write_all(head.as_bytes()).unwrap();
+    }
+    assert_eq!(http_get(http_socket(lab.node(1)), "/livez", None).0, 200);
+    for socket in &mut burst {
+        socket.write_all(SCHEMA.as_bytes()).unwrap();
+    }
+    for socket in &mut burst {
+        assert_eq!(status(next_response(socket).as_deref()), Some(404));
+    }
+}
+
 /// Of 600 simultaneous registrations, 344 were closed without an answer.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "macOS limits a backlog to 128")]

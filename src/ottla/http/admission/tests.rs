@@ -4,6 +4,7 @@ use super::Stage::{Arriving, Closing, Idle, Lagging, Sending, Working};
 use super::*;
 
 const MAX: usize = 256;
+const BODY_BYTES_MAX: usize = 64 << 20;
 const NOW: MonoMillis = MonoMillis::from_millis(1_000_000);
 const CALL: Place = place(Lane::Registry, 0);
 
@@ -27,7 +28,7 @@ fn connection(host: u8, stage: Stage, age_ms: u64) -> Connection {
 fn fill(all: &mut Vec<Connection>, max: usize, host: u8, wanted: Place) -> (usize, Full) {
     let before = all.len();
     loop {
-        if let Err(full) = admit(all, max, address(host), wanted) {
+        if let Err(full) = admit(all, max, BODY_BYTES_MAX, address(host), wanted) {
             return (all.len() - before, full);
         }
         assert!(all.len() < max, "no connection is left for a probe");
@@ -72,7 +73,11 @@ fn only_requests_in_progress_count_against_the_queue() {
         (Closing, Ok(())),
     ] {
         let others = vec![connection(1, stage, 0); MAX - 1];
-        assert_eq!(admit(&others, MAX, address(2), CALL), verdict, "{stage:?}");
+        assert_eq!(
+            admit(&others, MAX, BODY_BYTES_MAX, address(2), CALL),
+            verdict,
+            "{stage:?}"
+        );
     }
 }
 
@@ -87,7 +92,7 @@ fn bodies_are_bounded_and_leave_room_for_other_lanes_and_for_lookups() {
     let schema = place(Lane::Registry, 2 << 20);
     assert_eq!(fill(&mut all, MAX, 1, schema), (3, Full::Bodies));
     assert_eq!(all.len() * (2 << 20), BODY_BYTES_MAX);
-    assert_eq!(admit(&all, MAX, address(1), CALL), Ok(()));
+    assert_eq!(admit(&all, MAX, BODY_BYTES_MAX, address(1), CALL), Ok(()));
 }
 
 /// Of 600 simultaneous calls, 344 were closed without an answer, although their requests had arrived.
@@ -157,4 +162,18 @@ fn a_flood_begins_with_many_silent_connections_and_ends_with_room_or_time() {
     let later = NOW.saturating_add(FLOOD_PERIOD);
     assert!(!flood.is_on(MAX, later));
     assert!(!flood.after_displacing(Arriving, later).is_on(MAX, later));
+}
+
+#[test]
+fn a_request_waits_for_a_place_unless_that_could_hold_up_a_probe() {
+    let seconds = Duration::from_secs;
+    for (lane, waited, backlog_age, expected) in [
+        (Lane::Registry, 9, 1, true),
+        (Lane::Registry, 10, 0, false),
+        (Lane::Produce, 0, 2, false),
+        (Lane::Probes, 0, 0, false),
+    ] {
+        let verdict = keeps_waiting(lane, seconds(waited), seconds(backlog_age));
+        assert_eq!(verdict, expected, "{lane:?} {waited} {backlog_age}");
+    }
 }
