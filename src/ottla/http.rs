@@ -22,12 +22,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
 use crate::config::{ConsoleMode, HttpConfig};
@@ -42,6 +43,8 @@ use seats::Seats;
 
 /// For a listener that is not part of a node, and so has no share of its descriptors.
 const CONNECTIONS_MAX: usize = 256;
+/// How long the requests in progress may delay a stop.
+const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 /// After a failed accept: the process has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -53,7 +56,8 @@ pub struct HttpServer {
     /// `http` or `https`.
     pub scheme: &'static str,
     pub has_console: bool,
-    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    /// Each message asks for a drain, and is dropped when that is done. Closing the channel ends the thread.
+    running: Option<(mpsc::Sender<SyncSender<()>>, JoinHandle<()>)>,
 }
 
 impl HttpServer {
@@ -92,12 +96,18 @@ impl HttpServer {
             monitor,
             console,
         ));
-        let (stop, stopped) = oneshot::channel();
+        let (stop, mut drains) = mpsc::channel(1);
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
+                let seats = Seats::new(connections_max, counts);
+                let draining = async {
+                    while let Some(_done) = drains.recv().await {
+                        let _ = tokio::time::timeout(DRAIN_WITHIN, seats.drain()).await;
+                    }
+                };
                 tokio::select! {
-                    () = accept(socket, routes, Seats::new(connections_max, counts)) => {}
-                    _ = stopped => {}
+                    () = accept(socket, routes, seats.clone()) => {}
+                    () = draining => {}
                 }
             });
             // A page may wait for a disk that hangs.
@@ -112,6 +122,16 @@ impl HttpServer {
             has_console,
             running: Some((stop, thread)),
         })
+    }
+
+    /// Refuses new produce and registry calls, and blocks until those in progress are answered. Probes and metrics are still served.
+    pub(crate) fn finish_requests(&self) {
+        let (done, is_done) = sync_channel(0);
+        if let Some((drains, _)) = &self.running
+            && drains.try_send(done).is_ok()
+        {
+            let _ = is_done.recv();
+        }
     }
 }
 

@@ -288,7 +288,7 @@ pub struct Node {
     directories: Directories,
     monitor: Arc<Monitor>,
     console: Arc<Console>,
-    _http: [http::HttpListenerState; 2],
+    http: [http::HttpListenerState; 2],
     _status_socket: Option<container::StatusSocket>,
     systemd: SystemdNotifier,
 }
@@ -531,7 +531,7 @@ impl Node {
             directories,
             monitor,
             console,
-            _http: http,
+            http,
             _status_socket: status_socket,
             systemd,
         };
@@ -591,6 +591,10 @@ impl Node {
 
     /// Transfers the leadership of partitions and then of the quorum. `timeout` applies to each of the two.
     fn hand_over(&self, timeout: Duration) {
+        // Requests over HTTP may need this node's partitions, and their senders cannot retry without duplicates.
+        self.http
+            .iter()
+            .for_each(http::HttpListenerState::finish_requests);
         self.request_controlled_shutdown(timeout);
         self.quorum.transfer_leadership(timeout);
     }

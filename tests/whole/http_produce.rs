@@ -4,7 +4,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use crate::lab::http::{basic, exchange, http_socket, status_and_body};
+use crate::lab::http::{basic, exchange, http_socket, round_trip, status_and_body};
 use crate::lab::records::consume;
 use crate::lab::secured::{ADMINISTRATOR, AUTHORIZER, PASSWORD};
 use crate::lab::{IDS, Lab, free_address, until_answer};
@@ -428,4 +428,30 @@ fn a_quota_refuses_a_request_whole_or_not_at_all() {
     assert_eq!(rest(&lab, "t", "json", &chunk).0, 200);
     assert_refused(&rest(&lab, "t", "json", &chunk), 429, "producer_byte_rate");
     assert_eq!(printed(&lab, "t", "%o").len(), 5);
+}
+
+/// SIGTERM closed the connection, so the sender could not know whether its records were written.
+#[test]
+fn a_stopping_node_finishes_its_requests_and_refuses_new_ones() {
+    let mut lab = Lab::start();
+    lab.run("topic create t -p 1", "");
+    let mut socket = http_socket(lab.node(1));
+    let address = socket.peer_addr().unwrap();
+    let head = "POST /topics/t HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n";
+    assert!(round_trip(&mut socket, head).unwrap().contains(" 100 "));
+    let sender = std::thread::spawn(move || {
+        let another = || {
+            parsed(&send(
+                TcpStream::connect(address).unwrap(),
+                "/topics/other",
+                "",
+                "v",
+            ))
+        };
+        assert_refused(&until_answer(another, |it| it.0 != 200), 50302, "stopping");
+        parsed(&round_trip(&mut socket, "v").unwrap())
+    });
+    lab.stop_and_restart(1);
+    assert_eq!(sender.join().unwrap().0, 200);
+    assert_eq!(printed(&lab, "t", "%v"), ["v"]);
 }

@@ -40,6 +40,13 @@ pub(super) enum Lane {
     Produce,
 }
 
+impl Lane {
+    /// Whether a stopping node finishes the requests in this lane, and refuses new ones.
+    pub(super) fn is_drained(self) -> bool {
+        matches!(self, Self::Registry | Self::Produce)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// The listener waits for a TLS handshake or for the head of a request.
@@ -109,6 +116,8 @@ pub(super) enum Full {
     Requests,
     #[error("the bodies of the requests in progress take too much memory")]
     Bodies,
+    #[error("it is stopping")]
+    Stopping,
 }
 
 /// How many of a listener's connections may have a place in the queue, and how many may be kept alive.

@@ -149,7 +149,9 @@ impl<'a> Intake<'a> {
     async fn hold(&mut self, place: Place) -> Result<(), Rejection> {
         self.seat.hold(place).await.map_err(|full| {
             self.was_busy = true;
-            tracing::warn!(peer = %self.peer, queue = ?place.lane, "the HTTP listener has no room for a request: {full}");
+            if full != Full::Stopping {
+                tracing::warn!(peer = %self.peer, queue = ?place.lane, "the HTTP listener has no room for a request: {full}");
+            }
             Rejection::Busy(full)
         })
     }

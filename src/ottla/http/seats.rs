@@ -29,6 +29,7 @@ pub(super) struct Seats {
     /// In the order of their arrival.
     open: RefCell<Vec<Rc<Entry>>>,
     flood: Cell<Flood>,
+    is_stopping: Cell<bool>,
     /// A connection has ended, or has nothing left to do.
     vacated: Notify,
     counts: Arc<HttpCounts>,
@@ -57,6 +58,7 @@ impl Seats {
             backlog_since: Cell::default(),
             open: RefCell::default(),
             flood: Cell::default(),
+            is_stopping: Cell::default(),
             vacated: Notify::new(),
             counts,
         })
@@ -87,6 +89,19 @@ impl Seats {
             seats: self.clone(),
             entry,
             after_answer: Cell::new(None),
+        }
+    }
+
+    /// Admits no more requests that write, and waits until those with a place are answered.
+    pub(super) async fn drain(&self) {
+        self.is_stopping.set(true);
+        let is_awaited = |it: &Connection| {
+            it.stage
+                .place()
+                .is_some_and(|place| place.lane.is_drained())
+        };
+        while self.connections(None).iter().any(is_awaited) {
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 
@@ -127,6 +142,10 @@ impl Seat {
         let address = self.entry.connection.get().address;
         let began = clock::mono();
         let admit = || {
+            if seats.is_stopping.get() && place.lane.is_drained() && self.stage().place().is_none()
+            {
+                return Err(Full::Stopping);
+            }
             let others = seats.connections(Some(&self.entry));
             let held = self.stage().place();
             if held.is_some_and(|it| admission::may_overdraw(&others, it)) {
@@ -146,7 +165,9 @@ impl Seat {
                 .backlog_since
                 .get()
                 .map_or(Duration::ZERO, |it| now.since(it));
-            if !admission::keeps_waiting(place.lane, now.since(began), backlog_age) {
+            if full == Full::Stopping
+                || !admission::keeps_waiting(place.lane, now.since(began), backlog_age)
+            {
                 seats.counts.refused.add(1);
                 return Err(full);
             }
@@ -162,7 +183,8 @@ impl Seat {
     /// Whether the listener has room to keep this connection open after its answer.
     pub(super) fn may_stay(&self) -> bool {
         let all = self.seats.connections(None);
-        admission::keeps_alive(&all, self.seats.count_max, clock::mono())
+        !self.seats.is_stopping.get()
+            && admission::keeps_alive(&all, self.seats.count_max, clock::mono())
     }
 
     /// An answer is ready. The connection enters the stage `next` when it is written.

@@ -28,6 +28,12 @@ pub(super) enum HttpListenerState {
 }
 
 impl HttpListenerState {
+    pub(super) fn finish_requests(&self) {
+        if let Self::Serving(server) | Self::Registry(server) | Self::Displaced(server) = self {
+            server.finish_requests();
+        }
+    }
+
     /// Logs the HTTP listener's address, or why there is no listener. The node calls this after it has checked its data directories, so
     /// that a startup that fails those checks prints only the error.
     pub(super) fn log_status(&self) {
