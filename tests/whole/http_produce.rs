@@ -1,5 +1,6 @@
 //! Producing over HTTP on real nodes. The tables beside the code cover the formats and the verdicts.
 
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
@@ -454,4 +455,25 @@ fn a_stopping_node_finishes_its_requests_and_refuses_new_ones() {
     lab.stop_and_restart(1);
     assert_eq!(sender.join().unwrap().0, 200);
     assert_eq!(printed(&lab, "t", "%v"), ["v"]);
+}
+
+/// More than 10 000 records got 413, and gzip got 415.
+#[test]
+fn a_log_shippers_compressed_chunk_is_stored() {
+    let lab = Lab::start();
+    let chunk = json!({"records": vec![json!({"value": "line"}); 16_000]}).to_string();
+    let mut body = Vec::new();
+    let mut encoder = flate2::read::GzEncoder::new(chunk.as_bytes(), flate2::Compression::fast());
+    encoder.read_to_end(&mut body).unwrap();
+    let head = format!(
+        "POST /topics/t HTTP/1.1\r\nContent-Type: application/vnd.kafka.json.v2+json\r\nContent-Encoding: gzip\r\n\
+         Content-Length: {}\r\n\r\n",
+        body.len()
+    );
+    let mut socket = http_socket(lab.node(1));
+    socket
+        .write_all(&[head.as_bytes(), &body].concat())
+        .unwrap();
+    assert_eq!(parsed(&round_trip(&mut socket, "").unwrap()).0, 200);
+    assert_eq!(printed(&lab, "t", "%v"), vec![r#""line""#; 16_000]);
 }

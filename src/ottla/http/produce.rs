@@ -9,6 +9,7 @@ mod answer;
 mod batches;
 mod content;
 mod delivery;
+mod payload;
 mod pool;
 mod progress;
 mod refusal;
@@ -28,13 +29,15 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use ottla_cli::records::NamedSchema;
 use ottla_client::{ClientError, RETRY_BACKOFF, Said, Topics};
+use ottla_platform::memory::usable_bytes;
 use ottla_platform::sync::Mutex;
 use rand::seq::IndexedRandom as _;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::admission::Lane;
 use super::guard::{CHALLENGE, Client, Guard, TOO_EARLY};
 use super::intake::{Intake, Rejection};
-use super::routes::{Response, response};
+use super::routes::{Page, Response, response};
 use crate::broker::Broker;
 use crate::broker::apply::topic_config;
 use crate::clock;
@@ -52,6 +55,7 @@ use answer::Answer;
 use batches::{Batch, Layout, no_partition};
 use content::Content;
 use delivery::Delivery;
+use payload::{Extent, Payload, Room};
 use pool::{Destination, Load};
 use refusal::{Code, Refusal};
 use schemas::{Question, Schemas};
@@ -62,8 +66,6 @@ use workers::Workers;
 pub(super) use target::is_own_path;
 
 const BODY_BYTES_MAX: usize = 8 << 20;
-/// Parsing and packing a body of this size takes about as long as handing it to another thread.
-const QUICK_BYTES_MAX: usize = 16 << 10;
 /// What a broker may take beyond the time that a request gives it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const REST_TYPE: &str = "application/vnd.kafka.v2+json";
@@ -76,6 +78,7 @@ pub(super) struct ProduceRoutes {
     carriers: Mutex<Vec<(Arc<Carriers>, Destination)>>,
     schemas: Schemas,
     workers: Workers,
+    room: Room,
 }
 
 /// A request whose user may write its topic.
@@ -102,6 +105,7 @@ impl ProduceRoutes {
             carriers: Mutex::default(),
             schemas: Schemas::default(),
             workers: Workers::new(),
+            room: Room::new(usable_bytes()),
         }
     }
 
@@ -112,14 +116,23 @@ impl ProduceRoutes {
         intake: &mut Intake<'_>,
         client: &Client,
     ) -> Response {
+        let mut room = None;
         let answering = async {
             let admitted = self.admit(guard, request, intake, client).await?;
-            let body = intake.read_body(Lane::Produce, BODY_BYTES_MAX).await?;
-            self.write(&admitted, body).await
+            let bytes_max = BODY_BYTES_MAX;
+            let payload = Payload {
+                bytes: intake.read_body(Lane::Produce, bytes_max).await?,
+                is_gzip: admitted.target.is_gzip,
+            };
+            let measured = payload.clone();
+            let measure = move || measured.measure(bytes_max);
+            let extent = self.workers.run(payload.is_quick(), measure).await?;
+            room = self.room.take(extent).await?;
+            self.write(&admitted, payload, extent).await
         };
         // The future is large, and every connection would otherwise have room for it.
         let answer = Box::pin(answering).await;
-        respond(request, answer.unwrap_or_else(Answer::from))
+        respond(request, answer.unwrap_or_else(Answer::from), room)
     }
 
     async fn admit(
@@ -165,11 +178,17 @@ impl ProduceRoutes {
         })
     }
 
-    async fn write(&self, admitted: &Admitted<'_>, body: Bytes) -> Result<Answer, Refusal> {
+    async fn write(
+        &self,
+        admitted: &Admitted<'_>,
+        payload: Payload,
+        extent: Extent,
+    ) -> Result<Answer, Refusal> {
         // This client asks only its own broker, so it opens no connection.
         let own = admitted.relay(self.console.new_carriers());
         let client = ottla_client::Client::relayed(own, ANSWER_WITHIN);
-        let prepared = tokio::time::timeout(PATIENCE, self.prepare(admitted, &client, body)).await;
+        let prepared =
+            tokio::time::timeout(PATIENCE, self.prepare(admitted, &client, payload, extent)).await;
         let prepared = prepared.map_err(|_| {
             Code::Unavailable.because(
                 "Nothing was written, because the topic or the schemas were not ready in time: see \
@@ -196,12 +215,13 @@ impl ProduceRoutes {
         &self,
         admitted: &Admitted<'_>,
         client: &ottla_client::Client,
-        body: Bytes,
+        payload: Payload,
+        extent: Extent,
     ) -> Result<Prepared, Refusal> {
-        let body_size = body.len();
-        let is_small = body_size <= QUICK_BYTES_MAX;
+        let body_size = extent.bytes;
+        let is_small = payload.is_quick();
         let target = admitted.target.clone();
-        let parse = move || Content::parse(&target, &body);
+        let parse = move || Content::parse(&target, &payload.decompress(extent)?);
         let content = self.workers.run(is_small, parse).await?;
         let existing = existing_topic(admitted.broker, &admitted.target.topic);
         admitted.check_partitions(&content, existing.as_deref())?;
@@ -478,17 +498,27 @@ impl From<Rejection> for Refusal {
 
 /// The answer to a request whose host or origin the listener does not accept.
 pub(super) fn denied(request: &Parts, reason: String) -> Response {
-    respond(request, Code::Denied.because(reason).into())
+    respond(request, Code::Denied.because(reason).into(), None)
 }
 
-fn respond(request: &Parts, answer: Answer) -> Response {
+/// The answer keeps its `room` until it is sent.
+fn respond(request: &Parts, answer: Answer, room: Option<OwnedSemaphorePermit>) -> Response {
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let content_type = if head(request).is_rest() {
         REST_TYPE
     } else {
         "application/json"
     };
-    let mut response = response(status, content_type, answer.body.into());
+    // Only the answer still takes memory.
+    let room = room.and_then(|mut it| it.split(answer.body.len().min(it.num_permits())));
+    let body = match room {
+        Some(permit) => Bytes::from_owner(Page {
+            text: answer.body,
+            _permit: permit,
+        }),
+        None => answer.body.into(),
+    };
+    let mut response = response(status, content_type, body);
     let headers = response.headers_mut();
     if status == StatusCode::UNAUTHORIZED {
         headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));

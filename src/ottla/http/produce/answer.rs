@@ -1,5 +1,6 @@
 //! The status and the body of an answer. Pure.
 
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -45,10 +46,16 @@ impl Answer {
         value_schema: Option<i32>,
     ) -> Self {
         let mut room = REASONS_BYTES_MAX;
-        let offsets: Vec<_> = outcomes.iter().map(|it| entry(it, &mut room)).collect();
-        let members = format!(
-            r#""offsets":[{}],"key_schema_id":{},"value_schema_id":{}"#,
-            offsets.join(","),
+        let mut members = r#""offsets":["#.to_owned();
+        for (position, outcome) in outcomes.iter().enumerate() {
+            if position > 0 {
+                members.push(',');
+            }
+            members += &entry(outcome, &mut room);
+        }
+        let _ = write!(
+            members,
+            r#"],"key_schema_id":{},"value_schema_id":{}"#,
             Value::from(key_schema),
             Value::from(value_schema)
         );

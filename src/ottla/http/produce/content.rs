@@ -10,8 +10,8 @@ use super::refusal::{Code, Refusal};
 use super::target::{Body, Embedded, Target, partition_of};
 use crate::metadata::PartitionIndex;
 
-/// Bounds the answer, which is much longer than the shortest record.
-const RECORDS_MAX: usize = 10_000;
+/// Bounds the answer, which is much longer than the shortest record. A log shipper's chunk of empty lines has fewer.
+pub(super) const RECORDS_MAX: usize = 200_000;
 /// A schema's defaults can make records much longer than their JSON. They may take this much, and a multiple of the body.
 const ENCODED_BYTES_BASE: usize = 1 << 20;
 const ENCODED_PER_BODY_BYTE: usize = 4;
@@ -245,6 +245,7 @@ mod tests {
             topic: "t".to_owned(),
             partition: PartitionIndex::from_wire(7),
             body,
+            is_gzip: false,
         };
         Content::parse(&target, text.as_bytes()).map_err(|it| it.code)
     }

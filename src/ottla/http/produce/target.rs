@@ -34,6 +34,7 @@ pub(super) struct Target {
     /// For the records that name none themselves.
     pub(super) partition: Option<PartitionIndex>,
     pub(super) body: Body,
+    pub(super) is_gzip: bool,
 }
 
 /// The parts of a request that say what it wants. A missing one is empty.
@@ -80,6 +81,7 @@ impl Head<'_> {
             topic: topic.to_owned(),
             partition: partition.map(partition_of).transpose()?,
             body: self.body()?,
+            is_gzip: self.is_gzip()?,
         })
     }
 
@@ -88,13 +90,17 @@ impl Head<'_> {
         without_parameters.trim().to_ascii_lowercase()
     }
 
-    fn body(&self) -> Result<Body, Refusal> {
-        let encoding = self.content_encoding;
-        if !encoding.is_empty() && !encoding.eq_ignore_ascii_case("identity") {
-            return Err(Code::UnknownFormat.because(format!(
-                "The Content-Encoding {encoding:?} is not supported: send the body uncompressed."
-            )));
+    fn is_gzip(&self) -> Result<bool, Refusal> {
+        match self.content_encoding.to_ascii_lowercase().as_str() {
+            "" | "identity" => Ok(false),
+            "gzip" | "x-gzip" => Ok(true),
+            encoding => Err(Code::UnknownFormat.because(format!(
+                "The Content-Encoding {encoding:?} is not supported: use gzip, or send the body uncompressed."
+            ))),
         }
+    }
+
+    fn body(&self) -> Result<Body, Refusal> {
         let key = self.key()?;
         let media_type = self.media_type();
         let embedded = match media_type.strip_prefix(REST_TYPES) {
@@ -299,7 +305,7 @@ mod tests {
             );
         }
         let compressed = Head {
-            content_encoding: "gzip",
+            content_encoding: "br",
             ..POST
         };
         assert_eq!(body(compressed), Err(Code::UnknownFormat));
