@@ -55,6 +55,20 @@ impl ConnectionQuota {
         self.0.store(Arc::new(rules));
     }
 
+    /// Whether `ip` may have no connection at all.
+    pub fn shuts_out(&self, ip: IpAddr) -> bool {
+        self.connections_max_of(ip) == 0
+    }
+
+    fn connections_max_of(&self, ip: IpAddr) -> usize {
+        let rules = self.0.load();
+        rules
+            .count_by_ip
+            .get(&ip)
+            .copied()
+            .unwrap_or(rules.per_ip_max)
+    }
+
     pub(super) fn connections_max(&self) -> usize {
         self.0.load().count_max
     }
@@ -137,16 +151,9 @@ impl ConnectionCountsByIp {
         self: &Arc<Self>,
         ip: IpAddr,
     ) -> Option<PerIpConnectionPermit> {
-        let rules = self.quota.0.load();
         let mut counts = self.lock_counts();
         let count = counts.get(&ip).copied().unwrap_or(0);
-        if count
-            >= rules
-                .count_by_ip
-                .get(&ip)
-                .copied()
-                .unwrap_or(rules.per_ip_max)
-        {
+        if count >= self.quota.connections_max_of(ip) {
             return None;
         }
         counts.insert(ip, count + 1);

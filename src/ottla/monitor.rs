@@ -41,7 +41,7 @@ use crate::broker::Broker;
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::mirror::Reports;
-use crate::net::ConnectionCounts;
+use crate::net::{ConnectionCounts, ConnectionQuota};
 use crate::quorum::{AddressRoster, Carriers};
 use crate::security::ClientSecurity;
 use crate::telemetry::counters::{Counter, Counters};
@@ -83,6 +83,7 @@ pub struct Monitor {
     broker: OnceLock<Arc<Broker>>,
     /// Set once clients are served.
     listeners: OnceLock<Vec<Arc<ConnectionCounts>>>,
+    connection_quota: OnceLock<Arc<ConnectionQuota>>,
     is_stopping: AtomicBool,
     window: Mutex<requests::Window>,
     closed_sizes: ArcSwap<logs::ClosedSizes>,
@@ -107,6 +108,7 @@ impl Monitor {
             logs_to_recover: OnceLock::new(),
             broker: OnceLock::new(),
             listeners: OnceLock::new(),
+            connection_quota: OnceLock::new(),
             is_stopping: AtomicBool::new(false),
             window: Mutex::default(),
             closed_sizes: ArcSwap::default(),
@@ -146,6 +148,15 @@ impl Monitor {
     pub fn joined(self: &Arc<Self>, broker: Arc<Broker>) {
         let _ = broker.activity.set(Arc::<Self>::downgrade(self));
         let _ = self.broker.set(broker);
+    }
+
+    pub(crate) fn set_connection_quota(&self, quota: Arc<ConnectionQuota>) {
+        let _ = self.connection_quota.set(quota);
+    }
+
+    /// The limits on the connections of Kafka clients, once those are served.
+    pub(crate) fn connection_quota(&self) -> Option<&Arc<ConnectionQuota>> {
+        self.connection_quota.get()
     }
 
     /// Clients are served on these listeners.

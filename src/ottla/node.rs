@@ -543,6 +543,8 @@ impl Node {
             });
         match served {
             Ok(listeners) => {
+                node.monitor
+                    .set_connection_quota(node.data_plane.quota.clone());
                 node.monitor.serving(listeners);
                 node.systemd.notify(systemd::READY);
                 Ok(node)

@@ -477,3 +477,20 @@ fn a_log_shippers_compressed_chunk_is_stored() {
     assert_eq!(parsed(&round_trip(&mut socket, "").unwrap()).0, 200);
     assert_eq!(printed(&lab, "t", "%v"), vec![r#""line""#; 16_000]);
 }
+
+/// An address that the operator had shut out could still write.
+#[test]
+fn the_limits_of_the_kafka_port_on_sizes_and_addresses_apply() {
+    let lab = Lab::with(&["socket.request.max.bytes=2000000"]);
+    assert_refused(
+        &post(&lab, "/topics/t", "", &"v".repeat(2_000_001)),
+        413,
+        "2000000",
+    );
+    lab.try_run(
+        "broker config set max.connections.per.ip.overrides=127.0.0.1:0",
+        "",
+    );
+    let refusal = until_answer(|| post(&lab, "/topics/t", "", "v"), |it| it.0 != 200);
+    assert_refused(&refusal, 40301, "max.connections.per.ip");
+}

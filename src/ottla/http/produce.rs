@@ -119,7 +119,8 @@ impl ProduceRoutes {
         let mut room = None;
         let answering = async {
             let admitted = self.admit(guard, request, intake, client).await?;
-            let bytes_max = BODY_BYTES_MAX;
+            let bytes_max =
+                BODY_BYTES_MAX.min(admitted.broker.config.network.request_size_max as usize);
             let payload = Payload {
                 bytes: intake.read_body(Lane::Produce, bytes_max).await?,
                 is_gzip: admitted.target.is_gzip,
@@ -152,7 +153,7 @@ impl ProduceRoutes {
             return Err(Code::Disabled
                 .because("This node is only a controller: send the records to a broker."));
         }
-        let facts = access_facts(broker, guard, client);
+        let facts = access_facts(&self.monitor, broker, guard, client);
         facts.judge()?;
         let has_schemas = matches!(target.body, Body::Rest(Embedded::Schema(_)));
         let may_register = has_schemas && facts.may_register(broker.config.registry.anonymous)?;
@@ -408,13 +409,21 @@ fn head(request: &Parts) -> Head<'_> {
     }
 }
 
-fn access_facts(broker: &Broker, guard: &Guard, client: &Client) -> access::Facts {
+fn access_facts(
+    monitor: &Monitor,
+    broker: &Broker,
+    guard: &Guard,
+    client: &Client,
+) -> access::Facts {
     let image = broker.metadata.load();
     access::Facts {
         level: image.feature_level(),
         mode: Mode::of(&broker.config_layers(&image, None)),
         has_logins: guard.has_logins(),
         is_local: client.is_local,
+        is_shut_out: monitor
+            .connection_quota()
+            .is_some_and(|it| it.shuts_out(client.address.ip())),
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) struct DataPlane {
     broker: Arc<Broker>,
     cleaner: Arc<Cleaner>,
     background: BackgroundJobs,
-    quota: Arc<ConnectionQuota>,
+    pub(super) quota: Arc<ConnectionQuota>,
     servers: Vec<Server>,
     metadata_applier: Runner,
     directory_mover: JoinHandle<()>,

@@ -13,10 +13,17 @@ pub(super) struct Facts {
     pub(super) has_logins: bool,
     /// The client is on the node's machine.
     pub(super) is_local: bool,
+    /// The client's address may not connect to the Kafka port.
+    pub(super) is_shut_out: bool,
 }
 
 impl Facts {
     pub(super) fn judge(self) -> Result<(), Refusal> {
+        if self.is_shut_out {
+            return Err(Code::Denied.because(
+                "Your address may not produce, because max.connections.per.ip or its overrides allow it no connection.",
+            ));
+        }
         let feature = Feature::HttpProduce;
         if feature.needs_upgrade_from(self.level) {
             let too_low = feature.refusal().at(self.level);
@@ -77,6 +84,7 @@ mod tests {
                 mode,
                 has_logins,
                 is_local,
+                is_shut_out: false,
             };
             assert_eq!(facts.judge().err().map(|it| it.code), expected, "{facts:?}");
         }
@@ -96,6 +104,7 @@ mod tests {
                 mode: Mode::On,
                 has_logins,
                 is_local,
+                is_shut_out: false,
             };
             let judged = facts.may_register(anonymous).map_err(|it| it.code);
             assert_eq!(judged, expected, "{facts:?} {anonymous:?}");
