@@ -494,3 +494,17 @@ fn the_limits_of_the_kafka_port_on_sizes_and_addresses_apply() {
     let refusal = until_answer(|| post(&lab, "/topics/t", "", "v"), |it| it.0 != 200);
     assert_refused(&refusal, 40301, "max.connections.per.ip");
 }
+
+/// Both got status 200, and lost their attributes or their body.
+#[test]
+fn a_cloud_event_keeps_its_attributes_and_a_body_needs_a_length() {
+    let lab = Lab::start();
+    let event = "Ce-Specversion: 1.0\r\nCe-Type: order%20paid\r\nContent-Type: text/plain\r\nCookie: private\r\n";
+    assert_eq!(post(&lab, "/topics/t", event, "v").0, 200);
+    let unmeasured = exchange(http_socket(lab.node(1)), "POST /topics/t HTTP/1.1", "v");
+    assert_refused(&parsed(&unmeasured), 411, "Content-Length");
+    assert_eq!(
+        printed(&lab, "t", "%h"),
+        ["ce_specversion=1.0,ce_type=order paid,content-type=text/plain"]
+    );
+}

@@ -7,6 +7,7 @@
 mod access;
 mod answer;
 mod batches;
+mod cloud_event;
 mod content;
 mod delivery;
 mod payload;
@@ -24,7 +25,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{
-    CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
+    TRANSFER_ENCODING, WWW_AUTHENTICATE,
 };
 use hyper::http::request::Parts;
 use ottla_cli::records::NamedSchema;
@@ -86,6 +88,7 @@ struct Admitted<'a> {
     broker: &'a Arc<Broker>,
     user: User,
     target: Target,
+    headers: cloud_event::Headers,
     may_register: bool,
 }
 
@@ -171,10 +174,15 @@ impl ProduceRoutes {
             address: client.address,
         };
         authorize(guard, &user, &target.topic)?;
+        let headers = match target.body {
+            Body::Plain { .. } => cloud_event::record_headers(&request.headers),
+            Body::Rest(_) => Vec::new(),
+        };
         Ok(Admitted {
             broker,
             user,
             target,
+            headers,
             may_register,
         })
     }
@@ -246,6 +254,7 @@ impl ProduceRoutes {
         let is_quick = is_small && key_schema.is_none() && value_schema.is_none();
         let layout = Self::layout(admitted.broker, &topic);
         let mut records = content.records;
+        let headers = admitted.headers.clone();
         let pack = move || {
             content::encode(
                 &mut records,
@@ -253,7 +262,7 @@ impl ProduceRoutes {
                 of_values.as_deref(),
                 body_size,
             )?;
-            layout.pack(&records, clock::wall())
+            layout.pack(&records, &headers, clock::wall())
         };
         Ok(Prepared {
             topic,
@@ -405,6 +414,8 @@ fn head(request: &Parts) -> Head<'_> {
         query: request.uri.query().unwrap_or_default(),
         content_type: header(CONTENT_TYPE),
         content_encoding: header(CONTENT_ENCODING),
+        has_length: request.headers.contains_key(CONTENT_LENGTH)
+            || request.headers.contains_key(TRANSFER_ENCODING),
         fetch_site: header(HeaderName::from_static("sec-fetch-site")),
     }
 }

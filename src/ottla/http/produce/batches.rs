@@ -7,6 +7,7 @@ use ottla_cli::records::partition_of_key;
 use ottla_storage::batch::{BatchBuilder, BuildError, NewRecord};
 use ottla_storage::time::WallMillis;
 
+use super::cloud_event::Headers;
 use super::content::Record;
 use super::refusal::{Code, Refusal};
 use crate::metadata::PartitionIndex;
@@ -53,7 +54,17 @@ impl Layout {
     }
 
     /// The batches of each partition are in the order of their records. A record that is too large has a batch to itself.
-    pub(super) fn pack(&self, records: &[Record], now: WallMillis) -> Result<Vec<Batch>, Refusal> {
+    /// Only a request with a single record has `headers`.
+    pub(super) fn pack(
+        &self,
+        records: &[Record],
+        headers: &Headers,
+        now: WallMillis,
+    ) -> Result<Vec<Batch>, Refusal> {
+        let headers: Vec<_> = headers
+            .iter()
+            .map(|(key, value)| (key.as_bytes(), Some(value.as_slice())))
+            .collect();
         let mut open: BTreeMap<PartitionIndex, Open> = BTreeMap::new();
         let mut batches = Vec::new();
         for (position, record) in records.iter().enumerate() {
@@ -62,7 +73,7 @@ impl Layout {
                 timestamp: now,
                 key: record.key.as_deref(),
                 value: record.value.as_deref(),
-                headers: &[],
+                headers: &headers,
             };
             let size = new.key.map_or(0, <[u8]>::len) + new.value.map_or(0, <[u8]>::len);
             let batch = open.entry(partition).or_insert_with(Open::new);
@@ -160,7 +171,9 @@ mod tests {
             sized(0, 500),
             sized(0, 1),
         ];
-        let batches = layout().pack(&records, WallMillis::from_millis(1)).unwrap();
+        let batches = layout()
+            .pack(&records, &Headers::new(), WallMillis::from_millis(1))
+            .unwrap();
         let shapes: Vec<_> = batches
             .iter()
             .map(|it| {

@@ -7,6 +7,7 @@ use std::time::Duration;
 pub(super) enum Code {
     BadRequest = 400,
     NoRoute = 404,
+    NoLength = 411,
     TooLarge = 413,
     UnknownFormat = 415,
     Invalid = 422,

@@ -45,6 +45,8 @@ pub(super) struct Head<'a> {
     pub(super) query: &'a str,
     pub(super) content_type: &'a str,
     pub(super) content_encoding: &'a str,
+    /// Whether the body has a declared length or comes in chunks.
+    pub(super) has_length: bool,
     /// `Sec-Fetch-Site`, which only browsers send.
     pub(super) fetch_site: &'a str,
 }
@@ -77,6 +79,12 @@ impl Head<'_> {
             _ => return Err(not_served(self.method, &segments)),
         };
         check_name(topic).map_err(|error| Code::BadRequest.because(error.to_string()))?;
+        // HTTP takes such a body for empty, whatever the client sends after the head.
+        if !self.has_length {
+            return Err(Code::NoLength.because(
+                "The request has no Content-Length: add one, which is 0 for an empty record.",
+            ));
+        }
         Ok(Target {
             topic: topic.to_owned(),
             partition: partition.map(partition_of).transpose()?,
@@ -197,6 +205,7 @@ mod tests {
         query: "",
         content_type: "",
         content_encoding: "",
+        has_length: true,
         fetch_site: "",
     };
 
