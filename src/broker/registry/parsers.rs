@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ottla_net::peers::ALONE_MAX;
+use ottla_platform::memory::usable_bytes;
 use ottla_registry::{Code, Refusal, Work};
 use ottla_telemetry::clock;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
@@ -16,6 +17,10 @@ use crate::workers::ThreadPool;
 /// Larger steps go to the threads for large schemas.
 const SMALL_SCHEMA_BYTES_MAX: usize = 32 << 10;
 const THREADS_PER_POOL: usize = 2;
+/// Parsing a schema of the largest size can take 100 MiB.
+const MEMORY_PER_LARGE_SCHEMA_THREAD: usize = 512 << 20;
+/// A parsed schema takes up to 60 times as much memory as its text, so the cache takes about an eighth of the memory at most.
+const MEMORY_PER_CACHED_BYTE: usize = 512;
 const LARGE_SCHEMA_THREAD_NICENESS: i32 = 5;
 const SMALL_SCHEMA_CALLS_MAX: usize = 1024;
 /// The maximum number of pending registry calls with large schemas. A broker forwards each such call over a separate connection,
@@ -29,6 +34,7 @@ const TIME_SLICE: Duration = Duration::from_millis(10);
 pub(super) struct ParserPools {
     small: ParserPool,
     large: ParserPool,
+    cached_bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -47,7 +53,9 @@ enum SliceOutcome {
 
 impl Default for ParserPools {
     fn default() -> Self {
+        let memory = usize::try_from(usable_bytes()).unwrap_or(usize::MAX);
         Self {
+            cached_bytes_max: memory / MEMORY_PER_CACHED_BYTE,
             small: ParserPool {
                 line: ThreadPool::new("small-schemas", THREADS_PER_POOL, 0),
                 places: Semaphore::new(SMALL_SCHEMA_CALLS_MAX),
@@ -56,7 +64,7 @@ impl Default for ParserPools {
             large: ParserPool {
                 line: ThreadPool::new(
                     "large-schemas",
-                    THREADS_PER_POOL,
+                    (memory / MEMORY_PER_LARGE_SCHEMA_THREAD).clamp(1, THREADS_PER_POOL),
                     LARGE_SCHEMA_THREAD_NICENESS,
                 ),
                 places: Semaphore::new(LARGE_SCHEMA_CALLS_MAX),
@@ -72,6 +80,7 @@ impl ParserPools {
     /// # Errors
     /// Too many calls are waiting for a pool.
     pub(super) async fn run_to_completion(&self, work: Work) -> Result<(), Refusal> {
+        work.limit_cache(self.cached_bytes_max);
         if let Some(rest) = self.small.run_in_time_slices(work).await? {
             self.large.run_in_time_slices(rest).await?;
         }

@@ -102,13 +102,14 @@ struct Prepared {
 
 impl ProduceRoutes {
     pub(super) fn new(monitor: Arc<Monitor>, console: Arc<Console>) -> Self {
+        let memory_bytes = usable_bytes();
         Self {
             monitor,
             console,
             carriers: Mutex::default(),
-            schemas: Schemas::default(),
+            schemas: Schemas::new(memory_bytes),
             workers: Workers::new(),
-            room: Room::new(usable_bytes()),
+            room: Room::new(memory_bytes),
         }
     }
 

@@ -23,6 +23,8 @@ struct Entries {
     /// If two sources have the same checksum, the later one replaces the earlier.
     by_checksum: BTreeMap<u32, Entry>,
     size: usize,
+    /// Set if the node has too little memory for `BYTES_MAX`.
+    lower_limit: Option<usize>,
     use_count: u64,
 }
 
@@ -53,6 +55,10 @@ impl Entries {
 }
 
 impl Cache {
+    pub(super) fn limit_to(&self, text_bytes: usize) {
+        self.0.lock().lower_limit = (text_bytes < BYTES_MAX).then_some(text_bytes);
+    }
+
     pub(super) fn get(&self, source: &Source) -> Option<Result<Arc<Parsed>>> {
         let checksum = source.checksum();
         let entries = &mut *self.0.lock();
@@ -86,7 +92,7 @@ impl Cache {
             last_use: entries.use_count,
         };
         let mut removed = Vec::from_iter(entries.remove(checksum));
-        while entries.size + entry.size() > BYTES_MAX
+        while entries.size + entry.size() > entries.lower_limit.unwrap_or(BYTES_MAX)
             && let Some(oldest) = entries.remove_oldest()
         {
             removed.push(oldest);
@@ -123,8 +129,14 @@ mod tests {
             assert!(cache.get_or_parse(&sources[at]).is_ok());
         }
         assert_eq!(
-            sources.map(|it| cache.get(&it).is_some()),
+            sources.each_ref().map(|it| cache.get(it).is_some()),
             [true, false, true, true, true]
+        );
+        cache.limit_to(500_000);
+        assert!(cache.get_or_parse(&sources[1]).is_ok());
+        assert_eq!(
+            sources.map(|it| cache.get(&it).is_some()),
+            [false, true, false, false, false]
         );
     }
 

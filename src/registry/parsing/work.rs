@@ -20,6 +20,11 @@ pub struct Work {
 }
 
 impl Work {
+    /// Keeps the parsed forms of at most this much text from now on, and of the latest schema in any case.
+    pub fn limit_cache(&self, text_bytes: usize) {
+        self.cache.limit_to(text_bytes);
+    }
+
     /// The bytes of text that the next step parses or compares, or `None` if the work is done.
     pub fn next_bytes(&self) -> Option<usize> {
         let unparsed = |source: &Source| match self.cache.get(source) {

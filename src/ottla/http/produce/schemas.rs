@@ -20,6 +20,7 @@ use crate::clock;
 const FRESH_FOR: Duration = Duration::from_secs(30);
 /// The texts of the remembered schemas. A parsed schema takes a multiple of its text.
 const REMEMBERED_BYTES_MAX: usize = 4 << 20;
+const MEMORY_PER_REMEMBERED_BYTE: u64 = 512;
 /// What an entry counts beside its texts, so that the number of entries is bounded too.
 const ENTRY_BYTES: usize = 2 << 10;
 
@@ -34,8 +35,11 @@ pub(super) struct Question {
     pub(super) may_register: bool,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Schemas(Mutex<Remembered>);
+#[derive(Debug)]
+pub(super) struct Schemas {
+    remembered: Mutex<Remembered>,
+    bytes_max: usize,
+}
 
 #[derive(Debug, Default)]
 struct Remembered {
@@ -45,6 +49,15 @@ struct Remembered {
 }
 
 impl Schemas {
+    pub(super) fn new(memory_bytes: u64) -> Self {
+        let affordable =
+            usize::try_from(memory_bytes / MEMORY_PER_REMEMBERED_BYTE).unwrap_or(usize::MAX);
+        Self {
+            remembered: Mutex::default(),
+            bytes_max: affordable.min(REMEMBERED_BYTES_MAX),
+        }
+    }
+
     /// An encoder for checking records, if [`Self::encoder`] would register the schema. Registers nothing.
     pub(super) async fn draft(
         &self,
@@ -75,7 +88,7 @@ impl Schemas {
     }
 
     fn recall(&self, question: &Question) -> Option<Arc<RestEncoder>> {
-        let (asked, encoder) = self.0.lock().encoders.get(question).cloned()?;
+        let (asked, encoder) = self.remembered.lock().encoders.get(question).cloned()?;
         (clock::mono().since(asked) < FRESH_FOR).then_some(encoder)
     }
 
@@ -106,8 +119,8 @@ impl Schemas {
         let bytes = ENTRY_BYTES + given + fetched.size();
         let parse = move || fetched.parse().map(Arc::new).map_err(refusal);
         let encoder = workers.run(false, parse).await?;
-        let mut remembered = self.0.lock();
-        if remembered.bytes + bytes > REMEMBERED_BYTES_MAX {
+        let mut remembered = self.remembered.lock();
+        if remembered.bytes + bytes > self.bytes_max {
             *remembered = Remembered::default();
         }
         remembered.bytes += bytes;
