@@ -91,7 +91,7 @@ impl ToErrorCode for TxnError {
             Self::Fenced => ErrorCode::ProducerFenced,
             Self::InvalidState => ErrorCode::InvalidTxnState,
             Self::Concurrent => ErrorCode::ConcurrentTransactions,
-            Self::NoRoom => ErrorCode::PolicyViolation,
+            Self::NoRoom | Self::ReadOnly => ErrorCode::PolicyViolation,
             // Kafka has no specific code for this error.
             Self::TooLarge => ErrorCode::UnknownServerError,
         }

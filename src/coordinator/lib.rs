@@ -17,6 +17,8 @@ pub mod group;
 mod group_machine;
 #[cfg(test)]
 mod holdings_tests;
+#[cfg(test)]
+mod read_only_tests;
 mod runtime;
 pub mod share;
 pub mod transaction;

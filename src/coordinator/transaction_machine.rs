@@ -119,6 +119,10 @@ impl Machine for TransactionMachine {
                 })),
                 Action::Answer(ask, response) => outputs.push(Output::Answer(ask, response)),
                 Action::WriteMarkers(markers) => outputs.push(Output::Work(markers)),
+                Action::TimedOut(id) if cx.image.mirrors().standby().is_some() => tracing::info!(
+                    transactional_id = &*id,
+                    "transactions: aborted an open transaction, because the cluster has become a standby"
+                ),
                 Action::TimedOut(id) => tracing::info!(
                     transactional_id = &*id,
                     "transactions: aborted a transaction that was open for longer than its transaction.timeout.ms"

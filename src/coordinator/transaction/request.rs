@@ -152,6 +152,8 @@ pub enum TxnError {
     TooLarge,
     /// Creating the transactional id would exceed a limit on the state that the broker keeps for clients.
     NoRoom,
+    /// No transaction begins in a read-only cluster, and none commits in a standby.
+    ReadOnly,
 }
 
 impl From<Unserved> for TxnError {

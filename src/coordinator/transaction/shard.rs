@@ -6,6 +6,8 @@
 //! - Invariant C3: the shard requests a transaction's markers only after the record with its outcome is committed.
 //! - A request that arrives while markers are being written waits briefly for them. Kafka rejects such a request, which makes the
 //!   client back off.
+//! - Invariant X7: no transaction begins in a read-only cluster. A standby also aborts the open ones and confirms no commit, because
+//!   a failover may have aborted their records.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound;
@@ -83,7 +85,7 @@ pub enum Action {
     Answer(AskId, Response),
     /// Write the markers, retrying until each is committed in its partition. Then call [`Shard::markers_written`].
     WriteMarkers(Markers),
-    /// Log that this id's transaction has exceeded its timeout and is being aborted.
+    /// Log that this id's transaction is being aborted, because it has exceeded its timeout or the cluster is a standby.
     TimedOut(TransactionalId),
 }
 
@@ -154,7 +156,10 @@ impl Shard {
         let mut ids = ids_after(&self.all, after);
         let mut last = None;
         for (id, transaction) in ids.by_ref().take(IDS_SCHEDULED_PER_CALL_MAX) {
-            if transaction.state != State::Ongoing || self.deadlines.get(id).is_none() {
+            if transaction.state != State::Ongoing
+                || self.deadlines.get(id).is_none()
+                || is_standby(cx)
+            {
                 self.deadlines
                     .put(id.clone(), txn_timeout_or_id_expiry_time(cx, transaction));
             }
@@ -190,6 +195,7 @@ impl Shard {
             Event::Tick => self.tick(cx, actions),
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
             Event::Committed(high_watermark) => self.handle_high_watermark(high_watermark, actions),
+            Event::Metadata(_) if is_standby(cx) => self.schedule_deadlines(cx, None),
             // `Metadata` reports deleted topics. They need no handling here, because the code that sends markers skips them.
             // `Refused` cannot occur, because it applies only to batches with a producer id, and this shard's batches have none.
             Event::Metadata(_) | Event::Refused(..) => {}
@@ -283,7 +289,13 @@ impl Shard {
         }
         let known = self.all.get(id);
         let of_producer = known.ok_or(TxnError::WrongProducerId);
+        let is_open = known.is_some_and(|it| it.state == State::Ongoing);
         match operation {
+            // An open transaction may still name a partition. Its write is then refused with an error after which every client can abort.
+            Operation::Add(..) if !is_open && cx.image.read_only().is_some() => {
+                Err(TxnError::ReadOnly)
+            }
+            Operation::End(end) if end.is_commit && is_standby(cx) => Err(TxnError::ReadOnly),
             Operation::Init(init) => {
                 let timeouts = Duration::from_millis(1)..=cx.settings.timeout_max;
                 if !timeouts.contains(&duration_from_millis_or_zero(init.timeout_ms)) {
@@ -499,6 +511,10 @@ fn restored_topic_awaits_txn_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
     !deletions.is_empty() && add.partitions.iter().any(is_waiting)
 }
 
+fn is_standby(cx: &Cx<'_>) -> bool {
+    cx.image.mirrors().standby().is_some()
+}
+
 fn duration_from_millis_or_zero(count: impl TryInto<u64>) -> Duration {
     Duration::from_millis(count.try_into().unwrap_or(0))
 }
@@ -507,6 +523,7 @@ fn duration_from_millis_or_zero(count: impl TryInto<u64>) -> Duration {
 /// timeout or expiration period away.
 fn txn_timeout_or_id_expiry_time(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
     let (now, since, whole) = match transaction.state {
+        State::Ongoing if is_standby(cx) => return Some(cx.now),
         State::Ongoing => (
             cx.wall,
             transaction.started_at,

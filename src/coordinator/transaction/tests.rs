@@ -17,6 +17,7 @@ use super::request::{Answer, End, Init, ListFilter, Operation, Partitions, Reque
 use super::shard::{Action, Cx, Event, Markers, Record, Shard};
 use super::state::{LAST_EPOCH, Producer, State, Transaction};
 use crate::core::{AskId, BatchId, TopicPartition, Unserved};
+use crate::read_only_tests::{make_read_only, make_standby};
 
 const TRANSACTIONAL_ID: &str = "id";
 const PID: i64 = 7;
@@ -28,6 +29,7 @@ const TIMEOUT_MS: i32 = 10_000;
 struct TestCoordinator {
     shard: Shard,
     now: u64,
+    image: MetadataImage,
     settings: TransactionConfig,
     unwritten: Vec<(BatchId, Vec<Record>)>,
     log: Vec<Record>,
@@ -56,7 +58,7 @@ impl TestCoordinator {
             now: MonoMillis::from_millis(self.now),
             wall: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
             expiry: WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap()),
-            image: &MetadataImage::default(),
+            image: &self.image,
             settings: &self.settings,
         };
         let mut actions = Vec::new();
@@ -607,5 +609,52 @@ fn the_pages_of_a_listing_have_every_id_once() {
         }
         assert_eq!(all.len(), count);
         assert!(all.is_sorted_by(|one, next| one.id < next.id));
+    }
+}
+
+/// A producer that aborted each refused transaction and began another kept a switch from finishing.
+#[test]
+fn x7_in_a_read_only_cluster_a_transaction_can_end_but_not_begin() {
+    for is_commit in [false, true] {
+        let mut world = TestCoordinator::with_producer_at_epoch(0);
+        world
+            .send_and_get_response(add_partition_request(producer(0)))
+            .unwrap();
+        make_read_only(&mut world.image);
+        world
+            .send_and_get_response(end_txn_request(producer(0), is_commit, V1))
+            .unwrap();
+        world.write_markers();
+        let begun = world.send_and_get_response(add_partition_request(producer(0)));
+        assert_eq!(begun, Err(TxnError::ReadOnly));
+    }
+}
+
+/// An overlooked producer was told that its transaction had committed, although the failover had aborted its records.
+#[test]
+fn x7_a_standby_aborts_open_transactions_and_confirms_no_commit() {
+    for is_reloaded in [false, true] {
+        let mut world = TestCoordinator::with_producer_at_epoch(0);
+        world
+            .send_and_get_response(add_partition_request(producer(0)))
+            .unwrap();
+        make_standby(&mut world.image);
+        let commit = || end_txn_request(producer(0), true, V1);
+        assert_eq!(
+            world.send_and_get_response(commit()),
+            Err(TxnError::ReadOnly)
+        );
+        if is_reloaded {
+            world.fail_over();
+        } else {
+            world.handle_event(Event::Metadata(Vec::new()));
+        }
+        world.advance_millis(1);
+        world.image = MetadataImage::default();
+        assert_eq!(
+            world.send_and_get_response(commit()),
+            Err(Fenced),
+            "after a fail-back"
+        );
     }
 }
