@@ -1,6 +1,9 @@
 //! Invariant X7: rejects clients' changes to a standby (a mirrored copy of another cluster), or to a cluster that was made read-only
 //! (decision 0052). `refuses_api` lists the affected APIs.
 //!
+//! A switch that has made the cluster read-only can still be undone. Applications are then only *paused*: they get errors that their
+//! libraries retry or, in an open transaction, abort. The errors of a standby are final.
+//!
 //! This module does not check topic settings or schemas. The controller checks topic settings, because some of them can be changed on
 //! a standby. The schema registry rejects schema changes with its own error message.
 
@@ -8,6 +11,8 @@ use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::ReadOnly;
 
 use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::header::OWN_CLIENT_ID;
 
 use crate::context::Context;
 
@@ -23,6 +28,43 @@ pub(crate) fn rejection_reason_in_image(cx: &Context, image: &MetadataImage) -> 
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
     (!cx.is_internal_request() && refuses_api(&reason, cx.api, copies_users)).then_some(reason)
+}
+
+/// Whether a client that the read-only cluster refuses should be able to go on later. The `ottla` command gets the reason at once.
+pub(crate) fn only_pauses(cx: &Context) -> bool {
+    cx.client_id.as_deref() != Some(OWN_CLIENT_ID)
+        && cx.broker.metadata.load().mirrors().standby().is_none()
+}
+
+/// The error with which a request is refused on its arrival. A paused client's writes pass, and are refused by [`write_error`].
+pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<ErrorCode> {
+    rejection_reason_in_image(cx, image)?;
+    match (cx.api, only_pauses(cx)) {
+        (ApiKey::Produce | ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit, true) => None,
+        (ApiKey::OffsetCommit, true) => Some(ErrorCode::CoordinatorLoadInProgress),
+        (ApiKey::ShareFetch | ApiKey::ShareAcknowledge, true) => {
+            Some(ErrorCode::ShareSessionNotFound)
+        }
+        // The Java producer would treat `POLICY_VIOLATION` as fatal, and could then not abort its transaction.
+        (ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit, false) => {
+            Some(ErrorCode::GroupAuthorizationFailed)
+        }
+        _ => Some(ErrorCode::PolicyViolation),
+    }
+}
+
+/// The error for records or offsets that are about to be written. A switch waits for open transactions, so their producers must abort
+/// instead of retrying. A transaction that is not open yet does not get here, because its coordinator makes it wait.
+pub(crate) fn write_error(cx: &Context, is_in_transaction: bool) -> ErrorCode {
+    // Java clients before 2.7 cannot abort after `INVALID_PRODUCER_EPOCH`. Version 9 came with 2.8.
+    let is_recent_java = cx.connection.learned.is_java.get() && cx.version >= 9;
+    match cx.api {
+        ApiKey::TxnOffsetCommit => ErrorCode::IllegalGeneration,
+        _ if only_pauses(cx) && !is_in_transaction => ErrorCode::NotEnoughReplicas,
+        // Kafka Streams recovers from this error, but librdkafka does not.
+        _ if only_pauses(cx) && is_recent_java => ErrorCode::InvalidProducerEpoch,
+        _ => ErrorCode::PolicyViolation,
+    }
 }
 
 /// Whether a read-only cluster rejects requests of `api`. `copies_users` matters only for a standby cluster, and says whether the

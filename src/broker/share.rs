@@ -140,8 +140,11 @@ pub(crate) fn check_group_access(
     if !authorize(cx, operation, Resource::Group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
-    if let Some(reason) = read_only::rejection_reason(cx) {
-        return Err(Refusal::new(ErrorCode::PolicyViolation, reason.to_string()));
+    let image = cx.broker.metadata.load();
+    if let Some(reason) = image.read_only()
+        && let Some(code) = read_only::arrival_error(cx, &image)
+    {
+        return Err(Refusal::new(code, reason.to_string()));
     }
     Ok(group.into())
 }

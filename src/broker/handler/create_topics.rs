@@ -23,6 +23,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
+use crate::read_only;
 
 /// The timeout of an automatic topic creation. The requests that trigger a creation, such as `Metadata`, have no timeout field.
 const AUTO_CREATE_TIMEOUT_MS: i32 = 5_000;
@@ -145,6 +146,7 @@ pub(crate) async fn request_auto_creation(
     };
     let dispatcher = Dispatcher::new(cx.broker.clone(), cx.core.clone(), connection);
     let answer = dispatcher.ask(&request).await.unwrap_or_default();
+    let is_paused = cx.broker.metadata.load().read_only().is_some() && read_only::only_pauses(cx);
     let mut refusals = BTreeMap::new();
     match decode_response(&answer) {
         Ok(response) => {
@@ -159,6 +161,7 @@ pub(crate) async fn request_auto_creation(
                         let (name, reason) = (topic.name, topic.error_message);
                         tracing::info!(%name, reason = reason.as_deref(), "a topic was not created");
                     }
+                    ErrorCode::PolicyViolation if is_paused => {}
                     code => {
                         refusals.insert(topic.name.into_owned(), code);
                     }

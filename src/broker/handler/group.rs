@@ -10,7 +10,6 @@ use ottla_coordinator::group::names::{GroupId, InstanceId};
 use ottla_coordinator::group::request::{Client, Identity, Question};
 use ottla_metadata::PartitionIndex;
 use ottla_security::shortened;
-use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode;
@@ -29,7 +28,10 @@ pub(super) async fn ask_coordinator<Q: Question>(
     if let Err(error @ GroupError::TooLarge) = &answer {
         tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
     }
-    answer
+    answer.map_err(|error| match error {
+        GroupError::ReadOnly if read_only::only_pauses(cx) => GroupError::LoadInProgress,
+        error => error,
+    })
 }
 
 /// Submits a request to the group's coordinator without waiting, so that the caller can have several requests in flight.
@@ -74,15 +76,7 @@ pub(super) fn check_access(
     if !authorize(cx, operation, Resource::Group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
-    match read_only::rejection_reason(cx) {
-        // The cluster is read-only. For these two APIs, report that as an authorization error. The Java producer would treat
-        // `POLICY_VIOLATION` as fatal, and could then not abort its transaction.
-        Some(_) if matches!(cx.api, ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit) => {
-            Err(ErrorCode::GroupAuthorizationFailed)
-        }
-        Some(_) => Err(ErrorCode::PolicyViolation),
-        None => Ok(()),
-    }
+    read_only::arrival_error(cx, &cx.broker.metadata.load()).map_or(Ok(()), Err)
 }
 
 /// Bundles the member id, group instance id and generation from a request, for the coordinator to verify.

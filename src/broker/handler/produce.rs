@@ -298,7 +298,7 @@ fn error_if_topic_is_not_writable(
     if is_closed || image.is_registry_topic(name) {
         return Some(ErrorCode::InvalidTopicException);
     }
-    read_only::rejection_reason_in_image(cx, image).map(|_| ErrorCode::PolicyViolation)
+    read_only::arrival_error(cx, image)
 }
 
 /// Splits the frame into its batches, validates them, and appends them.
@@ -368,6 +368,15 @@ fn order_guard(cx: &Context, replica: &Replica, batch: &[u8]) -> Option<OrderGua
     OrderGuard::new(replica, batch)
 }
 
+/// This happens just before the append, so that the batches' guards report the failure.
+fn refuse_as_read_only(cx: &Context, plan: &mut ResolvedRequest) {
+    for part in plan.parts.iter_mut().filter(|it| it.target.is_ok()) {
+        let code = read_only::write_error(cx, part.sequence_in_transaction.is_some());
+        transaction::untrack_batch_unless_retriable(cx, part, code);
+        part.target = Err(code);
+    }
+}
+
 /// Submits each valid batch to its partition.
 fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestValidation) -> Reply {
     if cx.broker.contact.has_outdated_metadata() {
@@ -375,6 +384,9 @@ fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestVal
     }
     let wait = PendingResults::with_memory_account(plan.parts.len(), client_memory_account(&cx));
     let image = cx.broker.metadata.load();
+    if read_only::rejection_reason_in_image(&cx, &image).is_some() {
+        refuse_as_read_only(&cx, &mut plan);
+    }
     let mut left = Vec::new();
     let turn_end =
         (plan.parts.len() > APPENDS_WITHOUT_YIELD_MAX).then(|| clock::uptime() + APPEND_TIME_SLICE);
@@ -524,12 +536,17 @@ fn record_outcomes_and_reply(cx: &Context, plan: &ResolvedRequest, wait: &Pendin
     let mut leaders = BTreeMap::new();
     for (index, (part, outcome)) in plan.parts.iter().zip(outcomes).enumerate() {
         let mut response = match (&part.target, outcome) {
-            (Err(code @ ErrorCode::PolicyViolation), _) if image.read_only().is_some() => {
-                PartitionProduceResponse {
-                    error_message: image.read_only().map(|it| it.to_string().into()),
-                    ..partition_error_response(part.partition, *code)
-                }
-            }
+            (
+                Err(
+                    code @ (ErrorCode::PolicyViolation
+                    | ErrorCode::NotEnoughReplicas
+                    | ErrorCode::InvalidProducerEpoch),
+                ),
+                _,
+            ) if image.read_only().is_some() => PartitionProduceResponse {
+                error_message: image.read_only().map(|it| it.to_string().into()),
+                ..partition_error_response(part.partition, *code)
+            },
             (Err(code), _) => plan
                 .schema_refusals
                 .get(&index)

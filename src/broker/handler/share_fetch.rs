@@ -140,9 +140,10 @@ fn update_session_and_acknowledge(
 }
 
 async fn respond_with_error(cx: Context, refusal: Refusal, max_wait: Duration) -> Reply {
-    // If the broker has reached its limit of share sessions, delay the error by `max_wait`. Clients retry at once, and rely on the
-    // broker to slow them down.
-    if refusal.code == ErrorCode::ShareSessionLimitReached
+    // Clients retry these errors at once, and rely on the broker to slow them down.
+    let is_paused = refusal.code == ErrorCode::ShareSessionNotFound
+        && cx.broker.metadata.load().read_only().is_some();
+    if (is_paused || refusal.code == ErrorCode::ShareSessionLimitReached)
         && let Some(mut place) = cx.broker.purgatory.try_reserve_slot()
     {
         let _ = tokio::time::timeout(max_wait, place.closing.as_mut()).await;

@@ -7,6 +7,7 @@ use ottla_wire::error_code::ErrorCode;
 use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::read_only;
 
 /// Authorizes `operation` on the transactional id.
 pub(super) fn check_access(cx: &Context, operation: Operation, id: &str) -> Result<(), ErrorCode> {
@@ -26,6 +27,7 @@ pub(super) fn code_for_version(cx: &Context, error: TxnError) -> ErrorCode {
     };
     match error {
         TxnError::Fenced if cx.version < fenced_since => ErrorCode::InvalidProducerEpoch,
+        TxnError::ReadOnly if read_only::only_pauses(cx) => ErrorCode::CoordinatorLoadInProgress,
         error => error.code(),
     }
 }

@@ -21,6 +21,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
 use crate::partitions::{TopicNameOrId, await_local_leader};
+use crate::read_only;
 use crate::transactions::{
     TransactionIdentity, VerificationError, begin_verification, verify_with_coordinator,
 };
@@ -134,6 +135,9 @@ async fn commit_offsets(
             context: verify_transaction(cx, &request.group_id, &claim).await?,
         }),
     };
+    if read_only::rejection_reason(cx).is_some() {
+        return Err(read_only::write_error(cx, true));
+    }
     let results = group::ask_coordinator(cx, &request.group_id, commit).await;
     let results = results.map_err(|error| error_code_for_rejected_commit(&error))?;
     Ok(results.iter().map(group::error_code_of).collect())

@@ -561,7 +561,7 @@ impl Groups {
             .dropped
             .extend(dropped.filter(is_traceless).cloned());
         self.walk.is_wanted |= !deleted.is_empty()
-            || image.read_only().is_some()
+            || image.mirrors().standby().is_some()
             || image.needs_upgrade_for(Feature::ShareRetries);
         Outcomes::new()
     }

@@ -15,8 +15,8 @@
 //! A background scan of all groups expires offsets, and moves the offsets of deleted or restored topics to new keys. A tick continues the
 //! scan only after the previous step's records are committed, so that uncommitted records cannot pile up.
 //!
-//! In a read-only cluster, the shard removes all members. They could not commit offsets anyway, and a mirror cannot store the offsets of a
-//! group that has members.
+//! In a read-only cluster, nobody can join. A standby also removes all members, because a mirror cannot store the offsets of a group that
+//! has any.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -64,7 +64,7 @@ async fn check<'a>(pair: &mut Pair<'a>, done: Done) -> Result<Switch<'a>> {
     }
     if done.is_promoted {
         // This refuses a source that was promoted after this cluster, so that the active cluster is not made read-only by mistake.
-        // It does not wait for the source's consumers, because the read-only state removes them.
+        // It does not wait for the source's consumers, because a standby removes them.
         switch.reversal = pair.probe_reversal().await?;
         return Ok(switch);
     }

@@ -64,7 +64,7 @@ impl ConsumerGroup {
         self.timers.cancel(&(id.clone(), Timer::Rebalance));
     }
 
-    /// Removes the member with the lowest id. While the cluster is read-only, the coordinator calls this repeatedly to empty the group.
+    /// Removes the member with the lowest id. While the cluster is a standby, the coordinator calls this repeatedly to empty the group.
     pub(in crate::group) fn remove_first_member(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let first = self.facts.members().keys().next().cloned();
         self.remove_members(cx, first.as_slice(), fx);

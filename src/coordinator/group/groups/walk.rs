@@ -2,7 +2,7 @@
 //!
 //! A *pass* visits every group and does the following:
 //!
-//! - If the cluster is read-only, it removes the group's members.
+//! - If the cluster is a standby, it removes the group's members.
 //! - It removes the offsets of deleted topics. If a topic can still be restored, it moves the offsets to a placeholder topic name
 //!   instead, and moves them back after a restore.
 //! - Once in each `offsets.retention.check.interval.ms`, it also expires offsets.
@@ -255,7 +255,7 @@ impl Groups {
             outcomes,
             report: &mut self.walk.report,
         };
-        if slice.remove_members_if_read_only(&id, group)
+        if slice.remove_members_if_standby(&id, group)
             && slice.move_and_expire_offsets(&mut visit, group)
         {
             pass.done = Some(id.clone());
@@ -274,10 +274,10 @@ impl ScanStep<'_> {
         *self.budget = self.budget.saturating_sub(cost.max(1));
     }
 
-    /// If the cluster is read-only, removes as many of the group's members as the work budget allows. Returns whether budget is left.
-    fn remove_members_if_read_only(&mut self, id: &GroupId, group: &mut Group) -> bool {
-        let is_read_only = self.cx.image.read_only().is_some();
-        while is_read_only && group.kind.has_members() && *self.budget > 0 {
+    /// If the cluster is a standby, removes as many of the group's members as the work budget allows. Returns whether budget is left.
+    fn remove_members_if_standby(&mut self, id: &GroupId, group: &mut Group) -> bool {
+        let is_standby = self.cx.image.mirrors().standby().is_some();
+        while is_standby && group.kind.has_members() && *self.budget > 0 {
             let mut fx = Effects::default();
             match &mut group.kind {
                 GroupKind::Classic(classic) => classic.remove_all_members(self.cx, &mut fx),
@@ -286,7 +286,7 @@ impl ScanStep<'_> {
             }
             if !group.kind.has_members() {
                 fx.note(format_args!(
-                    "all members were removed, because the cluster is read-only"
+                    "all members were removed, because the cluster is a standby"
                 ));
             }
             // Set `members_changed_at` now, because the expiry check that follows needs it. The shard would set it only later, when it

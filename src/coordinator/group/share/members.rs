@@ -73,7 +73,7 @@ impl ShareGroup {
         }
     }
 
-    /// Removes the member with the lowest id. Called repeatedly to empty the group when the cluster is read-only.
+    /// Removes the member with the lowest id. Called repeatedly to empty the group when the cluster is a standby.
     pub(in crate::group) fn remove_first_member(&mut self, fx: &mut Effects) {
         if let Some(id) = self.members.keys().next().cloned() {
             self.remove_member(&id, fx);

@@ -9,6 +9,7 @@ use ottla_client::{RETRY_BACKOFF, Said};
 use ottla_storage::Offset;
 
 use super::refusal::{Code, Refusal};
+use crate::metadata::mirror::ReadOnly;
 use crate::wire::error_code::ErrorCode;
 
 /// A request waits this long for a leader, for enough replicas or for the registry.
@@ -53,6 +54,7 @@ impl Attempt {
         };
         // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has appended.
         let may_be_appended = message.is_some();
+        let is_paused = message == Some(ReadOnly::Ordered.to_string());
         let reason = match message {
             Some(message) => format!("{message} ({})", code.name()),
             None => Said(code).to_string(),
@@ -68,6 +70,8 @@ impl Attempt {
             }
             // Only a leader of release 0.1.4 checks the quota for each batch.
             E::NotEnoughReplicas | E::ThrottlingQuotaExceeded => not_written(&reason, elapsed),
+            // A switch can still be undone.
+            E::PolicyViolation if is_paused => not_written(&reason, elapsed),
             E::TopicAuthorizationFailed | E::PolicyViolation => refused(Code::Denied),
             E::InvalidTopicException => Verdict::Failed(
                 Code::Denied.because("This topic is internal, and only the brokers write to it."),
@@ -137,6 +141,10 @@ mod tests {
             (Attempt::NotSent(String::new()), Code::Unavailable),
             (answered(E::NotLeaderOrFollower, None), Code::Unavailable),
             (answered(E::UnknownTopicId, None), Code::Unavailable),
+            (
+                answered(E::PolicyViolation, Some(&ReadOnly::Ordered.to_string())),
+                Code::Unavailable,
+            ),
             (answered(E::NotEnoughReplicas, Some("")), Code::Unavailable),
             (
                 answered(E::ThrottlingQuotaExceeded, None),

@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use serde_json::json;
 
 use super::{records, standby_of};
@@ -29,15 +30,24 @@ fn a_switch_stops_a_running_producer_and_keeps_all_of_its_records() {
     let mut producer = east.connect(1);
     let mut expected = read(&east);
     let switch = west.background(SWITCH);
+    let mut was_paused = false;
     until("the source refuses records", || {
         let (code, offset) = produce(&mut producer, "t", -1, &batch(&["more"]));
         if code == ErrorCode::PolicyViolation {
             return true;
         }
+        if code == ErrorCode::NotEnoughReplicas {
+            was_paused = true;
+            return false;
+        }
         assert_eq!(code, ErrorCode::None, "at offset {offset}");
         expected.push_str("more\n");
         false
     });
+    assert!(
+        was_paused,
+        "the error was final while the switch could be undone"
+    );
     finish(switch, b"").succeeded();
     assert_eq!(read(&west), expected);
 
@@ -75,6 +85,24 @@ fn a_switch_that_times_out_undoes_only_its_own_read_only_step() {
     assert!(producer.wait().unwrap().success());
     west.run(SWITCH, "");
     assert_eq!(read(&west), "a\nb\nc\nd\n");
+}
+
+#[test]
+fn a_producer_waits_for_its_new_topic_in_a_read_only_cluster() {
+    let east = source();
+    east.run("cluster read-only", "");
+    let request = MetadataRequest {
+        topics: Some(vec![MetadataRequestTopic {
+            name: Some("new".into()),
+            ..MetadataRequestTopic::default()
+        }]),
+        allow_auto_topic_creation: true,
+        ..MetadataRequest::default()
+    };
+    let code = east
+        .connect(1)
+        .call(9, &request, |it| it.topics[0].error_code);
+    assert!(code.is_retriable(), "{code:?}");
 }
 
 /// After a drill, the standby cut the records of a new partition off again and again, and reported no problem.

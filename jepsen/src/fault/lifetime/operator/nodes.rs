@@ -89,7 +89,12 @@ impl Operator<'_> {
         let mut writer = self.writer();
         for (topic, partition) in self.partitions() {
             let is_refused = retry(PATIENCE, || match writer.write(topic, partition, None) {
-                Err(error) if error.downcast_ref() == Some(&ResponseError::PolicyViolation) => {
+                Err(error)
+                    if matches!(
+                        error.downcast_ref(),
+                        Some(ResponseError::PolicyViolation | ResponseError::NotEnoughReplicas)
+                    ) =>
+                {
                     Ok(true)
                 }
                 written => written.map(|_| false),

@@ -1,14 +1,12 @@
 //! Tests the groups of a read-only cluster.
 
-use ottla_metadata::mirror::Site;
-use ottla_metadata::record::Record as Metadata;
-
 use super::conversion::{
     join_heartbeat, send_heartbeat, world_with_classic_group, world_with_mixed_protocol_group,
 };
 use super::share::{send_and_commit, send_share_heartbeat};
 use super::*;
 use crate::group::request::DeleteGroup;
+use crate::read_only_tests::{make_read_only, make_standby};
 
 fn world_with_share_group() -> World {
     let mut world = World::new();
@@ -20,7 +18,7 @@ fn world_with_share_group() -> World {
 /// Invariant X7: when a cluster becomes a read-only standby, its groups must become empty. Otherwise the offsets that are mirrored from the
 /// other cluster could not be stored.
 #[test]
-fn a_read_only_cluster_removes_all_members_and_admits_none() {
+fn only_a_standby_removes_all_members() {
     for is_failover in [false, true] {
         for mut world in [
             world_with_classic_group(true),
@@ -29,15 +27,14 @@ fn a_read_only_cluster_removes_all_members_and_admits_none() {
         ] {
             let world = &mut world;
             let delete = || DeleteGroup("g".into());
+            // A switch can still be undone in this state.
+            make_read_only(&mut world.image);
+            world.handle_event(Event::Metadata(Vec::new()));
             assert_eq!(
                 send_and_commit(world, delete()),
                 Err(GroupError::NonEmptyGroup)
             );
-            let site = Metadata::Site(Box::new(Site {
-                is_read_only: true,
-                ..Site::default()
-            }));
-            world.image.apply_records(&[site]).unwrap();
+            make_standby(&mut world.image);
             if is_failover {
                 world.fail_over();
             } else {

@@ -1,6 +1,5 @@
 //! Tests the background work on many groups or offsets, and the requests that arrive while it runs.
 
-use ottla_metadata::mirror::Site;
 use ottla_metadata::record::Record as Metadata;
 
 use super::conversion::{join_heartbeat, send_heartbeat};
@@ -424,7 +423,7 @@ fn members_of_many_groups_are_removed_over_several_steps() {
         let listed = world.shard.list(&ListFilter::default());
         listed.iter().filter(|it| it.state != "Empty").count()
     };
-    for is_read_only in [true, false] {
+    for is_standby in [true, false] {
         let mut world = World::new();
         for number in 0..100 {
             let member = ConsumerHeartbeat {
@@ -433,12 +432,8 @@ fn members_of_many_groups_are_removed_over_several_steps() {
             };
             send_heartbeat(&mut world, member).unwrap();
         }
-        if is_read_only {
-            let site = Metadata::Site(Box::new(Site {
-                is_read_only,
-                ..Site::default()
-            }));
-            world.image.apply_records(&[site]).unwrap();
+        if is_standby {
+            crate::read_only_tests::make_standby(&mut world.image);
             world.handle_event(Event::Metadata(Vec::new()));
         } else {
             world.tick_after(Duration::from_mins(2));
