@@ -25,7 +25,7 @@ use crate::command::{
 };
 use crate::decide::{Decision, Draw, Settings, configs, kept, topics};
 
-/// When a mirror deletes a topic, the topic can be restored for at least this long, even if the cluster's own setting is shorter.
+/// A protected topic that a mirror deletes can be restored for at least this long, even if the cluster's own setting is shorter.
 const DELETED_TOPIC_RETENTION_MIN: Duration = Duration::from_hours(7 * 24);
 
 pub(super) fn update_mirror(
@@ -107,7 +107,7 @@ impl MirrorChangePlan<'_> {
         }
         let before = self.image.clone();
         for id in &change.addition.keep {
-            self.soft_delete_topic(*id, WallMillis::from_millis(change.addition.now_ms))?;
+            self.delete_topic(*id, change)?;
         }
         self.add_mirror_records(change);
         let Some(mirror) = self.image.mirrors().find(self.name) else {
@@ -178,8 +178,8 @@ impl MirrorChangePlan<'_> {
             .saturating_sub(self.records.len())
     }
 
-    /// Deletes a local topic for the mirror. The topic stays restorable, because its records may exist nowhere else.
-    fn soft_delete_topic(&mut self, id: [u8; 16], now: WallMillis) -> Result<(), MirrorError> {
+    /// Deletes a local topic for the mirror. Unless the source has deleted it, it is protected, because its records may exist nowhere else.
+    fn delete_topic(&mut self, id: [u8; 16], change: &MirrorChange) -> Result<(), MirrorError> {
         let topic = TopicId::from_wire(id).and_then(|id| self.image.topics().by_id(id));
         let topic = topic.ok_or(MirrorError::Outdated)?;
         if !self.settings.delete_topics {
@@ -207,18 +207,31 @@ impl MirrorChangePlan<'_> {
             id: topic.id(),
             name: topic.name().to_string(),
         };
-        let deletion = kept::restorable_deletion_record(
+        let is_protected = !change.follows_deletions();
+        let at_least = if is_protected {
+            DELETED_TOPIC_RETENTION_MIN
+        } else {
+            Duration::ZERO
+        };
+        let now = WallMillis::from_millis(change.addition.now_ms);
+        let deletion = match kept::restorable_deletion_record(
             self.settings,
             &self.image,
             &topic,
             now,
-            DELETED_TOPIC_RETENTION_MIN,
-        )
-        .ok_or(MirrorError::Outdated)?;
+            at_least,
+        ) {
+            Some(deletion) => deletion,
+            None if is_protected => return Err(MirrorError::Outdated),
+            None => {
+                self.add_and_apply_records(vec![Record::TopicRemoval { id }]);
+                return Ok(());
+            }
+        };
         let protection = Record::Config {
             resource: Resource::Topic(id),
             key: DELETE_PROTECTION.to_owned(),
-            value: Some("true".to_owned()),
+            value: is_protected.then(|| "true".to_owned()),
         };
         self.add_and_apply_records([deletion, protection].into_iter().chain(release).collect());
         Ok(())

@@ -93,17 +93,25 @@ impl MirrorChange {
         }
     }
 
+    /// Whether the topics that this change deletes were deleted at the source, so that they need no protection here. A change that removes
+    /// anything else also stores the mirror or its standing, or creates the topics anew.
+    pub fn follows_deletions(&self) -> bool {
+        self.mirror.is_none() && self.standby.standing.is_none() && self.topics.is_empty()
+    }
+
     /// Describes what this change to the mirror `name` does, as `(resource, effect)` pairs such as `("Topic:orders", "promote")`.
     pub fn effects(&self, name: &str, image: &MetadataImage) -> Vec<(String, String)> {
         let topic = |id: &[u8; 16]| image.topics().by_id(TopicId::from_wire(*id)?);
         let mut effects = Vec::new();
+        let fate = if self.follows_deletions() {
+            "as the source has done"
+        } else {
+            "and keep it restorable"
+        };
         for kept in self.addition.keep.iter().filter_map(topic) {
             effects.push((
                 format!("Topic:{}", kept.name()),
-                format!(
-                    "delete the topic with the id {}, and keep it restorable",
-                    kept.id()
-                ),
+                format!("delete the topic with the id {}, {fate}", kept.id()),
             ));
         }
         for (id, state) in &self.states {

@@ -71,7 +71,7 @@ impl Syncer<'_> {
         }
         ensure!(
             self.local.broker.config.broker.delete_topics,
-            "a standby follows the source's deletions, which stay restorable: set delete.topic.enable=true in this cluster"
+            "a standby follows the source's deletions: set delete.topic.enable=true in this cluster"
         );
         Ok(())
     }
@@ -234,7 +234,7 @@ pub(super) fn check_resumable(image: &MetadataImage, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Adds the deletion of topics to a change. They stay restorable.
+/// Adds the deletion of topics to a change.
 pub(super) fn keep(change: &mut MirrorChange, topics: &BTreeMap<String, TopicId>) {
     if !topics.is_empty() {
         change.addition.keep = topics.values().map(|id| id.to_bytes()).collect();

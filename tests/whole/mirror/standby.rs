@@ -125,6 +125,7 @@ fn assert_removes_only_if_confirmed(lab: &Lab, command: &str) {
     let before = [lab.json("acl list"), lab.json("topic list")];
     let preview = lab.json(&format!("{command} --dry-run"));
     assert_has(&preview["removals"].to_string(), &removed);
+    assert_has(&preview["removals"].to_string(), &["keep it restorable"]);
     let unconfirmed = lab.try_run(command, "");
     assert_eq!(unconfirmed.code(), 1);
     assert_has(&unconfirmed.stderr(), &removed);

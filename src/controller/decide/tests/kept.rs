@@ -2,7 +2,7 @@
 
 use ottla_config::DELETED_TOPIC_RETENTION;
 use ottla_metadata::mirror::{
-    Mirror, MirrorOptions, MirrorState, MirroredTopic, Phase, SourceSecret, Standing,
+    Mirror, MirrorChange, MirrorOptions, MirrorState, MirroredTopic, Phase, SourceSecret, Standing,
 };
 use ottla_metadata::record::DeferredMarker;
 use ottla_metadata::{MetadataDelta, snapshot};
@@ -392,5 +392,40 @@ fn a_standby_cluster_neither_alters_nor_enforces_mirrored_delete_protection() {
         };
         assert_eq!(lifted[0].is_err(), is_standby);
         assert_eq!(world.soft_delete_topic("t").is_ok(), is_standby);
+    }
+}
+
+/// Topics that were purged at the source filled the standby's disk, because all of its deletions were protected for a week.
+#[test]
+fn a_standby_protects_what_it_removes_unless_the_source_has_deleted_it() {
+    for (is_followed, retention, is_kept, is_protected) in [
+        (true, "1000", true, false),
+        (true, "0", false, false),
+        (false, "1000", true, true),
+        (false, "0", true, true),
+    ] {
+        let mut world = world_with_delete_protected_mirror_topic(true);
+        world.apply(vec![Record::Config {
+            resource: Resource::Cluster,
+            key: DELETED_TOPIC_RETENTION.to_owned(),
+            value: Some(retention.to_owned()),
+        }]);
+        let id = world.topic("t").id();
+        let mirrors = world.image.mirrors();
+        let mut change = Box::new(MirrorChange {
+            revision: mirrors.revision(),
+            mirror: (!is_followed).then(|| Mirror::clone(mirrors.find("m").unwrap())),
+            ..MirrorChange::default()
+        });
+        change.addition.keep.push(id.to_bytes());
+        let name = "m".to_owned();
+        let command = Command::UpdateMirror(UpdateMirror { name, change });
+        let outcome = world.run_and_check_snapshot_round_trip(command);
+        assert_eq!(outcome, Outcome::UpdateMirror(Ok(())));
+        assert!(world.image.topics().by_id(id).is_none());
+        assert_eq!(world.image.deletions().kept(id).is_some(), is_kept);
+        let overrides = world.image.topic_overrides(id);
+        let has_protection = overrides.is_some_and(|it| it.contains_key("delete.protection"));
+        assert_eq!(has_protection, is_protected);
     }
 }
