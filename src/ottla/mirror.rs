@@ -13,6 +13,7 @@ mod complete;
 mod contradiction;
 mod copier;
 mod create;
+mod defaults;
 mod differences;
 mod feed;
 mod fetch_size;

@@ -3,11 +3,11 @@
 use anyhow::Result;
 use ottla_platform::collect::CollectTree as _;
 
-use super::history;
 use super::local::topics_of;
 use super::standby::rules;
 use super::sync::Syncer;
 use super::users::{self, Salts};
+use super::{defaults, history};
 use crate::metadata::mirror::PasswordPair;
 use crate::metadata::schemas;
 use crate::telemetry::listing::listed;
@@ -43,7 +43,24 @@ impl Syncer<'_> {
                 ));
             }
         }
+        if self.is_standby {
+            self.compare_defaults().await;
+        }
         self.compare_users().await
+    }
+
+    /// These are notes, because a standby may be meant to have other defaults, and the copy is exact either way.
+    async fn compare_defaults(&mut self) {
+        let image = self.local.image();
+        let notes = match self.source.broker_settings(defaults::keys()).await {
+            Ok(there) => {
+                defaults::differences(&self.local.broker.config_layers(&image, None), &there)
+            }
+            Err(error) => vec![format!(
+                "the defaults of the two clusters were not compared: {error:#}"
+            )],
+        };
+        self.status.notes.extend(notes);
     }
 
     async fn compare_users(&mut self) -> Result<()> {

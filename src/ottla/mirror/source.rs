@@ -19,6 +19,7 @@ use super::status::Scope;
 use super::users::Export;
 use crate::broker::Broker;
 use crate::config::ConfigSource;
+use crate::metadata::Overrides;
 use crate::metadata::acl::{Acl, Operation};
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorOptions, SourcePosition, USERS_SCOPE};
@@ -36,6 +37,7 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// The resource type of topics in `DescribeConfigs`, and how many of them one request names.
 const TOPIC: i8 = 2;
 const TOPICS_IN_REQUEST: usize = 200;
+const BROKER: i8 = 4;
 
 #[derive(Clone)]
 pub(super) struct Source {
@@ -113,6 +115,49 @@ impl Source {
             offsets.collect_tree(),
             asked.failure.map_or(Ok(()), |error| Err(explained(error))),
         )
+    }
+
+    /// The values that somebody has given these settings of one of the source's brokers.
+    pub(super) async fn broker_settings(
+        &mut self,
+        keys: impl Iterator<Item = &'static str>,
+    ) -> Result<Overrides> {
+        let brokers = self
+            .client
+            .metadata(Topics::NONE)
+            .await
+            .map_err(explained)?
+            .brokers;
+        let id = *brokers
+            .keys()
+            .next()
+            .ok_or_else(|| anyhow!("the source lists no broker"))?;
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: BROKER,
+                resource_name: id.to_string().into(),
+                configuration_keys: Some(keys.map(Into::into).collect()),
+            }],
+            ..DescribeConfigsRequest::default()
+        };
+        let answer = self
+            .client
+            .broker(id)?
+            .call(&request)
+            .await
+            .map_err(explained)?;
+        let mut settings = Overrides::new();
+        for result in answer.decode()?.results {
+            answer.check(result.error_code).map_err(explained)?;
+            let given = result
+                .configs
+                .into_iter()
+                .filter(|it| it.config_source != ConfigSource::Default.wire_code());
+            settings.extend(
+                given.filter_map(|it| Some((it.name.into_owned(), it.value?.into_owned()))),
+            );
+        }
+        Ok(settings)
     }
 
     /// Fails unless the mirror may read all of these topics, which are sorted.

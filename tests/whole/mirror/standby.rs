@@ -209,3 +209,18 @@ fn a_standby_follows_a_topic_that_is_restored_under_another_name() {
     until_answer(|| records(&west, "old"), |it| it == "a\nb\n");
     verified(&west);
 }
+
+/// A topic that was created after a switch got the standby's retention, and no command had mentioned that.
+#[test]
+fn creation_status_and_switch_name_a_default_that_differs() {
+    let east = source();
+    let west = node(&[]);
+    let cure = "broker config set log.retention.ms=-1";
+    east.run(cure, "");
+    assert_has(&west.run(&create(&east, "--standby"), ""), &[cure]);
+    let status = || west.try_run("mirror status m", "").stdout();
+    until_answer(status, |it| it.contains(cure));
+    assert_has(&west.run("mirror switch m --dry-run", ""), &[cure]);
+    west.run(cure, "");
+    until_answer(status, |it| !it.contains("default"));
+}
