@@ -57,6 +57,13 @@ pub(super) fn publish(reports: &[BrokerReport], image: &MetadataImage, reporter:
             .mirrors()
             .find(name)
             .is_some_and(|it| it.state == MirrorState::Running);
+        if image.mirrors().standby() == Some(name) && !is_running {
+            found.push(problem(
+                name,
+                Code::StandbyPaused,
+                "is paused, so this standby falls behind",
+            ));
+        }
         if !sync.problems.is_empty() {
             let text = format!("cannot sync with its source: {}", sync.problems.join("; "));
             found.push(problem(name, Code::MirrorSyncFailed, &text));

@@ -299,6 +299,11 @@ codes! {
             "check the disks and links of the partitions' in-sync replicas, which `ottla topic describe` lists; if they work, \
              save the output of `ottla debug bundle` and restart the leader";
     }
+    Warning {
+        /// The mirror of a standby is paused, so a failover would lose everything since the pause.
+        StandbyPaused "standby-paused"
+            "run `ottla mirror resume`";
+    }
 }
 
 impl Code {

@@ -6,6 +6,7 @@ mod switches;
 use serde_json::{Value, json};
 
 use super::{assert_has, create, guarded, mirror_of, node, run_all, source, status, verified};
+use crate::lab::problems::Health as _;
 use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, until_answer};
 
@@ -223,4 +224,16 @@ fn creation_status_and_switch_name_a_default_that_differs() {
     assert_has(&west.run("mirror switch m --dry-run", ""), &[cure]);
     west.run(cure, "");
     until_answer(status, |it| !it.contains("default"));
+}
+
+/// It passed `ottla doctor`.
+#[test]
+fn a_paused_standby_is_a_warning() {
+    let east = source();
+    let west = standby_of(&east);
+    west.run("mirror pause m", "");
+    west.until_problem("standby-paused", "mirror:m");
+    west.run("cluster health", "");
+    west.run("mirror resume m", "");
+    west.until_cured("standby-paused");
 }
