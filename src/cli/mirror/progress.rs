@@ -125,6 +125,12 @@ pub(super) fn outstanding(mirror: &MirrorStatus) -> Option<String> {
         _ => true,
     };
     let behind: Vec<_> = partitions(mirror).filter(is_behind).collect();
+    let is_failing_over = mirror.standby && mirror.topics.iter().any(|it| it.promotion.is_some());
+    if mirror.state == MirrorState::Paused && is_failing_over {
+        return Some(format!(
+            "the failover is not finished; `ottla mirror promote {name} --force` promotes the remaining topics"
+        ));
+    }
     if mirror.state == MirrorState::Paused {
         return Some(format!(
             "mirror {name} is paused; `ottla mirror resume {name}` continues it"

@@ -46,11 +46,7 @@ impl Gaps {
                     );
                 }
                 match (one.state, one.reason.as_deref()) {
-                    (PartitionState::Paused, _) => add(
-                        true,
-                        "the mirror is paused: run `ottla mirror resume`",
-                        None,
-                    ),
+                    (PartitionState::Paused, _) => add(true, PAUSED, None),
                     (state, Some(reason)) => add(state == PartitionState::Stopped, reason, None),
                     _ if one.lag.is_none() => {
                         add(
@@ -119,6 +115,8 @@ pub(super) fn uncopied(sync: &SyncStatus, is_standby: bool) -> Vec<String> {
     Vec::from_iter((sync.hidden_topics > 0).then(|| hidden(sync.hidden_topics)))
 }
 
+pub(super) const PAUSED: &str = "the mirror is paused: run `ottla mirror resume`, or `ottla mirror promote --force` if a failover has \
+    paused it";
 const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if \
     this persists, delete the local topic to copy it again";
 const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy \
@@ -163,17 +161,22 @@ pub(super) fn check_ends(endings: &Endings, source: &Offsets) -> Result<(), NotY
             named(behind)
         )));
     }
-    let open = endings.iter().flat_map(|(name, it)| {
-        it.aborted
-            .iter()
-            .map(move |it| format!("{name}-{} (producer {})", it.partition, it.producer_id))
-    });
-    match listed(open) {
+    match open_transactions(endings) {
         open if open.is_empty() => Ok(()),
         open => Err(NotYet(format!(
             "a transaction is open in {open}, which the source aborts after its timeout"
         ))),
     }
+}
+
+/// Lists the partitions with open transactions, and their producers.
+pub(super) fn open_transactions(endings: &Endings) -> String {
+    let open = endings.iter().flat_map(|(name, it)| {
+        it.aborted
+            .iter()
+            .map(move |it| format!("{name}-{} (producer {})", it.partition, it.producer_id))
+    });
+    listed(open)
 }
 
 pub(super) fn named<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> String {

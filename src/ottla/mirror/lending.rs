@@ -88,7 +88,7 @@ async fn fetch(broker: &Broker, replica: &Replica, offset: Offset) -> Result<Opt
     let mirror = find(&image, &state.mirror)?;
     ensure!(
         mirror.state == MirrorState::Running,
-        "the mirror is paused: run `ottla mirror resume`"
+        super::complete::PAUSED
     );
     let mut source = Source::of(broker, mirror)?;
     let metadata = source.metadata(Some(&[name.to_string()])).await?;

@@ -16,7 +16,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use tokio::time::{Instant, sleep};
 
-use super::complete::{Gaps, check_ends, named};
+use super::complete::{Gaps, check_ends, named, open_transactions};
 use super::create::receipt;
 use super::freeze::{Endings, NotYet, SETTLE_WITHIN, ending, settle, thaw};
 use super::groups::{self, Bounds, Occasion};
@@ -25,6 +25,7 @@ use super::partition::Offsets;
 use super::reversal::REVERSING;
 use super::selection::is_chosen;
 use super::source::partitions_of;
+use super::standby::check_resumable;
 use super::status::{self, Gathered, Scope};
 use super::sync::Syncer;
 use super::{aborts, history, topics};
@@ -69,6 +70,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     if attempt.is_repeat()? {
         return attempt.finish(topics, SyncStatus::default()).await;
     }
+    check_resumable(&image, name)?;
     ensure!(
         mirror.state != MirrorState::Paused,
         "the mirror is paused: run `ottla mirror resume`, so that it can catch up"
@@ -135,6 +137,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         attempt.store(&endings).await
     };
     attempt.or_thaw(promoted.await).await?;
+    sync.note_writable_source();
     attempt.finish(topics, sync.status).await
 }
 
@@ -195,6 +198,13 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
     } else if !known.sync.offsets_confirmed {
         let unconfirmed = groups::name_unconfirmed(local, &attempt.names).await;
         status.differences.extend(unconfirmed);
+    }
+    if known.options.copy_groups {
+        status.notes.push(
+            "groups resume at the offsets of the last sync, which can be older than the copied records, so even an exactly-once job \
+             may repeat results"
+                .to_owned(),
+        );
     }
 
     let promoted = async {
@@ -336,6 +346,10 @@ impl<'a> Attempt<'a> {
         }
         Gaps::of(&topics, &sync.status).check()?;
         let endings = self.preview(&gathered)?;
+        let open = open_transactions(&endings);
+        if !open.is_empty() {
+            sync.status.notes.push(format!("a transaction is open in {open}: a switch waits for it, and nobody can write meanwhile"));
+        }
         sync.access(metadata).await?;
         if let Some(groups) = sync.groups(false).await? {
             let image = self.local.image();

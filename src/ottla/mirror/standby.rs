@@ -91,6 +91,20 @@ impl Syncer<'_> {
         Ok(())
     }
 
+    /// Nothing stops the clients of a promoted standby's source, unless an operator or a switch has made it read-only.
+    pub(super) fn note_writable_source(&mut self) {
+        let is_writable = self
+            .inventory
+            .as_ref()
+            .is_some_and(|it| !it.is_read_only && it.standby_of.is_none());
+        if self.is_standby && is_writable {
+            self.status.notes.push(format!(
+                "the source still accepts writes, which are not copied any more: run `ottla mirror switch {}` here to make it the standby",
+                self.name
+            ));
+        }
+    }
+
     /// Adds the users to the ACLs and quotas. Every export is audited, so it asks for one only after a change.
     async fn read_original(&mut self, access: Access) -> Result<Original> {
         let inventory = self.inventory.as_ref().context(NO_INVENTORY)?;

@@ -232,6 +232,9 @@ impl<'a> Syncer<'a> {
         schemas::note_if_left_out(self, &metadata);
         if state != MirrorState::Promoted {
             self.check_origin(&mut metadata).await?;
+        } else if self.is_standby {
+            self.inventory = self.source.inventory().await.ok().flatten();
+            self.note_writable_source();
         }
         if state == MirrorState::Running {
             check_resumable(&local.image(), self.name)?;

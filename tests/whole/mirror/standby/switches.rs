@@ -68,6 +68,10 @@ fn a_switch_that_times_out_undoes_only_its_own_read_only_step() {
         east.background("produce t --transactional-id open --transaction-timeout 10m");
     producer.stdin.as_mut().unwrap().write_all(b"c\n").unwrap();
     await_partition(&west, "end_offset", 3);
+    assert_has(
+        &west.run("mirror switch m --dry-run", ""),
+        &["a transaction is open in t-0"],
+    );
     let hasty = format!("{SWITCH} --within 1s");
     assert_has(
         &west.try_run(&hasty, "").stderr(),
@@ -172,4 +176,16 @@ fn a_rebuilt_site_becomes_a_standby_and_then_active_again() {
     east.run("produce t", "east\n");
     await_records(&west, "a\nb\nwest\neast\n");
     assert_refuses_records(&west);
+}
+
+#[test]
+fn a_promotion_says_that_the_source_stays_writable() {
+    let east = source();
+    let west = standby_of(&east);
+    let note = "still accepts writes";
+    assert_has(&west.run("mirror promote m", ""), &[note]);
+    let has_note = || status(&west).to_string().contains(note);
+    until("the status names the writable source", has_note);
+    west.run(SWITCH, "");
+    until("the note is gone", || !has_note());
 }
