@@ -41,6 +41,7 @@ mod reversal;
 mod schemas;
 mod selection;
 mod settings;
+mod shared_source;
 mod site;
 mod source;
 mod standby;

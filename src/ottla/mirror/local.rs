@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::history;
+use super::shared_source::SharedSource;
 use super::status::{BrokerReport, Gathered, Scope};
 use crate::broker::Broker;
 use crate::config::registry;
@@ -38,6 +39,7 @@ pub(super) struct Refused(String);
 pub(super) struct Local {
     pub(super) broker: Arc<Broker>,
     pub(super) incarnation: String,
+    pub(super) verified_source: SharedSource,
     carriers: Carriers,
     /// Answers come in order, so reports have connections on which no slow write is ahead of them.
     report_carriers: Carriers,
@@ -52,6 +54,7 @@ impl Local {
         Self {
             broker,
             incarnation,
+            verified_source: SharedSource::default(),
             carriers: carriers(),
             report_carriers: carriers(),
         }

@@ -20,7 +20,7 @@ use super::create::receipt;
 use super::fork;
 use super::local::{Local, find, topics_of};
 use super::partition::{TopicPartition, offset, promoted_end};
-use super::source::{Source, explained};
+use super::source::explained;
 use super::status::Scope;
 use super::sync::Syncer;
 use crate::broker::apply::topic_config;
@@ -68,9 +68,11 @@ pub(super) async fn records(
     let (topic, state) = topics_of(&image, name)
         .remove(topic)
         .with_context(|| format!("the mirror {name} has no topic {topic}"))?;
-    let mut source = Source::of(&local.broker, find(&image, name)?)?;
+    let mut source = local
+        .verified_source
+        .connect(&local.broker, find(&image, name)?)
+        .await?;
     let mut own = local.client();
-    source.metadata(Some(&[])).await?;
     let is_compacted = topic_config(local.broker.here(), &image, topic.id())
         .cleanup
         .compact;

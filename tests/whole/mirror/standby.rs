@@ -6,6 +6,7 @@ mod switches;
 use serde_json::{Value, json};
 
 use super::{assert_has, create, guarded, mirror_of, node, run_all, source, status, verified};
+use crate::lab::http::{http_get, http_socket};
 use crate::lab::problems::Health as _;
 use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, until_answer};
@@ -236,4 +237,24 @@ fn a_paused_standby_is_a_warning() {
     west.run("cluster health", "");
     west.run("mirror resume m", "");
     west.until_cured("standby-paused");
+}
+
+/// It connected and logged in again for each partition.
+#[test]
+fn a_verification_reuses_its_connections() {
+    let east = source();
+    east.run("topic create wide -p 100", "");
+    let west = standby_of(&east);
+    let connections = || -> u64 {
+        let (_, metrics) = http_get(http_socket(east.node(1)), "/metrics", None);
+        let samples = metrics.lines().filter_map(|it| it.rsplit_once(' '));
+        samples
+            .filter(|(name, _)| name.starts_with("ottla_connections_accepted_total"))
+            .map(|(_, count)| count.parse::<u64>().unwrap())
+            .sum()
+    };
+    let before = connections();
+    west.run("mirror verify m", "");
+    let opened = until_answer(connections, |it| *it > before) - before;
+    assert!(opened < 50, "{opened} connections");
 }
