@@ -2,7 +2,7 @@
 //!
 //! - `parse` makes a `State` of the files, and `observe` makes one of the cluster. `plan` compares the two, and `execute` sends its steps.
 //! - Nothing is remembered between runs, so a repeated `apply` finishes an interrupted one.
-//! - The cluster's state holds only the resources that the files own, so no plan can touch any other.
+//! - The cluster's state holds only the resources that the files name or own, so no plan can touch any other.
 
 pub(super) mod apply;
 mod document;

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::execute::Executor;
 use super::observe::Cluster;
+use super::owned::Owned;
 use super::plan::{Action, Edit, Effect, Plan, Risk, plan};
 use super::state::{Declared, Id, Observed};
 use super::{files, settings};
@@ -33,6 +34,9 @@ pub(crate) struct Input {
     /// TOML files, directories that contain them, or - for standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
+    /// Leave alone whatever no file declares, even if it matches `[owns]`
+    #[arg(long)]
+    keep_undeclared: bool,
     #[command(flatten)]
     reporting: Reporting,
     #[command(flatten)]
@@ -56,8 +60,18 @@ pub(crate) struct Options {
     moving: Moving,
 }
 
+impl Input {
+    fn load(&self) -> Result<Declared> {
+        let mut declared = files::load(&self.paths)?;
+        if self.keep_undeclared {
+            declared.owned = Owned::default();
+        }
+        Ok(declared)
+    }
+}
+
 pub(crate) async fn diff(input: &Input) -> Result<()> {
-    let declared = files::load(&input.paths)?;
+    let declared = input.load()?;
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let found = cluster.observe(&declared).await?;
     let planned = plan(&declared, &found);
@@ -76,7 +90,7 @@ pub(crate) async fn diff(input: &Input) -> Result<()> {
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
     let input = &options.input;
-    let declared = files::load(&input.paths)?;
+    let declared = input.load()?;
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let found = cluster.observe(&declared).await?;
     let planned = plan(&declared, &found);
@@ -88,21 +102,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     if planned.steps.is_empty() {
         return Ok(());
     }
-    let needed: BTreeSet<Risk> = planned
-        .steps
-        .iter()
-        .flat_map(|it| &it.risks)
-        .copied()
-        .collect_tree();
-    let missing: Vec<_> = needed
-        .into_iter()
-        .filter(|it| !options.allow.contains(it))
-        .collect();
-    ensure!(
-        missing.is_empty(),
-        "nothing was changed: if you want the marked changes, add --allow {}",
-        joined(&missing)
-    );
+    check_consent(&planned, &declared, &options.allow)?;
     let mut executor = Executor::new(&declared, &planned.steps, &options.moving);
     refuse(
         "nothing was changed",
@@ -154,6 +154,36 @@ fn show(planned: &Plan, declared: &Declared, input: &Input) -> Result<()> {
     printed.map_err(|error| {
         anyhow::anyhow!("nothing was changed, because the plan could not be shown: {error:#}")
     })
+}
+
+/// A flag that enters a pipeline stays there, so it is advised only for changes that a file asks for by name.
+fn check_consent(planned: &Plan, declared: &Declared, allowed: &[Risk]) -> Result<()> {
+    let is_missing = |risk: &&Risk| !allowed.contains(risk);
+    let blocked = planned
+        .steps
+        .iter()
+        .filter(|it| it.risks.iter().any(|risk| is_missing(&risk)));
+    let undeclared = listed(
+        blocked
+            .clone()
+            .filter(|it| it.effect == Effect::Delete && !declared.names(&it.id))
+            .map(|it| &it.id),
+    );
+    ensure!(
+        undeclared.is_empty(),
+        "nothing was changed, because the plan would delete what matches [owns] and is not declared: {undeclared}. To leave that \
+         alone, add --keep-undeclared. To delete a resource, declare it with absent = true"
+    );
+    let missing: BTreeSet<_> = blocked
+        .flat_map(|it| &it.risks)
+        .filter(is_missing)
+        .collect_tree();
+    ensure!(
+        missing.is_empty(),
+        "nothing was changed: to keep a value, declare it; if you want the marked changes, add --allow {}",
+        joined(&Vec::from_iter(missing))
+    );
+    Ok(())
 }
 
 fn refuse(outcome: &str, reasons: &[String]) -> Result<()> {

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use anyhow::{Error, Result, anyhow};
 use toml::de::{DeTable, DeValue};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Node {
     /// `FILE:LINE`
     pub(super) place: String,
@@ -16,7 +16,7 @@ pub(super) struct Node {
     content: Content,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Content {
     /// Numbers and booleans are text too, so quotes around them make no difference.
     Text(String),
@@ -175,6 +175,15 @@ impl Node {
                 "expected a table, with a heading such as [topic.\"NAME\"] in single brackets",
             )),
         }
+    }
+
+    /// Removes a table's `absent`, and returns whether it was true.
+    pub(super) fn take_absent(&mut self) -> Result<bool> {
+        let Content::Table(entries) = &mut self.content else {
+            return Ok(false);
+        };
+        let position = entries.iter().position(|it| is_same_key(&it.key, "absent"));
+        position.map_or(Ok(false), |position| entries.remove(position).flag())
     }
 
     /// The entries of a table that may have only the `known` keys.

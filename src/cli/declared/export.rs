@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 use super::observe::{Cluster, is_unsupported};
-use super::owned::{Owned, Section};
+use super::owned::Section;
 use super::render;
-use super::state::{Declared, Observed, REGISTRY, State};
+use super::state::{Declared, Observed, State};
 use crate::output::{Stdout, classify, counted};
 use crate::registry::Location;
 use crate::{Connect, say};
@@ -72,10 +72,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         }
     }
     if cluster.may_hide_resources().await {
-        own_only_visible(&mut scope.owned, &mut found.state);
-        say(
-            "note: the result covers only the resources that you have permission to describe, so it owns topics and subjects by name",
-        );
+        say("note: the result covers only the resources that you have permission to describe");
     }
     if found.state == State::default() {
         say("warning: no resource was found, so the export declares none");
@@ -86,7 +83,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         );
     }
     let Some(directory) = &options.directory else {
-        let text = render::document(&found.state, &scope.owned, &sections);
+        let text = render::document(&found.state, &sections);
         let mut out = Stdout::lock();
         return out
             .write_all(text.as_bytes())
@@ -95,20 +92,9 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     };
     save(
         directory,
-        &render::directory(&found.state, &scope.owned, &sections),
+        &render::directory(&found.state, &sections),
         options.force,
     )
-}
-
-/// A prefix would also own the hidden resources, and an administrator's `apply` would plan to delete them.
-fn own_only_visible(owned: &mut Owned, state: &mut State) {
-    if state.subjects.remove(REGISTRY).is_some() {
-        say(
-            "note: [registry] is left out, because only files that own all subjects can declare it",
-        );
-    }
-    owned.replace(Section::Topics, state.topics.keys().cloned().collect());
-    owned.replace(Section::Subjects, state.subjects.keys().cloned().collect());
 }
 
 fn save(directory: &Path, files: &BTreeMap<String, String>, may_replace: bool) -> Result<()> {
@@ -122,7 +108,7 @@ fn save(directory: &Path, files: &BTreeMap<String, String>, may_replace: bool) -
     }
     for (name, text) in files {
         let path = directory.join(name);
-        // Half a file would own resources that it does not declare.
+        // Half a file would reset the settings that it lacks.
         let partial = path.with_extension("partial");
         fs::create_dir_all(path.parent().unwrap_or(directory))
             .and_then(|()| fs::write(&partial, text))

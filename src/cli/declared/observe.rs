@@ -1,4 +1,4 @@
-//! Reads the owned resources of a cluster. A part that cannot be read is an error, and never counts as absent.
+//! Reads the resources of a cluster that the files manage. A part that cannot be read is an error, and never counts as absent.
 
 mod described;
 mod subjects;
@@ -64,7 +64,7 @@ impl Cluster {
     pub(super) async fn observe(&mut self, files: &Declared) -> Result<Observed> {
         let mut found = Observed::default();
         for section in Section::ALL {
-            if !files.owned.has(section) {
+            if !files.owned.has(section) && !files.declares(section) {
                 continue;
             }
             match self.read(section, files, &mut found).await {
@@ -158,9 +158,9 @@ async fn cluster_settings(
     found: &mut Observed,
 ) -> Result<()> {
     for (_, mut values) in described::read(client, Kind::Broker, &[String::new()]).await? {
-        values
-            .own
-            .retain(|key, _| files.owned.covers(Section::Settings, key));
+        values.own.retain(|key, _| {
+            files.owned.covers(Section::Settings, key) || files.state.settings.contains_key(key)
+        });
         found.state.settings = values.own;
     }
     let (name, mut broker) = any_broker(client).await?;
@@ -173,7 +173,7 @@ async fn cluster_settings(
 async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
     let mut metadata = client.metadata(Topics::All).await?;
     metadata.topics.retain(|name, topic| {
-        !topic.is_internal && !owned::is_internal(name) && files.owned.covers(Section::Topics, name)
+        !topic.is_internal && !owned::is_internal(name) && files.manages(&Id::Topic(name.clone()))
     });
     // A partition has additional replicas while it moves. A user who may not list the moves has to count those too.
     let moving = match reassign::target_sizes(client).await {
@@ -223,7 +223,7 @@ async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> 
         .iter()
         .filter(|it| it.resource_type == Kind::Group as i8);
     let mut names: Vec<_> = listed.map(|it| it.resource_name.to_string()).collect();
-    names.retain(|name| files.owned.covers(Section::Groups, name));
+    names.retain(|name| files.manages(&Id::Group(name.clone())));
     for (name, values) in described::read(client, Kind::Group, &names).await? {
         if settings::starts_at_oldest_job(&values.own) {
             let partitions = share::partitions(client, &name)
@@ -247,7 +247,7 @@ async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> 
 
 async fn users(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
     for (name, hashes) in user::users(client).await? {
-        if files.owned.covers(Section::Users, &name) {
+        if files.manages(&Id::User(name.clone())) {
             found
                 .state
                 .users
@@ -259,7 +259,7 @@ async fn users(client: &mut Client, files: &Declared, found: &mut Observed) -> R
 
 async fn acls(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
     for acl in acl::all(client).await? {
-        if files.owned.contains(&Id::Acl(acl.clone())) {
+        if files.manages(&Id::Acl(acl.clone())) {
             found.state.acls.insert(acl);
         } else {
             found.foreign_acls.push(acl);
@@ -270,7 +270,7 @@ async fn acls(client: &mut Client, files: &Declared, found: &mut Observed) -> Re
 
 async fn quotas(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
     for (entity, key, limit) in quota::all(client).await? {
-        if files.owned.contains(&Id::Quota(entity.clone())) {
+        if files.manages(&Id::Quota(entity.clone())) {
             found
                 .state
                 .quotas

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::acl::{Acl, PatternType};
+use ottla_metadata::acl::{Acl, CLUSTER_NAME, PatternType, ResourceType};
 use ottla_metadata::schemas::{self, ACL_PREFIX};
 
 use super::state::Id;
@@ -54,11 +54,7 @@ impl Owned {
         self.0.entry(section).or_default().push(pattern);
     }
 
-    pub(super) fn replace(&mut self, section: Section, patterns: Vec<String>) {
-        self.0.insert(section, patterns);
-    }
-
-    pub(super) fn patterns(&self, section: Section) -> &[String] {
+    fn patterns(&self, section: Section) -> &[String] {
         self.0.get(&section).map(Vec::as_slice).unwrap_or_default()
     }
 
@@ -76,6 +72,13 @@ impl Owned {
     }
 
     pub(super) fn contains(&self, id: &Id) -> bool {
+        // A prefix such as `kafka-*` is meant for topics, and matches the cluster's name by chance.
+        if matches!(id, Id::Acl(acl) if acl.resource_type == ResourceType::Cluster) {
+            return self
+                .patterns(Section::Acls)
+                .iter()
+                .any(|it| ["", CLUSTER_NAME].contains(&it.trim_end_matches('*')));
+        }
         claim(id).is_some_and(|(section, name)| self.covers(section, &name))
     }
 }

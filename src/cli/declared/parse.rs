@@ -6,7 +6,7 @@ mod subjects;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
 use ottla_config::TopicConfig;
 use ottla_metadata::credential::ScramHash;
@@ -73,7 +73,7 @@ pub(super) fn parse(files: &[File], read_schema: ReadSchema) -> Result<Declared>
     }
     ensure!(
         !declared.places.is_empty(),
-        "the files declare no resource, which would mean deleting everything that they own: check the path"
+        "the files declare no resource: check the path"
     );
     Ok(declared)
 }
@@ -103,49 +103,69 @@ impl Parser<'_> {
             "owns" => Ok(()),
             "settings" => self.cluster_settings(node),
             "registry" => self.subject(REGISTRY, node),
-            "acl" => node.items().iter().try_for_each(|it| self.acl(it)),
-            "quota" => node.items().iter().try_for_each(|it| self.quota(it)),
+            "acl" | "quota" => node
+                .items()
+                .iter()
+                .try_for_each(|it| self.resource(heading, it.clone())),
             _ => node
                 .entries()?
                 .iter()
-                .try_for_each(|it| self.named(heading, it)),
+                .try_for_each(|it| self.resource(heading, it.clone())),
         }
     }
 
-    fn named(&mut self, heading: &str, node: &Node) -> Result<()> {
+    fn resource(&mut self, heading: &str, mut node: Node) -> Result<()> {
+        let is_absent = node.take_absent()?;
+        let name = node.key.clone();
         match heading {
-            _ if node.key.is_empty() => Err(node.error(format!("a {heading} needs a name"))),
-            "topic" => self.topic(node),
-            "user" => self.user(node),
-            "subject" => self.subject(&node.key, node),
-            _ => self.group(node),
+            _ if name.is_empty() => Err(node.error(format!("a {heading} needs a name"))),
+            "acl" => self.acl(&node, is_absent),
+            "quota" => self.quota(&node, is_absent),
+            "topic" if owned::is_internal(&name) => {
+                Err(node.invalid("the cluster manages this topic itself, so leave it out"))
+            }
+            "topic" if is_absent => self.declare(&Id::Topic(name), &node),
+            "topic" => self.topic(&node),
+            "user" if is_absent => self.declare(&Id::User(name), &node),
+            "user" => self.user(&node),
+            "subject" if is_absent => self.declare(&Id::Subject(name), &node),
+            "subject" => self.subject(&name, &node),
+            _ if is_absent => self.declare(&Id::Group(name), &node),
+            _ => self.group(&node),
         }
     }
 
-    /// Notes the place of a resource, which must be owned and declared only once. Blocks of ACLs may overlap.
+    /// Notes the place of a resource, which may be declared only once.
     fn declare(&mut self, id: &Id, node: &Node) -> Result<()> {
         if let Some((section, name)) = owned::claim(id) {
             self.check_owned(section, &name, node)?;
         }
         let earlier = self.declared.places.insert(id.clone(), node.place.clone());
         match earlier {
-            Some(place) if !matches!(id, Id::Acl(_)) => {
+            Some(place) => {
                 Err(node.error(format!("{id} is already declared at {place}: remove one")))
             }
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 
+    /// Files that own some resources of a kind declare no others, which may belong to another team.
     fn check_owned(&self, section: Section, name: &str, node: &Node) -> Result<()> {
-        if self.declared.owned.covers(section, name) {
+        let owned = &self.declared.owned;
+        if !owned.has(section) || owned.covers(section, name) {
             return Ok(());
         }
-        let name = if name.is_empty() { "*" } else { name };
-        bail!(
-            "{}: the files do not own this: below [owns], add {} = [{name:?}], or a prefix followed by *",
-            node.place,
+        if section == Section::Acls {
+            return Err(node.error(format!(
+                "the files do not own {name}: add owned = false to this block, which leaves its other ACLs alone. If another \
+                 team's files own it, they must declare this ACL too, or be applied with --keep-undeclared"
+            )));
+        }
+        Err(node.error(format!(
+            "the files do not own this: check the name, or remove {0} from [owns], so that the files manage exactly the {0} that they \
+             declare",
             section.name()
-        )
+        )))
     }
 
     /// A path relative to the file that names it.
@@ -200,9 +220,6 @@ impl Parser<'_> {
     }
 
     fn topic(&mut self, table: &Node) -> Result<()> {
-        if owned::is_internal(&table.key) {
-            return Err(table.invalid("the cluster manages this topic itself, so leave it out"));
-        }
         let id = Id::Topic(table.key.clone());
         let mut topic = Topic::default();
         for (key, node) in table.dotted()? {
@@ -279,7 +296,7 @@ impl Parser<'_> {
         self.declare(&Id::User(table.key.clone()), table)
     }
 
-    fn quota(&mut self, table: &Node) -> Result<()> {
+    fn quota(&mut self, table: &Node, is_absent: bool) -> Result<()> {
         let mut known = QUOTA_PARTS.to_vec();
         known.extend(QuotaKey::ALL.map(QuotaKey::name));
         let mut fields = table.fields(&known)?;
@@ -310,7 +327,7 @@ impl Parser<'_> {
                 return Err(node.error(format!("give either {kind} or {key}")));
             }
         }
-        if entity.parts().next().is_none() || fields.is_empty() {
+        if entity.parts().next().is_none() || (fields.is_empty() && !is_absent) {
             return Err(table.error(format!(
                 "a quota needs a limit, and one of {}",
                 QUOTA_PARTS.join(", ")
@@ -328,7 +345,9 @@ impl Parser<'_> {
             })?;
             limits.insert(key.to_owned(), limit.get().to_string());
         }
-        self.declared.state.quotas.insert(entity, limits);
+        if !is_absent {
+            self.declared.state.quotas.insert(entity, limits);
+        }
         self.declare(&id, table)
     }
 }

@@ -18,7 +18,6 @@ use ottla_platform::collect::CollectTree as _;
 use serde::Serialize;
 
 pub(super) use self::risk::Risk;
-use super::owned::Section;
 use super::state::{Declared, Id, Observed, Settings, Topic, Version};
 
 #[derive(Debug, Default, PartialEq)]
@@ -279,7 +278,7 @@ impl Planner<'_> {
 
     fn start_queue(&mut self, name: &str, topic: &str) {
         let id = Id::Group(name.to_owned());
-        if self.files.owned.covers(Section::Topics, topic)
+        if self.files.manages(&Id::Topic(topic.to_owned()))
             && !self.files.state.topics.contains_key(topic)
         {
             self.refuse(&id, &format!("no file declares its topic {topic}"));
@@ -293,17 +292,25 @@ impl Planner<'_> {
 
     fn delete_topic(&mut self, name: &str, found: &Topic) {
         let id = Id::Topic(name.to_owned());
+        let way_to_keep = if self.files.names(&id) {
+            "remove absent"
+        } else {
+            "declare it, or add --keep-undeclared"
+        };
         if found
             .settings
             .get(DELETE_PROTECTION)
             .is_some_and(|it| it == "true")
         {
-            self.refuse(&id, "no file declares it, but it has delete.protection: declare it, or turn the protection off first");
+            self.refuse(
+                &id,
+                &format!("it would be deleted, but has delete.protection: {way_to_keep}"),
+            );
         }
         let is_target =
             |values: &Settings| values.get(DEAD_LETTER_TOPIC).is_some_and(|it| it == name);
         if self.files.state.groups.values().any(is_target) {
-            self.refuse(&id, "no file declares it, but a declared queue sends its dead letters there: declare it");
+            self.refuse(&id, &format!("it would be deleted, but a declared queue sends its dead letters there: {way_to_keep}"));
         }
         self.add(Step::new(&id, Effect::Delete, Action::DeleteTopic).risking(Risk::DeleteTopics));
     }

@@ -7,7 +7,7 @@ use ottla_metadata::credential::ScramHash;
 use ottla_schema::Format;
 use toml::Value;
 
-use super::owned::{self, Owned, Section};
+use super::owned::{self, Section};
 use super::parse::RESOURCES;
 use super::settings;
 use super::state::{Id, REGISTRY, Settings, State, Subject, Version};
@@ -15,23 +15,19 @@ use crate::acl::words;
 use crate::registry::{Stored, escaped};
 
 /// One document with these sections, whose schemas are inline.
-pub(super) fn document(state: &State, owned: &Owned, sections: &[Section]) -> String {
-    Writer::default().write(state, owned, sections)
+pub(super) fn document(state: &State, sections: &[Section]) -> String {
+    Writer::default().write(state, sections)
 }
 
-/// A file for each section and for each schema, by relative path. Each file owns only its section, so it can be applied alone.
-pub(super) fn directory(
-    state: &State,
-    owned: &Owned,
-    sections: &[Section],
-) -> BTreeMap<String, String> {
+/// A file for each section and for each schema, by relative path. Each file can be applied alone.
+pub(super) fn directory(state: &State, sections: &[Section]) -> BTreeMap<String, String> {
     let mut files = BTreeMap::new();
     for section in sections {
         let mut writer = Writer {
             lines: Vec::new(),
             schema_files: Some(&mut files),
         };
-        let text = writer.write(state, owned, &[*section]);
+        let text = writer.write(state, &[*section]);
         files.insert(format!("{}.toml", section.name()), text);
     }
     files
@@ -51,15 +47,12 @@ fn quoted(text: &str) -> String {
 }
 
 impl Writer<'_> {
-    fn write(&mut self, state: &State, owned: &Owned, sections: &[Section]) -> String {
+    fn write(&mut self, state: &State, sections: &[Section]) -> String {
         self.lines.push(
-            "# `ottla apply` plans to delete whatever matches [owns] and is not declared."
+            "# `ottla apply` leaves undeclared resources alone, unless they match [owns]."
                 .to_owned(),
         );
         self.lines.push("[owns]".to_owned());
-        for section in sections {
-            self.value(section.name(), owned.patterns(*section).to_vec());
-        }
         for section in sections {
             match section {
                 Section::Settings => {

@@ -144,12 +144,24 @@ pub(super) struct Declared {
     pub(super) owned: Owned,
     pub(super) state: State,
     pub(super) passwords: BTreeMap<String, Password>,
-    /// The file and the line of each resource.
+    /// The file and the line of each resource. One that `state` lacks is declared as absent.
     pub(super) places: BTreeMap<Id, String>,
     pub(super) warnings: Vec<String>,
 }
 
 impl Declared {
+    /// Whether a plan may touch the resource.
+    pub(super) fn manages(&self, id: &Id) -> bool {
+        self.places.contains_key(id) || self.owned.contains(id)
+    }
+
+    /// Whether a file names the resource, or declares its whole subject as absent.
+    pub(super) fn names(&self, id: &Id) -> bool {
+        let is_of_absent_subject = matches!(id, Id::Version(subject, _)
+            if self.places.contains_key(&Id::Subject(subject.clone())) && !self.state.subjects.contains_key(subject));
+        is_of_absent_subject || self.places.contains_key(id)
+    }
+
     pub(super) fn declares(&self, section: Section) -> bool {
         let section_of =
             |id: &Id| owned::claim(id).map_or(Section::Settings, |(section, _)| section);
@@ -165,7 +177,7 @@ impl Declared {
     }
 }
 
-/// The owned resources of a cluster, and the surroundings that a plan has to consider.
+/// The managed resources of a cluster, and the surroundings that a plan has to consider.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
     pub(super) state: State,

@@ -91,9 +91,10 @@ fn a_secured_cluster_is_exported_and_applied_to_an_empty_one() {
     apply("--yes").assert_said(0, &["keep their passwords (shop)"]);
 
     target.admin("acl add --allow shop --operation all --cluster");
+    target.write("owns.toml", "owns.acls = '*'");
     let refused = target.try_as(
         ("shop", "second"),
-        "apply files/acls.toml --yes --allow delete",
+        "apply owns.toml files/acls.toml --yes --allow delete",
         "",
     );
     refused.assert_said(1, &["your own access", "User:shop would lose Alter"]);
@@ -114,7 +115,7 @@ fn nothing_is_applied_unless_the_whole_plan_is_allowed_and_valid() {
     for (text, flags, reason) in [
         ("", both, "empty"),
         (owns, both, "declare no resource"),
-        (file.as_str(), ALL_BUT_TOPICS, "--allow delete-topics"),
+        (file.as_str(), ALL_BUT_TOPICS, "add --keep-undeclared"),
         (
             file.as_str(),
             "--allow delete-topics",
@@ -219,7 +220,7 @@ fn random_edits_converge_although_apply_is_killed() {
 }
 
 #[test]
-fn a_restricted_export_owns_only_what_it_saw() {
+fn a_restricted_export_manages_only_what_it_saw() {
     let lab = secured(&[]);
     lab.write("pw.txt", "first-secret");
     lab.admin("topic create orders hidden");
@@ -276,4 +277,28 @@ fn an_interrupted_apply_says_how_to_finish() {
     assert!(lines.any(|it| it.contains("run `ottla apply` again")));
     assert_eq!(child.wait().unwrap().code(), Some(1));
     reader.join().unwrap().unwrap();
+}
+
+/// An export owned every topic, so the flag that `apply` advised deleted the one that an application had created.
+#[test]
+fn an_applications_topic_blocks_no_change_and_stays() {
+    let lab = Lab::start();
+    lab.run("topic create orders", "");
+    lab.run("export files", "");
+    lab.run("produce changelog", "state\n");
+    lab.write("files/more.toml", "[topic.refunds]");
+    lab.run("apply files --yes", "");
+    lab.write(
+        "files/more.toml",
+        "owns.topics = '*'\ntopic.refunds.absent = true",
+    );
+    lab.run(
+        "apply files --yes --keep-undeclared --allow delete-topics",
+        "",
+    );
+    let topics = lab.run("topic list", "");
+    assert!(
+        topics.contains("changelog") && !topics.contains("refunds"),
+        "{topics}"
+    );
 }

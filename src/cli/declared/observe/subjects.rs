@@ -1,4 +1,4 @@
-//! Reads all schemas of the registry, and the settings of the owned subjects.
+//! Reads all schemas of the registry, and the settings of the managed subjects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,8 @@ use ottla_schema::Format;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::declared::owned::Section;
 use crate::declared::state::{
-    Declared, Observed, READWRITE, REGISTRY, Reference, Subject, Version,
+    Declared, Id, Observed, READWRITE, REGISTRY, Reference, Subject, Version,
 };
 use crate::registry::{Refusal, Registry, UNEXPECTED, segment};
 
@@ -44,7 +43,7 @@ pub(super) async fn read(
     // A subject can have settings before it has a schema.
     let mut names = BTreeSet::from([REGISTRY.to_owned()]);
     names.extend(subjects.keys().chain(files.state.subjects.keys()).cloned());
-    names.retain(|name| files.owned.covers(Section::Subjects, name));
+    names.retain(|name| files.manages(&Id::Subject(name.clone())));
     for name in names {
         let mut subject = subjects.remove(&name).unwrap_or_default();
         let config = if name == REGISTRY {

@@ -10,6 +10,7 @@ use ottla_metadata::schemas::acl_name;
 use super::Parser;
 use crate::acl::words;
 use crate::declared::document::Node;
+use crate::declared::owned::{Section, resource_pattern};
 use crate::declared::state::Id;
 
 /// The keys that name resources.
@@ -32,8 +33,8 @@ struct Resource {
 }
 
 impl Parser<'_> {
-    pub(super) fn acl(&mut self, table: &Node) -> Result<()> {
-        let mut known = vec!["allow", "deny", "operations", "host", "literal"];
+    pub(super) fn acl(&mut self, table: &Node, is_absent: bool) -> Result<()> {
+        let mut known = vec!["allow", "deny", "operations", "host", "literal", "owned"];
         known.extend(RESOURCES.map(|(key, _)| key));
         let fields = table.fields(&known)?;
         let items = |key: &'static str| {
@@ -104,9 +105,30 @@ impl Parser<'_> {
                 }
             }
         }
+        let is_owned = fields.get("owned").map_or(Ok(true), |it| it.flag())?;
         for acl in acls {
-            self.declare(&Id::Acl(acl.clone()), table)?;
-            self.declared.state.acls.insert(acl);
+            if is_owned {
+                self.check_owned(Section::Acls, &resource_pattern(&acl), table)?;
+            }
+            self.declare_acl(acl, table, is_absent)?;
+        }
+        Ok(())
+    }
+
+    /// Blocks of ACLs may overlap, but not contradict each other.
+    fn declare_acl(&mut self, acl: Acl, table: &Node, is_absent: bool) -> Result<()> {
+        let earlier = self
+            .declared
+            .places
+            .insert(Id::Acl(acl.clone()), table.place.clone());
+        let acls = &mut self.declared.state.acls;
+        if let Some(place) = earlier.filter(|_| acls.contains(&acl) == is_absent) {
+            return Err(table.error(format!(
+                "{acl} is also declared at {place}, and absent in only one place: remove one"
+            )));
+        }
+        if !is_absent {
+            acls.insert(acl);
         }
         Ok(())
     }

@@ -220,7 +220,8 @@ impl<'a> Planner<'a> {
         work.deletions.extend(
             found
                 .into_iter()
-                .filter(|(key, it)| !it.is_deleted && !wanted.contains_key(key)),
+                .filter(|(key, it)| !it.is_deleted && !wanted.contains_key(key))
+                .filter(|(key, _)| files.owned.contains(&id_of(*key)) || files.names(&id_of(*key))),
         );
         self.check_work(&work, &catalog);
         let steps_before = self.plan.steps.len();

@@ -5,6 +5,7 @@ use std::path::Path;
 use ottla_schema::Format;
 
 use super::*;
+use crate::declared::owned::Section;
 use crate::declared::parse::{File, parse};
 use crate::declared::render;
 use crate::registry::Stored;
@@ -429,6 +430,55 @@ fn an_export_keeps_unusual_names() {
             { deny = "*", operations = "read", group = "a*", subject = "*", literal = true, host = "::1" },
         ]"#;
     let first = read(&[BASE, text]).unwrap();
-    let exported = render::document(&first.state, &first.owned, &Section::ALL);
+    let exported = render::document(&first.state, &Section::ALL);
     assert_eq!(read(&[exported.as_str()]).unwrap().state, first.state);
+}
+
+#[test]
+fn absent_deletes_one_resource_by_name() {
+    for resource in [
+        "[topic.t]\npartitions = 1",
+        "[queue.q]\nshare.retry.delay.ms = 5",
+        "[user.u]",
+        "[[quota]]\nuser = 'u'\nrequest_percentage = 5",
+        "[[acl]]\nallow = 'u'\noperations = 'read'\ntopic = 't'",
+        "[subject.s]\nversion.1 = { id = 1, schema = '\"int\"' }",
+    ] {
+        let with = |flag: bool| {
+            read(&["topic.base = {}", &format!("{resource}\nabsent = {flag}")]).unwrap()
+        };
+        let found = cluster(resource);
+        assert_eq!(plan(&with(false), &found), Plan::default(), "{resource}");
+        let files = with(true);
+        let [step] = &plan(&files, &found).steps[..] else {
+            panic!("{resource}")
+        };
+        assert!(
+            step.effect == Effect::Delete && !step.risks.is_empty() && files.names(&step.id),
+            "{step:?}"
+        );
+    }
+}
+
+/// The advice was to own another team's topic, which removed that team's ACLs. The prefix `kafka-*` also owned those of the cluster.
+#[test]
+fn a_file_manages_no_acl_that_it_neither_declares_nor_owns() {
+    let acl = |user: &str, resource: &str| {
+        format!("[[acl]]\nallow = '{user}'\noperations = 'describe'\n{resource}\n")
+    };
+    let own = acl("pay", "topic = 'shop.orders'");
+    let error = read(&["owns.acls = 'kafka-*'", &own])
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("add owned = false"), "{error}");
+    let files = read(&["owns.acls = 'kafka-*'", &format!("{own}owned = false")]).unwrap();
+    for (text, expected) in [
+        (own, true),
+        (acl("shop", "topic = 'shop.orders'"), false),
+        (acl("admin", "cluster = true"), false),
+        (acl("admin", "topic = 'kafka-logs'"), true),
+    ] {
+        let id = Id::Acl(cluster(&text).state.acls.pop_first().unwrap());
+        assert_eq!(files.manages(&id), expected, "{text}");
+    }
 }
